@@ -135,7 +135,7 @@ fn every_metric_exists_from_the_first_scrape() {
     let fleet = Fleet::new();
     let page = |url: &str| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        let client = reqwest::Client::builder().no_proxy().build().unwrap();
+        let client = longshore_protocol::http::plain().no_proxy().build().unwrap();
         runtime.block_on(async { client.get(url).bearer_auth(TOKEN).send().await.unwrap().text().await.unwrap() })
     };
     let workers = fleet.worker.said.lines().find_map(|line| line.split_once("metrics on ")).unwrap().1;

@@ -3,10 +3,11 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{AttemptId, Epoch, Incarnation, WorkerId};
+use crate::ids::{AttemptId, Epoch, Incarnation, RunId, WorkerId};
 use crate::outcome::CancelledBy;
 use crate::output::Offsets;
 use crate::snapshot::SnapshotId;
+use crate::transfer::{Fetch, Push};
 
 /// One control message, sent to the worker's own control queue. The worker stores the highest epoch on its disk. It
 /// ignores messages of a lower epoch, and those for another incarnation.
@@ -91,6 +92,26 @@ pub enum Control {
     RemoveSnapshot {
         /// Which one.
         snapshot: SnapshotId,
+    },
+    /// Other hosts need a snapshot (P23). The worker answers with [`Transfer`](crate::event::Event::Transfer).
+    Push(Push),
+    /// Steps that start from a snapshot shall run on this host too (P23). The worker answers likewise.
+    Fetch(Fetch),
+    /// A run needs to know what an image's name stands for (P24). The worker answers with
+    /// [`Resolved`](crate::event::Event::Resolved).
+    Resolve {
+        /// The run.
+        run: RunId,
+        /// As the user wrote it.
+        reference: String,
+        /// Whether to pull the image if the Engine lacks it.
+        pull: bool,
+    },
+    /// No run needs these of the [`evictable`](crate::heartbeat::Heartbeat::evictable) snapshots (P27). The worker removes
+    /// them in this order, until its disk is below the low mark.
+    Evict {
+        /// Least recently used first.
+        snapshots: Vec<SnapshotId>,
     },
     /// The coordinator rejects the incarnation, because another one has the same start number and another nonce: a
     /// cloned disk (P10). The worker stops.

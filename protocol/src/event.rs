@@ -9,10 +9,11 @@ use serde::{Deserialize, Serialize};
 pub use crate::ids::AttemptId;
 
 use crate::hashes::ImageHash;
-use crate::ids::{EngineId, Incarnation, PoolName, WorkerId};
+use crate::ids::{EngineId, Incarnation, PoolName, RunId, WorkerId};
 use crate::outcome::Outcome;
 use crate::output::Offsets;
 use crate::snapshot::SnapshotId;
+use crate::transfer::Transfer;
 
 /// One numbered event. The worker sends it to the event queue of the run's shard, or of shard 0 if it concerns no run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -49,6 +50,17 @@ pub enum Event {
         /// All of them.
         records: Vec<AttemptRecord>,
     },
+    /// A push or a fetch has ended (P23).
+    Transfer(Transfer),
+    /// The answer to [`Control::Resolve`](crate::control::Control::Resolve) (P24).
+    Resolved {
+        /// The run that asked.
+        run: RunId,
+        /// As the user wrote it.
+        reference: String,
+        /// Its content on the sender's Engine; `None` if the Engine cannot get it.
+        image: Option<ImageHash>,
+    },
 }
 
 /// What a worker says about itself when it starts.
@@ -64,6 +76,9 @@ pub struct Hello {
     pub version: String,
     /// The host's name, for people.
     pub host: String,
+    /// Whether it understands `push`, `fetch`, `resolve` and `evict`. Workers of 0.1.0 do not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub transfers: bool,
     /// The attempts that it adopted from its last incarnation, and those that had ended but were not settled.
     pub records: Vec<AttemptRecord>,
 }
@@ -103,6 +118,9 @@ pub struct AttemptResult {
     pub output: Offsets,
     /// The committed snapshot of its files, if there is one. It is on the sender's Engine.
     pub snapshot: Option<SnapshotId>,
+    /// The size of the snapshot's own layer, if the Engine said it. Placement estimates a transfer from it (P23).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot_bytes: Option<u64>,
     /// Whether its container is parked, so that one child on this Engine can continue in it (P19).
     #[serde(default)]
     pub parked: bool,
@@ -124,6 +142,7 @@ impl AttemptResult {
             cached: false,
             output: Offsets::default(),
             snapshot: None,
+            snapshot_bytes: None,
             parked: false,
             phases: Phases::default(),
             usage: None,

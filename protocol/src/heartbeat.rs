@@ -62,7 +62,21 @@ pub struct Heartbeat {
     pub last_event: u64,
     /// Free bytes on the Engine's disk, if the worker can see it.
     pub disk_free_bytes: Option<u64>,
+    /// The disk is nearly full, so the worker takes no jobs and fetches nothing (P27).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub disk_full: bool,
+    /// From when the disk passes its high mark until it is below the low one: the snapshots that were used least
+    /// recently, in that order, at most [`EVICTABLE_MAX`]. The coordinator answers with
+    /// [`Control::Evict`](crate::control::Control::Evict) (P27).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub evictable: Vec<SnapshotId>,
+    /// Whether it understands `push`, `fetch`, `resolve` and `evict`. Workers of 0.1.0 do not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub transfers: bool,
 }
 
 /// Keeps a heartbeat below 256 KiB: each entry has about 100 bytes.
 pub const SNAPSHOTS_MAX: usize = 2_000;
+
+/// More than an Engine removes between two heartbeats.
+pub const EVICTABLE_MAX: usize = 256;

@@ -45,6 +45,11 @@ pub enum Base {
     Image {
         /// As the user wrote it; the worker normalises it.
         reference: String,
+        /// The content that the run has resolved the name to (P24). If `reference` is something else on its Engine, the
+        /// worker uses [`SnapshotId::of_image`]. Without that too, it answers with
+        /// [`InfraCause::ImageMissing`](crate::outcome::InfraCause::ImageMissing).
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pinned: Option<ImageHash>,
     },
     /// The files of the parent's attempt, on the Engine that the job is sent to. The worker uses the attempt's parked
     /// container if it still exists and fits (P19), else the committed snapshot. If both are gone, it answers with

@@ -12,15 +12,15 @@
 //!
 //! 1. [`ids`], [`hashes`], [`snapshot`]: the names of runs, attempts, workers, images and snapshots. [`outcome`]: how
 //!    an attempt ended.
-//! 2. The messages: [`job`], [`output`], [`event`], [`heartbeat`], [`control`]. Beside them [`cache`], the keys of
-//!    cached snapshots, and [`lease`], how much of a lease an exclusive step may use (P18).
+//! 2. The messages: [`job`], [`output`], [`event`], [`heartbeat`], [`control`], [`transfer`]. Beside them [`cache`],
+//!    the keys of cached snapshots, and [`lease`], how much of a lease an exclusive step may use (P18).
 //! 3. [`wire`]: messages as versioned JSON (P1). [`topology`]: the queues.
 //! 4. [`broker`]: the trait that moves messages, over RabbitMQ or in memory.
 //!
 //! Coordinator and worker also share [`process`], their access to tasks, time and random numbers, and [`metric`], the
-//! table of their metrics.
+//! table of their metrics, and [`http`], where their HTTP clients begin.
 //!
-//! The rules `P1` … `P22` are numbered in `docs/protocol.md`, the promises 1 to 8 in `docs/architecture.md`.
+//! The rules `P1` … `P27` are numbered in `docs/protocol.md`, the promises 1 to 8 in `docs/architecture.md`.
 
 pub mod broker;
 pub mod cache;
@@ -28,6 +28,7 @@ pub mod control;
 pub mod event;
 pub mod hashes;
 pub mod heartbeat;
+pub mod http;
 pub mod ids;
 pub mod job;
 pub mod lease;
@@ -36,7 +37,9 @@ pub mod outcome;
 pub mod output;
 pub mod process;
 pub mod snapshot;
+mod tls;
 pub mod topology;
+pub mod transfer;
 pub mod wire;
 
 pub use hashes::{BlobHash, ImageHash};

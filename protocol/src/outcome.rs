@@ -90,6 +90,9 @@ fn known_cause<'de, D: Deserializer<'de>>(from: D) -> Result<Option<InfraCause>,
 pub enum InfraCause {
     /// The Engine does not have the parent's files: the parent is rebuilt (P20).
     SnapshotLost,
+    /// The Engine lacks the step's image and cannot pull it, or has another one than the run uses: the retry goes to a
+    /// host that has it (P24).
+    ImageMissing,
     /// The parent's files were lost and could not be rebuilt (P20), or must not be (P18).
     Lineage,
     /// The worker shut down and returned the attempt: retried without charge.
@@ -110,8 +113,15 @@ pub struct InfraReason {
 }
 
 impl InfraCause {
-    const ALL: [Self; 6] =
-        [Self::SnapshotLost, Self::Lineage, Self::HandedBack, Self::GoVoid, Self::ReservedNames, Self::Poison];
+    const ALL: [Self; 7] = [
+        Self::SnapshotLost,
+        Self::ImageMissing,
+        Self::Lineage,
+        Self::HandedBack,
+        Self::GoVoid,
+        Self::ReservedNames,
+        Self::Poison,
+    ];
 
     /// This cause with details for people.
     pub fn with(self, details: impl fmt::Display) -> InfraReason {
@@ -127,6 +137,7 @@ impl InfraCause {
     fn word(self) -> &'static str {
         match self {
             Self::SnapshotLost => "snapshot_lost",
+            Self::ImageMissing => "image_missing",
             Self::Lineage => "lineage",
             Self::HandedBack => "handed_back",
             Self::GoVoid => "go_void",

@@ -33,6 +33,22 @@ impl SnapshotId {
         Self(format!("{self}-{image}"))
     }
 
+    /// The name of a base image that came from another host. The user's own name would hide later versions (P24).
+    pub fn of_image(image: ImageHash) -> Self {
+        Self(format!("longshore/image:{image}"))
+    }
+
+    /// Whether it is a [base image](Self::of_image) from another host.
+    pub fn is_image(&self) -> bool {
+        self.0.starts_with("longshore/image:")
+    }
+
+    /// The worker in the name of an [ephemeral](Self::ephemeral) snapshot, in lower case.
+    pub fn owner(&self) -> Option<&str> {
+        let (owner, _) = self.0.strip_prefix("longshore/")?.split_once(':')?;
+        (!self.is_cached() && !self.is_image()).then_some(owner)
+    }
+
     /// Whether `name` is this snapshot's name, or its name without the image.
     pub fn is_under(&self, name: &Self) -> bool {
         let rest = self.0.strip_prefix(&name.0);

@@ -17,7 +17,7 @@ const PATIENCE: Duration = Duration::from_mins(3);
 
 /// A client that ignores proxies in the environment.
 pub(crate) fn http() -> Result<Client> {
-    Ok(Client::builder().no_proxy().build()?)
+    Ok(longshore_protocol::http::plain().no_proxy().build()?)
 }
 
 /// The wall clock, in ms since 1970. The coordinator and the steps use the same one.

@@ -57,6 +57,7 @@ impl Probe {
         };
         let mut probe = Self { broker, topology, worker, incarnation, control, numbered: 0, run, claim };
         let hello = Hello {
+            transfers: false,
             engine: EngineId::from("none"),
             pool,
             slots: 1,
@@ -109,6 +110,9 @@ impl Probe {
 
     async fn beat(&self, stamp_ms: u64) -> Result<()> {
         let heartbeat = Heartbeat {
+            disk_full: false,
+            evictable: Vec::new(),
+            transfers: false,
             worker: self.worker.clone(),
             incarnation: self.incarnation,
             engine: EngineId::from("none"),

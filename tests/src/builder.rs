@@ -2,8 +2,6 @@
 
 use std::path::PathBuf;
 
-use reqwest::Client;
-
 use crate::fleet::{Fleet, Worker, WorkerSpec};
 use crate::pair::{CoordinatorPair, Endpoints};
 use crate::ports::free_address;
@@ -108,7 +106,7 @@ impl FleetBuilder {
             database,
             coordinator: None,
             workers,
-            http: Client::builder().no_proxy().build().expect("no TLS to set up"),
+            http: longshore_protocol::http::plain().no_proxy().build().expect("no TLS to set up"),
             runs: std::sync::Mutex::default(),
         }
     }

@@ -45,7 +45,12 @@ impl LeaderProxy {
 }
 
 async fn watch_leader(coordinators: Arc<Vec<String>>, leader: watch::Sender<Option<usize>>) {
-    let client = Client::builder().no_proxy().pool_max_idle_per_host(0).timeout(TIMEOUT).build().expect("no TLS");
+    let client = longshore_protocol::http::plain()
+        .no_proxy()
+        .pool_max_idle_per_host(0)
+        .timeout(TIMEOUT)
+        .build()
+        .expect("no TLS");
     let mut interval = tokio::time::interval(LOOK_EVERY);
     let mut timeouts = 0;
     loop {

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use longshore_protocol::Epoch;
-use reqwest::Client;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -129,7 +128,7 @@ impl CoordinatorPair {
 
     /// Waits until one of them reports that it is a ready standby and knows the leader.
     pub async fn until_standby(&self, index: usize) {
-        let http = Client::builder().no_proxy().build().expect("no TLS to set up");
+        let http = longshore_protocol::http::plain().no_proxy().build().expect("no TLS to set up");
         let url = format!("http://{}/readyz", self.address_of(index));
         let is_standby = || async {
             // It may have been started a moment ago and not listen yet.

@@ -114,7 +114,7 @@ async fn a_run_of_three_steps_starts_within_the_length_of_one_step_beside_a_run_
     };
     let worker = Worker::open(config, Arc::new(broker.another()), FakeEngine::new("fake")).await.unwrap();
     let worker = tokio::spawn(worker.run(shutdown.clone()));
-    let api = Api { http: reqwest::Client::builder().no_proxy().build().unwrap(), url };
+    let api = Api { http: longshore_protocol::http::plain().no_proxy().build().unwrap(), url };
 
     let big = api.submit("big", &large_pipeline()).await;
     tokio::time::timeout(PATIENCE, all_slots_busy(&api, big)).await.expect("all slots are busy");

@@ -97,7 +97,7 @@ fn names(table: &[MetricDoc]) -> BTreeSet<String> {
 
 /// A client that ignores proxies in the environment.
 fn http() -> reqwest::Client {
-    reqwest::Client::builder().no_proxy().build().expect("no TLS to set up")
+    longshore_protocol::http::plain().no_proxy().build().expect("no TLS to set up")
 }
 
 /// The names of the metrics on a page; a histogram counts once.

@@ -39,7 +39,7 @@ pub(crate) struct BlobError {
 impl Blobs {
     pub(crate) fn new(source: BlobSource) -> Result<Self, WorkerError> {
         // The coordinator never redirects. Following one would send the token to another server.
-        let client = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none());
+        let client = longshore_protocol::http::plain().redirect(reqwest::redirect::Policy::none());
         let client = client.connect_timeout(CONNECT_MAX).read_timeout(SILENCE_MAX).build();
         let client = client.map_err(|error| WorkerError::Blobs { reason: error.to_string() })?;
         Ok(Self { source, client })

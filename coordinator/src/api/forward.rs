@@ -38,7 +38,7 @@ impl Forwarder {
     /// For a coordinator whose URL is `own`.
     pub(crate) fn new(own: String) -> Self {
         // Requests stay within a site and go where the store says: no proxy, no redirects.
-        let client = reqwest::Client::builder().no_proxy().redirect(reqwest::redirect::Policy::none());
+        let client = longshore_protocol::http::plain().no_proxy().redirect(reqwest::redirect::Policy::none());
         let client = client.connect_timeout(CONNECT_MAX).build().expect("no TLS to set up");
         Self { client, own }
     }

@@ -40,7 +40,7 @@ fn p20_lost_files_are_rebuilt_and_nobody_is_charged() {
     assert_eq!((lost.queues(), lost.dispatched()), (vec![pool_queue()], vec![rebuild.clone()]));
     let job = lost.first_job();
     assert_eq!((job.step.as_str(), job.keep), ("s", Keep::Live));
-    assert_eq!(job.base, Base::Image { reference: "base".to_owned() });
+    assert_eq!(job.base, Base::Image { reference: "base".to_owned(), pinned: None });
     // The child waits for the rebuild, and then starts from its files.
     assert_eq!(core.view(run, "t").phase, StepPhase::Waiting);
     let rebuilt = core.park("a", &rebuild, "c2");

@@ -102,7 +102,7 @@ impl Transport {
             return Err(wrong("it must begin with http:// (for TLS, put a proxy in front)".to_owned()));
         }
         let token = token.map(bearer).transpose()?;
-        let mut builder = reqwest::Client::builder().connect_timeout(CONNECT_TIMEOUT);
+        let mut builder = longshore_protocol::http::plain().connect_timeout(CONNECT_TIMEOUT);
         if is_loopback(&base) {
             // A proxy cannot reach this machine's loopback.
             builder = builder.no_proxy();

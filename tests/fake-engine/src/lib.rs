@@ -18,6 +18,7 @@ mod control;
 mod engine;
 mod faults;
 mod files;
+mod layers;
 mod machine;
 mod parser;
 mod process;

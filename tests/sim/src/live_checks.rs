@@ -104,6 +104,7 @@ impl LiveChecks {
             Event::Accepted(claim) => {
                 self.accepted.insert(key(&claim));
             }
+            Event::Transfer(_) | Event::Resolved { .. } => {}
             Event::Hello(Hello { records, .. }) | Event::Records { records } => {
                 self.accepted.extend(records.iter().map(|record| key(&record.claim)));
             }

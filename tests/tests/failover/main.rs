@@ -34,7 +34,7 @@ async fn a_standby_serves_runs_and_forwards_what_only_the_leader_can_do() {
     run.settles(RunOutcome::Passed).await;
     let standby = 1 - pair.leader().await;
     pair.until_standby(standby).await;
-    let http = reqwest::Client::builder().no_proxy().build().expect("no TLS to set up");
+    let http = longshore_protocol::http::plain().no_proxy().build().expect("no TLS to set up");
     let url = |path: &str| format!("http://{}{path}", pair.address_of(standby));
     let send = async |request: reqwest::RequestBuilder| {
         let answer = request.send().await.expect("it answers");

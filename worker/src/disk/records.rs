@@ -333,7 +333,7 @@ pub(crate) mod tests {
             epoch: Epoch(1),
             tenant: "t".to_owned(),
             spec,
-            base: Base::Image { reference: "i".to_owned() },
+            base: Base::Image { reference: "i".to_owned(), pinned: None },
             keep: Keep::Live,
             dispatched_at_ms: 1,
         };

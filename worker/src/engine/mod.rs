@@ -6,6 +6,7 @@ mod container;
 pub mod docker;
 mod error;
 mod image;
+pub mod layers;
 mod running;
 
 use std::future::Future;
@@ -31,7 +32,7 @@ use crate::clock::BootTime;
 ///
 /// Where supervisors work ([`ExecMode::Supervised`]), a container runs several commands, and they survive the worker (P16,
 /// P17). Elsewhere ([`ExecMode::Direct`]) it runs one command and cannot be adopted. "Supervised" marks what needs them.
-pub trait Engine: Clone + Send + Sync + 'static {
+pub trait Engine: layers::Layers + Clone + Send + Sync + 'static {
     /// Describes the Engine. The cheapest call, so it also tells whether the Engine answers.
     fn info(&self) -> impl Future<Output = Result<EngineInfo, EngineError>> + Send;
 

@@ -157,6 +157,8 @@ impl<E: Engine> Controller<'_, E> {
             Control::Stored { claim, stored } => attempts.stored(AttemptKey::of(&claim), stored),
             Control::Release { claim } => self.remove_later(Removal::FilesOf(claim)),
             Control::RemoveSnapshot { snapshot } => self.remove_snapshot(snapshot),
+            // Not sent to a worker whose `hello` lacks `transfers`.
+            Control::Push(_) | Control::Fetch(_) | Control::Resolve { .. } | Control::Evict { .. } => {}
             Control::Refused { reason } => return Err(WorkerError::Refused { reason }),
         }
         Ok(())

@@ -246,6 +246,7 @@ fn hello<E: Engine>(context: &Context<E>) -> Hello {
         slots: context.config.slots,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         host,
+        transfers: false,
         records: context.attempts.records(),
     }
 }

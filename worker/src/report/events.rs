@@ -96,6 +96,6 @@ fn shard_of(event: &Event) -> Shard {
         Event::Accepted(claim) => claim.shard(),
         Event::Started(started) => started.claim.shard(),
         Event::Finished(finished) => finished.claim.shard(),
-        Event::Hello(_) | Event::Records { .. } => Shard(0),
+        Event::Hello(_) | Event::Records { .. } | Event::Transfer(_) | Event::Resolved { .. } => Shard(0),
     }
 }

@@ -64,6 +64,9 @@ fn messages<E: Engine>(context: &Context<E>, disk_free_bytes: Option<u64>) -> Ve
         full: context.attempts.waiting_for_space(),
         last_event,
         disk_free_bytes,
+        disk_full: false,
+        evictable: Vec::new(),
+        transfers: false,
     }));
     let to = |shard| context.topology.heartbeats(shard).address();
     (0..Shard::COUNT).map(|shard| Outgoing::new(to(Shard(shard)), body.clone())).collect()

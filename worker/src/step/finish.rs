@@ -96,9 +96,10 @@ fn parked_container(task: &Task, committed: Option<SnapshotId>) -> ParkedContain
 }
 
 fn finished(task: &Task, end: End, output: Offsets) -> Finished {
-    let End { outcome, cached, snapshot, park: parked, usage, .. } = end;
-    let image = task.image.filter(|_| snapshot.is_some() || parked);
-    let result = AttemptResult { outcome, cached, output, snapshot, parked, phases: task.phases, usage, image };
+    let End { outcome, cached, snapshot, snapshot_bytes, park: parked, usage, .. } = end;
+    let image = task.image;
+    let result =
+        AttemptResult { outcome, cached, output, snapshot, snapshot_bytes, parked, phases: task.phases, usage, image };
     Finished { claim: task.attempt.claim.clone(), result }
 }
 

@@ -10,6 +10,7 @@ pub mod evict;
 pub mod exclusive;
 pub mod exec;
 pub mod finish;
+mod image;
 pub mod park;
 pub mod prepare;
 pub mod remove;

@@ -8,12 +8,12 @@ use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::{Fence, InfraStage, Outcome, SnapshotId};
 use tokio::time::Instant;
 
-use super::exclusive;
 use super::park::{self, Taken};
 use super::task::{End, Task, record_phase};
+use super::{exclusive, image};
 use crate::disk::records::AttemptKey;
 use crate::engine::{ContainerName, ContainerSpec, Created, Engine, EngineError, Image};
-use crate::metrics::{IMAGE_PULLS, PARENTS};
+use crate::metrics::PARENTS;
 use crate::state::context::Context;
 use crate::state::handle::{Stop, StopReason};
 
@@ -66,8 +66,8 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
     check_stop(&stop)?;
     exclusive::check_supported(context, &task.job).await?;
     let files = match task.job.base.clone() {
-        Base::Image { reference } => {
-            let Image { id, hash } = pull(context, &reference, &mut stop).await?;
+        Base::Image { reference, pinned } => {
+            let Image { id, hash } = unless_stopped(&mut stop, image::find(context, &reference, pinned)).await??;
             task.image = Some(hash);
             if let Some(id) = find_cached(context, task).await? {
                 return Ok(Prepared::Cached(id));
@@ -100,14 +100,6 @@ async fn find_cached<E: Engine>(context: &Context<E>, task: &Task) -> Result<Opt
 
 async fn snapshot_exists<E: Engine>(context: &Context<E>, id: &SnapshotId) -> Result<bool, End> {
     context.retrying("snapshot_exists", || context.engine.snapshot_exists(id)).await.map_err(infra)
-}
-
-async fn pull<E: Engine>(context: &Context<E>, reference: &str, stop: &mut Stop) -> Result<Image, End> {
-    let pull = context.retrying("ensure_image", || context.engine.ensure_image(reference));
-    let image = unless_stopped(stop, pull).await?;
-    let result = if image.is_ok() { "ok" } else { "failed" };
-    metrics::counter!(IMAGE_PULLS, "result" => result).increment(1);
-    image.map_err(infra)
 }
 
 /// Finds the parent's files: its parked container, else a snapshot under any name that it may have.

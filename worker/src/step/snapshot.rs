@@ -70,7 +70,7 @@ async fn commit_files<E: Engine>(context: &Context<E>, task: &mut Task, end: End
             if let Some(note) = committed.note {
                 task.note(&note).await;
             }
-            End { snapshot: Some(id), ..end }
+            End { snapshot: Some(id), snapshot_bytes: committed.bytes, ..end }
         }
         // Only a checkpoint, which the job did not ask for: the container still has the files.
         Err(error @ (EngineError::DiskFull { .. } | EngineError::ReservedNames { .. }))

@@ -83,6 +83,8 @@ pub(crate) struct End {
     /// It passed without running, because its cache key's snapshot was there.
     pub(crate) cached: bool,
     pub(crate) snapshot: Option<SnapshotId>,
+    /// The size of the snapshot's own layer.
+    pub(crate) snapshot_bytes: Option<u64>,
     /// Its container is to be parked.
     pub(crate) park: bool,
     pub(crate) usage: Option<Usage>,
@@ -93,7 +95,15 @@ pub(crate) struct End {
 impl End {
     /// Nothing runs, and no files are kept.
     pub(crate) fn of(outcome: Outcome) -> Self {
-        Self { outcome, cached: false, snapshot: None, park: false, usage: None, may_still_run: false }
+        Self {
+            outcome,
+            cached: false,
+            snapshot: None,
+            snapshot_bytes: None,
+            park: false,
+            usage: None,
+            may_still_run: false,
+        }
     }
 
     /// The fleet failed, not the user's command.

@@ -169,7 +169,7 @@ impl Fleet {
                 network: Network::None,
                 pool: PoolName::default(),
             },
-            base: Base::Image { reference: "base".to_owned() },
+            base: Base::Image { reference: "base".to_owned(), pinned: None },
             keep: Keep::Nothing,
             dispatched_at_ms: 0,
         }
@@ -249,7 +249,7 @@ impl Fleet {
         loop {
             match self.event().await {
                 Event::Finished(finished) => return finished,
-                Event::Accepted(_) | Event::Started(_) => {}
+                Event::Accepted(_) | Event::Started(_) | Event::Transfer(_) | Event::Resolved { .. } => {}
                 other => panic!("finished was expected, not {other:?}"),
             }
         }

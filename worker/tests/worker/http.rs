@@ -18,7 +18,7 @@ async fn health_readiness_and_metrics_are_served() {
     assert!(matches!(fleet.event().await, Event::Hello(_)));
     fleet.run_job(&fleet.job("a", "true")).await;
 
-    let http = reqwest::Client::builder().no_proxy().build().unwrap();
+    let http = longshore_protocol::http::plain().no_proxy().build().unwrap();
     let page = async |path: &str| {
         let answer = http.get(format!("http://{address}{path}")).send().await.unwrap();
         (answer.status().as_u16(), answer.text().await.unwrap())

@@ -97,7 +97,7 @@ async fn files_in_volumes_are_not_passed_on_and_the_log_says_so_once() {
     let mut fleet = Fleet::new().await;
     fleet.engine.add_image("volumes:latest", &[], &["/volume"]);
     let (worker, _) = fleet.started().await;
-    let base = Base::Image { reference: "volumes:latest".to_owned() };
+    let base = Base::Image { reference: "volumes:latest".to_owned(), pinned: None };
     let parent = live(Job { base, ..fleet.job("parent", "echo x > /volume/f; echo y > /f") });
     let mut last = fleet.run_job(&parent).await;
     let log = fleet.log(&last.claim.clone(), Offsets::default(), last.result.output).await;

@@ -20,4 +20,5 @@ mod parked_adoption;
 mod parking;
 mod real;
 mod reports;
+mod siblings;
 mod steps;

@@ -65,7 +65,7 @@ impl Real {
     }
 
     fn job(&self, step: &str, script: &str) -> Job {
-        let base = Base::Image { reference: "longshore-test/busybox:latest".to_owned() };
+        let base = Base::Image { reference: "longshore-test/busybox:latest".to_owned(), pinned: None };
         Job { base, ..self.fleet.job(step, script) }
     }
 

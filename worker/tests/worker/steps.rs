@@ -152,7 +152,7 @@ async fn a_cache_key_counts_only_for_the_same_image() {
     let (worker, _) = fleet.started().await;
     let id = cache_key();
     let cached = |name: &str, image: &str| {
-        let base = Base::Image { reference: image.to_owned() };
+        let base = Base::Image { reference: image.to_owned(), pinned: None };
         Job { keep: Keep::Cached { id: id.clone() }, base, ..fleet.job(name, "echo ran") }
     };
     let jobs = [cached("a", "one"), cached("b", "another"), cached("c", "one")];
@@ -221,7 +221,7 @@ async fn a_full_disk_at_the_commit_is_infra_and_the_container_is_removed() {
 async fn a_missing_image_is_infra_and_the_log_says_why() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
-    let base = Base::Image { reference: "registry.test/missing".to_owned() };
+    let base = Base::Image { reference: "registry.test/missing".to_owned(), pinned: None };
     let job = Job { base, ..fleet.job("a", "true") };
     let (finished, log) = ends(&mut fleet, &job).await;
     assert!(infra_reason(&finished, InfraStage::Prepare).contains("registry.test/missing"));

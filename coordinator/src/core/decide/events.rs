@@ -51,6 +51,7 @@ impl Core {
             Event::Accepted(claim) => self.on_accepted(sender, claim, now, out),
             Event::Started(started) => self.on_started(sender, started, now, out),
             Event::Finished(finished) => self.on_finished(sender, finished, now, out),
+            Event::Transfer(_) | Event::Resolved { .. } => {}
             Event::Records { records } | Event::Hello(Hello { records, .. }) => {
                 self.on_all_records(sender, records, now, out);
             }
@@ -92,6 +93,7 @@ impl Core {
             slots: heartbeat.slots,
             version: "unknown".to_owned(),
             host: sender.worker.to_string(),
+            transfers: heartbeat.transfers,
             records: Vec::new(),
         })
     }

@@ -62,7 +62,7 @@ impl Core {
 
     /// Anywhere, unless some Engine has its cached files: there it needs not run at all.
     fn place_on_image(&self, pool: &PoolName, cached: Option<&SnapshotId>, image: &str) -> Placement {
-        let base = Base::Image { reference: image.to_owned() };
+        let base = Base::Image { reference: image.to_owned(), pinned: None };
         let name = cached.map(|cached| self.fleet.cached_name(cached, image));
         let mut workers = name.map(|name| self.workers_beside(pool, None, &name)).unwrap_or_default();
         // A worker that takes no steps is no reason to wait, since any other will do.

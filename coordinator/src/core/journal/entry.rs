@@ -249,7 +249,7 @@ pub enum JournaledBase {
 impl From<&Base> for JournaledBase {
     fn from(base: &Base) -> Self {
         match base.clone() {
-            Base::Image { reference } => Self::Image { reference },
+            Base::Image { reference, pinned: _ } => Self::Image { reference },
             Base::Parent { execution, attempt, snapshot, image: _ } => Self::Parent { execution, attempt, snapshot },
         }
     }

@@ -18,11 +18,12 @@ use lapin::{Connection, ConnectionProperties};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls;
 use tokio_rustls::rustls::pki_types::ServerName;
-use tokio_rustls::rustls::{self, ClientConfig, RootCertStore};
 use tokio_util::compat::{Compat, TokioAsyncReadCompatExt as _};
 use tokio_util::either::Either;
+
+use crate::tls::trusting_the_system;
 
 /// A plain stream or an encrypted one.
 pub(super) type Stream = Either<TcpStream, TlsStream<TcpStream>>;
@@ -54,19 +55,6 @@ fn with_hint(error: io::Error) -> io::Error {
         _ => return error,
     };
     io::Error::new(error.kind(), format!("{error}; {hint}"))
-}
-
-/// Reads the system's certificates (or those of `SSL_CERT_FILE`) anew, because they may have been renewed.
-fn trusting_the_system() -> io::Result<ClientConfig> {
-    let found = rustls_native_certs::load_native_certs();
-    let mut roots = RootCertStore::empty();
-    if roots.add_parsable_certificates(found.certs).0 == 0 {
-        let reason = found.errors.first().map(|error| format!(": {error}")).unwrap_or_default();
-        return Err(io::Error::other(format!("found no certificates of authorities on this system{reason}")));
-    }
-    let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
-    let config = config.with_safe_default_protocol_versions().map_err(io::Error::other)?;
-    Ok(config.with_root_certificates(roots).with_no_client_auth())
 }
 
 /// Opens an AMQP connection on such a stream.

@@ -6,14 +6,16 @@
 //! 4. [`direct`] runs a command as the first process of its container;
 //! 5. [`supervised`] runs commands by a supervisor, which is the first process: this is the usual way;
 //! 6. [`namespaces`] keeps network namespaces ready for new containers;
-//! 7. [`snapshots`] commits what steps have written;
+//! 7. [`snapshots`] commits what steps have written, and [`layers`] moves it between Engines;
 //! 8. [`lifecycle`] creates and destroys the containers of steps with all of these, [`setup`] prepares the Engine for a
 //!    worker, and [`traces`] finds what workers have left here.
 
 mod api;
 mod containers;
 mod direct;
+mod engine_layers;
 mod images;
+mod layers;
 mod lifecycle;
 mod namespaces;
 mod parts;

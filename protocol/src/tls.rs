@@ -1,0 +1,34 @@
+//! Whom TLS clients trust.
+
+use std::io;
+use std::sync::Arc;
+
+use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::pki_types::pem::PemObject as _;
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+
+/// Reads the system's certificates (or those of `SSL_CERT_FILE`) anew, because they may have been renewed.
+pub(crate) fn trusting_the_system() -> io::Result<ClientConfig> {
+    trusting_also(&[])
+}
+
+/// The same, with further authorities in PEM.
+pub(crate) fn trusting_also(pem: &[u8]) -> io::Result<ClientConfig> {
+    let mut found = rustls_native_certs::load_native_certs();
+    for certificate in CertificateDer::pem_slice_iter(pem) {
+        found.certs.push(certificate.map_err(io::Error::other)?);
+    }
+    let mut roots = RootCertStore::empty();
+    if roots.add_parsable_certificates(found.certs).0 == 0 {
+        let reason = found.errors.first().map(|error| format!(": {error}")).unwrap_or_default();
+        return Err(io::Error::other(format!("found no certificates of authorities on this system{reason}")));
+    }
+    Ok(trusting(roots))
+}
+
+pub(crate) fn trusting(roots: RootCertStore) -> ClientConfig {
+    let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let config = config.with_safe_default_protocol_versions().expect("ring has the default versions");
+    config.with_root_certificates(roots).with_no_client_auth()
+}

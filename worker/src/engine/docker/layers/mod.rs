@@ -1,0 +1,1 @@
+//! Reads and loads images layer by layer.

@@ -1,0 +1,1 @@
+//! Siblings take turns in one container.
