@@ -36,7 +36,8 @@ busybox_rootfs() {
 busybox_tar() {
     have busybox || die "no busybox: scripts/setup.sh demo installs it"
     busybox_rootfs "$work/root"
-    tar -C "$work/root" --numeric-owner -cf "$work/busybox.tar" .
+    # The same bytes each time, so that all Engines have the same layer, as after a pull.
+    tar -C "$work/root" --numeric-owner --sort=name --mtime="$(command -v busybox)" -cf "$work/busybox.tar" .
 }
 
 # import TAR TAG [CHANGE...]

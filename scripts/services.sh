@@ -11,6 +11,7 @@
 # `up` writes DIR/env, lines of NAME=value. Run twice, it leaves running services alone. It uses a service that
 # LONGSHORE_TEST_AMQP, _POSTGRES, _DOCKER_1, _DOCKER_2 or _REGISTRY names, if that service answers.
 #
+#   --only NAME,...  start these. A third Engine (docker-3) and an S3 server (s3) start only if named here
 #   --while PID      stop everything when the last such process has ended; without it, `down` does
 #   --host-network   the engines use the host's network instead of a network namespace each
 #   --reachable      RabbitMQ listens on all addresses, for users in other network namespaces
@@ -25,6 +26,8 @@ set -euo pipefail
 . "$(dirname "$0")/lib/services/postgres.sh"
 # shellcheck source=scripts/lib/services/docker.sh
 . "$(dirname "$0")/lib/services/docker.sh"
+# shellcheck source=scripts/lib/services/s3.sh
+. "$(dirname "$0")/lib/services/s3.sh"
 # shellcheck source=scripts/lib/services/users.sh
 . "$(dirname "$0")/lib/services/users.sh"
 # shellcheck source=scripts/lib/services/remove.sh
@@ -66,7 +69,7 @@ is_up() {
     local name
     [ -f "$dir/env" ] || return 1
     if in_use; then return 0; fi
-    for name in rabbitmq postgres docker-1 docker-2 registry; do
+    for name in rabbitmq postgres docker-1 docker-2 docker-3 registry s3; do
         [ ! -f "$run/$name.pid" ] || alive "$name" || return 1
     done
 }
@@ -85,7 +88,7 @@ prepare_data() {
 # Ports are chosen once, so that a restarted service keeps its address.
 read_settings() {
     local port
-    [ -f "$run/ports" ] || for port in AMQP DIST EPMD POSTGRES REGISTRY; do
+    [ -f "$run/ports" ] || for port in AMQP DIST EPMD POSTGRES REGISTRY S3; do
         echo "${port}_PORT=$(free_port)"
     done >"$run/ports"
     # shellcheck source=/dev/null
@@ -100,10 +103,12 @@ forget_absent_services() {
     postgres_answers "${LONGSHORE_TEST_POSTGRES:=}" || LONGSHORE_TEST_POSTGRES=''
     docker_answers "${LONGSHORE_TEST_DOCKER_1:=}" || LONGSHORE_TEST_DOCKER_1=''
     docker_answers "${LONGSHORE_TEST_DOCKER_2:=}" || LONGSHORE_TEST_DOCKER_2=''
+    docker_answers "${LONGSHORE_TEST_DOCKER_3:=}" || LONGSHORE_TEST_DOCKER_3=''
     listening "${LONGSHORE_TEST_REGISTRY:=}" || LONGSHORE_TEST_REGISTRY=''
 }
 
-wanted() { [ -z "$only" ] || [[ ,$only, == *,$1,* ]]; }
+named() { [[ ,$only, == *,$1,* ]]; }
+wanted() { [ -z "$only" ] || named "$1"; }
 
 # Starts all services at the same time. The caller checks the result, so `set -e` has no effect in here and in all
 # functions that this calls: they report a service that does not come up with `|| return 1`.
@@ -112,10 +117,14 @@ start_all() {
     local job
     # The registry needs the network namespace of the first engine.
     if [ -z "$HOST_NETWORK$LONGSHORE_TEST_DOCKER_1" ] && wanted docker-1; then netns_make 1; fi
+    # Engines that start at the same time would each make the bridge.
+    if [ "$HOST_NETWORK" ] && wanted docker-2; then host_bridge; fi
     if wanted rabbitmq; then rabbitmq_up & jobs+=($!); fi
     if wanted postgres; then postgres_up & jobs+=($!); fi
     if wanted docker-1; then docker_up_with_images 1 & jobs+=($!); fi
     if wanted docker-2; then docker_up_with_images 2 & jobs+=($!); fi
+    if named docker-3; then docker_up 3 & jobs+=($!); fi
+    if named s3; then s3_up & jobs+=($!); fi
     if wanted registry; then registry_up & jobs+=($!); fi
     for job in "${jobs[@]}"; do wait "$job" || return 1; done
 }
@@ -141,7 +150,7 @@ start_one() {
     case $1 in
         rabbitmq) rabbitmq_start ;;
         postgres) postgres_start ;;
-        docker-[12]) docker_start "${1#docker-}" ;;
+        docker-[123]) docker_start "${1#docker-}" ;;
         registry) registry_start ;;
     esac
     update_pid "$1"
@@ -178,8 +187,8 @@ while [ $# -gt 0 ]; do
         up:--only) only=${2:?names}; shift ;;
         up:--host-network) host_network=1 ;;
         up:--reachable) reachable=1 ;;
-        kill:rabbitmq | kill:postgres | kill:docker-[12] | kill:registry) name=$1 ;;
-        start:rabbitmq | start:postgres | start:docker-[12] | start:registry) name=$1 ;;
+        kill:rabbitmq | kill:postgres | kill:docker-[123] | kill:registry) name=$1 ;;
+        start:rabbitmq | start:postgres | start:docker-[123] | start:registry) name=$1 ;;
         *) usage ;;
     esac
     shift

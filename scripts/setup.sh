@@ -4,13 +4,15 @@
 #   setup.sh demo    an engine, a broker, and what builds a base image
 #   setup.sh test    that, an image registry, prometheus, postgres, pgbouncer, and helm
 #   setup.sh chaos   what demo needs, and postgres
-#   setup.sh bench   what demo needs, Python with venv, and perf
+#   setup.sh fleet   what demo needs, an image registry, and moto as an S3 server
+#   setup.sh bench   what demo needs, an image registry, Python with venv, and perf
 #   setup.sh lint    rustfmt, clippy, shellcheck, cargo-deny
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"
 
 cargo_deny_version=0.20.2
+moto_version=5.2.5
 helm_version=v3.19.0
 # The newest version that Go before 1.21 can build. Debian 12 has such a Go, which cannot download a toolchain.
 helm_version_old_go=v3.11.3
@@ -37,15 +39,15 @@ have bzip2          | bzip2
 have curl           | curl
 END
     if [ "$1" = test ] || [ "$1" = chaos ]; then echo 'have_postgres       | postgresql'; fi
+    if [[ $1 =~ ^(test|fleet|bench)$ ]]; then echo 'have docker-registry| docker-registry'; fi
+    if [ "$1" = fleet ] || [ "$1" = bench ]; then echo 'python_venv         | python3-venv'; fi
     if [ "$1" = test ]; then cat <<'END'
-have docker-registry| docker-registry
 have prometheus     | prometheus
 have pgbouncer      | pgbouncer
 have openssl        | openssl
 END
     fi
     if [ "$1" = bench ]; then cat <<'END'
-python_venv         | python3-venv
 have perf           | linux-perf
 have xargs          | findutils
 END
@@ -167,15 +169,27 @@ install_helm() {
     GOBIN=$cache/bin GOFLAGS=-trimpath go install "helm.sh/helm/v3/cmd/helm@$(helm_for_go)"
 }
 
+# Not moto[server], which brings the dependencies of every other AWS service.
+install_moto() {
+    local venv=$cache/moto-$moto_version
+    if [ "$cache/bin/moto_server" -ef "$venv/bin/moto_server" ]; then return; fi
+    say "installing moto $moto_version from PyPI into $venv"
+    python3 -m venv --clear "$venv"
+    "$venv/bin/pip" install --quiet --disable-pip-version-check --no-compile "moto[s3]==$moto_version" flask flask-cors
+    mkdir -p "$cache/bin"
+    ln -sf "$venv/bin/moto_server" "$cache/bin/moto_server"
+}
+
 # ---- command line -------------------------------------------------------------------
 
 have cargo || die "needs cargo: install Rust first"
 have apt-get || die "needs Debian: it installs with apt-get"
 case ${1:-} in
-    demo | test | bench | chaos)
+    demo | test | bench | chaos | fleet)
         # shellcheck disable=SC2046  # a list of package names
         install_packages $(needs "$1" | missing_packages)
         if [ "$1" = test ]; then install_helm; fi
+        if [ "$1" = fleet ]; then install_moto; fi
         ;;
     lint)
         # shellcheck disable=SC2046

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Removes everything that belongs to the services of a directory, also after a crash.
 
-cgroups() { find /sys/fs/cgroup -depth -type d -path "*/longshore-$id-[12]*" 2>/dev/null || true; }
+cgroups() { find /sys/fs/cgroup -depth -type d -path "*/longshore-$id-[123]*" 2>/dev/null || true; }
 
 # Prints the processes in containers.
 contained() {
@@ -36,7 +36,7 @@ unmount_all() {
 # own.
 remove_shim_sockets() {
     local address
-    for address in "$run"/c[12]/io.containerd.runtime.v2.task/*/*/address; do
+    for address in "$run"/c[123]/io.containerd.runtime.v2.task/*/*/address; do
         [ -f "$address" ] || continue
         rm -f "$(sed 's,^unix://,,' "$address")"
     done
@@ -44,7 +44,7 @@ remove_shim_sockets() {
 
 remove_networks() {
     local n
-    for n in 1 2; do
+    for n in 1 2 3; do
         if [ -e "/run/netns/longshore-$id-$n" ]; then ip netns delete "longshore-$id-$n"; fi
     done
     ip link delete "ls-$id" 2>/dev/null || true
