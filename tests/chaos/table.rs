@@ -1,8 +1,8 @@
 //! What a row cost, whether that is as promised, and the printed table.
 
-use std::any::Any;
 use std::fmt::Write as _;
 
+use longshore_tests::rows::panic_message;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinError;
 
@@ -104,15 +104,6 @@ fn broken_promise(row: &Row, counts: &Counts) -> Option<String> {
     } else {
         None
     }
-}
-
-fn panic_message(panic: JoinError) -> String {
-    let panic: Box<dyn Any + Send> = match panic.try_into_panic() {
-        Ok(panic) => panic,
-        Err(error) => return error.to_string(),
-    };
-    let text = panic.downcast_ref::<String>().cloned();
-    text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_else(|| "a panic".to_owned())
 }
 
 /// The whole table.

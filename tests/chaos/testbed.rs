@@ -20,6 +20,8 @@ pub(crate) struct Testbed {
 /// The network namespace of an Engine.
 pub(crate) struct EngineNetwork {
     pub(crate) namespace: PathBuf,
+    /// The address of the tests' own namespace from there.
+    pub(crate) gateway: String,
     /// RabbitMQ's address from there.
     pub(crate) amqp: String,
 }
@@ -73,7 +75,8 @@ impl Testbed {
     pub(crate) fn engine_network(&self, engine: u8) -> Option<EngineNetwork> {
         let links = self.links.as_ref()?;
         let namespace = PathBuf::from(format!("/run/netns/longshore-{}-{engine}", self.env("LONGSHORE_TEST_MARK")));
-        let amqp = format!("amqp://guest:guest@{links}.{engine}.1:{}", self.amqp_port());
-        Some(EngineNetwork { namespace, amqp })
+        let gateway = format!("{links}.{engine}.1");
+        let amqp = format!("amqp://guest:guest@{gateway}:{}", self.amqp_port());
+        Some(EngineNetwork { namespace, gateway, amqp })
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use longshore_coordinator::core::view::WorkerView;
 use longshore_protocol::RunId;
-use reqwest::RequestBuilder;
+use reqwest::{RequestBuilder, StatusCode};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -49,7 +49,8 @@ impl Fleet {
         self.submit_by_command(file, &["--watch"])
     }
 
-    fn submit_by_command(&self, file: &Path, flags: &[&str]) -> (RunId, Process) {
+    /// Runs `longshore submit FILE FLAGS`.
+    pub fn submit_by_command(&self, file: &Path, flags: &[&str]) -> (RunId, Process) {
         let run = RunId::new();
         let (id, url, file) = (run.to_string(), self.url(""), file.display().to_string());
         let args = [&["submit", "--run-id", &id, "--coordinator", &url, &file], flags].concat();
@@ -60,6 +61,29 @@ impl Fleet {
 
     fn remember(&self, run: RunId) {
         self.runs.lock().expect("no panic while it is held").push(run);
+    }
+
+    /// Hides the runs that the coordinator has deleted from the checker. Returns the others.
+    pub async fn forget_deleted_runs(&self) -> Vec<RunId> {
+        let mut kept = Vec::new();
+        for run in self.runs() {
+            let answer = self.http.get(self.url(&format!("/v1/runs/{run}"))).send().await;
+            if answer.expect("the coordinator answers").status() != StatusCode::NOT_FOUND {
+                kept.push(run);
+            }
+        }
+        self.runs.lock().expect("no panic while it is held").clone_from(&kept);
+        kept
+    }
+
+    /// Runs `longshore ARGS` as a client of this fleet and returns its output. It must succeed.
+    pub async fn cli(&self, args: &[&str]) -> String {
+        let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
+        let env = [("LONGSHORE_COORDINATOR".to_owned(), self.url(""))];
+        let (code, lines) = Process::start_with(&args[0], &args, &env, None).exits().await;
+        let output = lines.join("\n");
+        assert_eq!(code, 0, "longshore {args:?}: {output}");
+        output
     }
 
     /// A run that was submitted before.
@@ -113,7 +137,7 @@ impl Fleet {
 }
 
 /// The body of the answer, which must be a success.
-async fn body_of(request: RequestBuilder) -> String {
+pub async fn body_of(request: RequestBuilder) -> String {
     let response = request.send().await.expect("the server answers");
     let (url, status) = (response.url().clone(), response.status());
     let text = response.text().await.expect("a body");

@@ -7,10 +7,14 @@ use std::sync::OnceLock;
 
 use crate::services;
 
-/// Its path. Builds it first if it is not up to date, with the profile of this test.
+/// Its path. Builds it first if it is not up to date, with the profile of this test. A script that has built it
+/// names it in `LONGSHORE_TEST_BINARY`.
 pub fn longshore() -> &'static Path {
     static BINARY: OnceLock<PathBuf> = OnceLock::new();
     BINARY.get_or_init(|| {
+        if let Some(built) = std::env::var_os("LONGSHORE_TEST_BINARY") {
+            return built.into();
+        }
         let test = std::env::current_exe().expect("a running test has a path");
         // …/target/debug/deps/faults-0123 or …/target/release/longshore-bench: one or two levels up.
         let mut profile_dir = test.parent().expect("a program lies in a directory").to_owned();

@@ -18,6 +18,8 @@ pub struct FleetBuilder {
     amqp: Option<String>,
     lease_secs: Option<u32>,
     coordinators: Option<Endpoints>,
+    coordinator_args: Vec<String>,
+    env: Vec<(String, String)>,
 }
 
 impl FleetBuilder {
@@ -61,6 +63,20 @@ impl FleetBuilder {
         &mut self.workers.last_mut().expect("add a worker first").1
     }
 
+    /// Gives the coordinator more arguments.
+    #[must_use]
+    pub fn coordinator_args(mut self, args: &[&str]) -> Self {
+        self.coordinator_args.extend(args.iter().map(|arg| (*arg).to_owned()));
+        self
+    }
+
+    /// Sets a variable for coordinator and workers.
+    #[must_use]
+    pub fn env(mut self, name: &str, value: &str) -> Self {
+        self.env.push((name.to_owned(), value.to_owned()));
+        self
+    }
+
     /// Uses another broker than the one that all tests share.
     #[must_use]
     pub fn amqp(mut self, address: &str) -> Self {
@@ -87,7 +103,7 @@ impl FleetBuilder {
         let dir = tempfile::tempdir().expect("a directory");
         let workers = self.workers.into_iter().map(|(name, spec)| {
             let state = dir.path().join(&name);
-            (name, Worker { spec, state, metrics: free_address(), process: None })
+            (name, Worker { spec, state, metrics: free_address(), coordinator: None, process: None })
         });
         let workers = workers.collect();
         let (prefix, amqp, address, database) = if let Some(coordinators) = self.coordinators {
@@ -105,6 +121,8 @@ impl FleetBuilder {
             address,
             database,
             coordinator: None,
+            coordinator_args: self.coordinator_args,
+            env: self.env,
             workers,
             http: longshore_protocol::http::plain().no_proxy().build().expect("no TLS to set up"),
             runs: std::sync::Mutex::default(),

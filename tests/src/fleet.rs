@@ -1,5 +1,4 @@
-//! The processes of a fleet: one coordinator and some workers on RabbitMQ, each worker beside one of two Docker
-//! Engines.
+//! The processes of a fleet: one coordinator and some workers on RabbitMQ, each worker beside a Docker Engine.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,6 +13,7 @@ use crate::builder::FleetBuilder;
 use crate::engine::{containers, docker};
 use crate::postgres::Database;
 use crate::process::Process;
+use crate::proxy::Proxy;
 
 /// What a coordinator prints when it takes runs.
 const COORDINATOR_READY: &str = "longshore coordinator: ready";
@@ -33,6 +33,9 @@ pub struct Fleet {
     /// The journal, if the coordinators were started apart from this fleet.
     pub(crate) database: Option<Database>,
     pub(crate) coordinator: Option<Process>,
+    pub(crate) coordinator_args: Vec<String>,
+    /// More variables for coordinator and workers.
+    pub(crate) env: Vec<(String, String)>,
     pub(crate) workers: BTreeMap<String, Worker>,
     pub(crate) http: Client,
     pub(crate) runs: Mutex<Vec<RunId>>,
@@ -44,6 +47,8 @@ pub(crate) struct Worker {
     pub(crate) spec: WorkerSpec,
     pub(crate) state: PathBuf,
     pub(crate) metrics: String,
+    /// How it reaches the coordinator, if not by the fleet's address.
+    pub(crate) coordinator: Option<String>,
     pub(crate) process: Option<Process>,
 }
 
@@ -97,7 +102,13 @@ impl Fleet {
     pub fn spawn_coordinator(&mut self) {
         let state = self.coordinator_state().display().to_string();
         let args = ["coordinator", "--listen", &self.address, "--state", &state].map(str::to_owned);
-        self.coordinator = Some(Process::start("coordinator", &[&args[..], &self.common_args(&self.amqp)].concat()));
+        let args = [&args[..], &self.coordinator_args, &self.common_args(&self.amqp)].concat();
+        self.coordinator = Some(Process::start_with("coordinator", &args, &self.env, None));
+    }
+
+    /// Gives the coordinator more arguments from its next start on.
+    pub fn add_coordinator_args(&mut self, args: &[&str]) {
+        self.coordinator_args.extend(args.iter().map(|arg| (*arg).to_owned()));
     }
 
     /// The coordinator's process, which must be running.
@@ -120,18 +131,19 @@ impl Fleet {
     pub fn spawn_worker(&mut self, name: &str) {
         let worker = &self.workers[name];
         let WorkerSpec { engine, slots, args, namespace, amqp } = &worker.spec;
-        let coordinator = format!("http://{}", self.address);
+        let coordinator = format!("http://{}", worker.coordinator.as_ref().unwrap_or(&self.address));
         let (state, slots) = (worker.state.display().to_string(), slots.to_string());
         let own = ["worker", "--coordinator", &coordinator, "--docker", engine, "--state", &state];
         let own = [&own[..], &["--slots", &slots, "--metrics", &worker.metrics]].concat();
         let own: Vec<String> = own.into_iter().map(str::to_owned).collect();
         let args = [own, args.clone(), self.common_args(amqp.as_ref().unwrap_or(&self.amqp))].concat();
-        let what = format!("worker {name}");
-        let process = match namespace {
-            None => Process::start(&what, &args),
-            Some(namespace) => Process::start_in_namespace(namespace, &what, &args),
-        };
+        let process = Process::start_with(&format!("worker {name}"), &args, &self.env, namespace.as_deref());
         self.member(name).process = Some(process);
+    }
+
+    /// From its next start on, a worker reaches the coordinator's API through this proxy.
+    pub fn route(&mut self, name: &str, proxy: &Proxy) {
+        self.member(name).coordinator = Some(proxy.address().to_owned());
     }
 
     fn common_args(&self, amqp: &str) -> Vec<String> {

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde_json::Value;
 use sqlx::ConnectOptions as _;
-use sqlx::sqlite::SqliteConnectOptions;
+use sqlx::sqlite::{SqliteConnectOptions, SqliteConnection};
 
 use crate::fleet::Fleet;
 
@@ -21,14 +21,19 @@ impl Fleet {
     }
 }
 
-async fn sqlite_entries(state: &Path, run: &str) -> Vec<Value> {
+/// Opens the database in a coordinator's state directory for reading.
+pub async fn open_sqlite(state: &Path) -> SqliteConnection {
     let database = std::fs::read_dir(state)
         .expect("the coordinator's directory")
         .filter_map(|file| Some(file.ok()?.path()))
         .find(|path| path.extension().is_some_and(|extension| extension == "db"))
         .expect("the coordinator's database");
     let options = SqliteConnectOptions::new().filename(&database).read_only(true);
-    let mut connection = options.connect().await.expect("the coordinator's database opens");
+    options.connect().await.expect("the coordinator's database opens")
+}
+
+async fn sqlite_entries(state: &Path, run: &str) -> Vec<Value> {
+    let mut connection = open_sqlite(state).await;
     let rows = sqlx::query_as(ENTRIES_OF_RUN).bind(run).fetch_all(&mut connection).await;
     parse(&rows.expect("the store has a table `journal`"))
 }

@@ -20,6 +20,9 @@
 //! * [`actor`] makes images whose steps can do and see everything;
 //! * [`pair`] runs two coordinators on one [`postgres`] database behind one address ([`leader_proxy`]), [`pgbouncer`] a
 //!   pooler in front of such a database;
+//! * [`proxy`] breaks HTTP requests, [`disk`] fills disks, [`gate`] holds a step until a test is ready;
+//! * [`fan_out`] is a pipeline whose children check the files of their parent;
+//! * [`rows`] is what the suites that print a table share;
 //! * [`store_contract`] is the test suite of every store;
 //! * [`wait`] waits with a limit, [`rng`] draws random choices that a seed repeats, [`ports`] finds free ports.
 
@@ -28,8 +31,11 @@ pub mod api;
 pub mod binary;
 pub mod builder;
 pub mod check;
+pub mod disk;
 pub mod engine;
+pub mod fan_out;
 pub mod fleet;
+pub mod gate;
 pub mod host;
 pub mod journal;
 pub mod leader_proxy;
@@ -40,7 +46,9 @@ pub mod ports;
 pub mod postgres;
 pub mod private_services;
 pub mod process;
+pub mod proxy;
 pub mod rng;
+pub mod rows;
 pub mod run;
 #[path = "../services.rs"]
 pub mod services;

@@ -26,26 +26,27 @@ pub struct Process {
 impl Process {
     /// Starts `longshore ARGS`. `name` is for messages.
     pub fn start(name: &str, args: &[String]) -> Self {
-        Self::spawn(name, Command::new(binary::longshore()), args)
+        Self::start_with(name, args, &[], None)
     }
 
-    /// The same in the network namespace at that path.
-    pub fn start_in_namespace(namespace: &Path, name: &str, args: &[String]) -> Self {
-        // nsenter execs its command, so the process id is longshore's own.
-        let mut command = Command::new("nsenter");
-        command.arg(format!("--net={}", namespace.display())).arg(binary::longshore());
-        Self::spawn(name, command, args)
-    }
-
-    fn spawn(name: &str, mut command: Command, args: &[String]) -> Self {
+    /// The same with more variables, and in the network namespace at that path.
+    pub(crate) fn start_with(name: &str, args: &[String], env: &[(String, String)], namespace: Option<&Path>) -> Self {
+        let mut command = Command::new(binary::longshore());
+        if let Some(namespace) = namespace {
+            // nsenter execs its command, so the process id is longshore's own.
+            command = Command::new("nsenter");
+            command.arg(format!("--net={}", namespace.display())).arg(binary::longshore());
+        }
         // Every flag has an environment variable; only the test's own arguments may count. LONGSHORE_SERVICES stays: if
         // this test is killed, scripts/services.sh finds its processes by that.
         let is_flag = |name: &OsStr| name.as_bytes().starts_with(b"LONGSHORE_") && name != "LONGSHORE_SERVICES";
-        for (name, _) in std::env::vars_os().filter(|(name, _)| is_flag(name)) {
+        // No test may reach the S3 account of whoever runs it.
+        for (name, _) in std::env::vars_os().filter(|(name, _)| is_flag(name) || name.as_bytes().starts_with(b"AWS_")) {
             command.env_remove(name);
         }
         let mut child = command
             .args(args)
+            .envs(env.iter().cloned())
             .env("LONGSHORE_LOG", "info")
             .stdin(Stdio::null())
             .stdout(Stdio::piped())

@@ -101,8 +101,13 @@ impl<'a> Run<'a> {
 
     /// The log of a step's last attempt: both streams, in the order of arrival.
     pub async fn log(&self, step: &str) -> String {
-        match self.step(step).await.attempts.last() {
-            Some(last) => self.fleet.log(self.id, step, last.attempt).await,
+        self.log_of(&self.step(step).await).await
+    }
+
+    /// The same without asking for the whole run again.
+    pub(crate) async fn log_of(&self, step: &StepView) -> String {
+        match step.attempts.last() {
+            Some(last) => self.fleet.log(self.id, step.step.as_str(), last.attempt).await,
             None => String::new(),
         }
     }

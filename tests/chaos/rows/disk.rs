@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::time::Instant;
 
+use longshore_tests::disk::SmallDisk;
 use longshore_tests::private_services::{PrivateServices, import_base_images};
 
-use crate::disk::SmallDisk;
 use crate::scenario::{SHORT_LEASE_SECS, Scenario, WORKERS};
 use crate::table::Counts;
 use crate::testbed::Testbed;

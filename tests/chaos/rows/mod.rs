@@ -7,6 +7,7 @@ mod engine;
 mod leave;
 mod network;
 mod standby;
+mod transfer;
 mod worker;
 
 use futures_util::future::BoxFuture;
@@ -85,6 +86,12 @@ pub(crate) const ROWS: &[Row] = &[
         Box::pin(coordinator::stop(testbed))
     })
     .quick(),
+    row(
+        "kill-in-transfer",
+        "kill -9 of the coordinator during a push, then of the worker that fetches; both started again",
+        Retries::Never,
+        |testbed| Box::pin(transfer::kill(testbed)),
+    ),
     row("kill-leader", "kill -9 of the leader of two coordinators", Retries::Never, |testbed| {
         Box::pin(standby::kill(testbed))
     })

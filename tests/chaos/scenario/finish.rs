@@ -3,14 +3,12 @@
 use std::time::Duration;
 
 use longshore_coordinator::core::view::StepView;
-use longshore_protocol::broker::Broker as _;
-use longshore_protocol::broker::amqp::AmqpBroker;
-use longshore_protocol::topology::Topology;
-use longshore_protocol::{PoolName, RunId, Shard, WorkerId};
+use longshore_protocol::{RunId, WorkerId};
 use longshore_tests::engine::{containers, only_holds_namespace};
+use longshore_tests::rows::delete_queues;
 use longshore_tests::wait::poll;
 
-use super::{LEASE_SECS, Scenario};
+use super::Scenario;
 use crate::load::{self, Load};
 use crate::table::Counts;
 
@@ -29,12 +27,12 @@ impl Scenario {
         }
         self.until_queues_are_empty().await;
         counts.containers_left = self.containers_left().await;
-        let (amqp, ids) = (self.testbed.amqp.clone(), self.ids.clone());
-        let topology = Topology::new(self.fleet.prefix(), Duration::from_secs(LEASE_SECS.into()));
+        let workers = self.fleet.worker_views().await;
+        let prefix = self.fleet.prefix().to_owned();
         self.fleet.check_and_stop().await;
         // A running coordinator would declare its queues again.
         drop(self.coordinators);
-        delete_queues(&amqp, &topology, ids.values()).await;
+        delete_queues(&self.testbed.amqp, &prefix, &workers).await;
         counts
     }
 
@@ -72,16 +70,6 @@ impl Scenario {
         poll(LOOK_EVERY, || async { left() == 0 }).await;
         left()
     }
-}
-
-async fn delete_queues(amqp: &str, topology: &Topology, workers: impl Iterator<Item = &WorkerId>) {
-    let broker = AmqpBroker::new(amqp, "chaos").expect("the rows' broker");
-    let pool = PoolName::default();
-    let of_workers = workers.flat_map(|id| topology.of_worker(id, &pool));
-    for queue in topology.of_coordinator(Shard(0)).into_iter().chain(of_workers) {
-        broker.delete(&queue).await.expect("nobody uses it any more");
-    }
-    broker.close().await;
 }
 
 fn first_difference(expected: &str, found: &str) -> String {

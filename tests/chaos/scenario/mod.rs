@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use longshore_coordinator::core::view::{RunOutcome, RunView, WorkerView};
 use longshore_protocol::{RunId, WorkerId};
 use longshore_tests::pair::CoordinatorPair;
+use longshore_tests::proxy::Proxy;
 use longshore_tests::{Fleet, FleetBuilder};
 
 use crate::load::Load;
@@ -35,6 +36,8 @@ pub(crate) struct Scenario {
     pub(crate) fleet: Fleet,
     /// Its coordinators, if there are two.
     coordinators: Option<CoordinatorPair>,
+    /// Each worker reaches the blob store through one: the coordinator's loopback may be in another namespace.
+    pub(crate) proxies: BTreeMap<&'static str, Proxy>,
     ids: BTreeMap<&'static str, WorkerId>,
     /// Whether the steps of later loads hand files to their children.
     pub(crate) files: bool,
@@ -67,13 +70,20 @@ impl Scenario {
 
     /// The same without a first load.
     pub(crate) async fn start_idle(testbed: Testbed, mut fleet: Fleet) -> Self {
+        let mut proxies = BTreeMap::new();
+        for (name, engine) in WORKERS.into_iter().zip(1..) {
+            let host = testbed.engine_network(engine).map_or_else(|| "127.0.0.1".to_owned(), |network| network.gateway);
+            let proxy = Proxy::start_on(&host, fleet.address()).await;
+            fleet.route(name, &proxy);
+            proxies.insert(name, proxy);
+        }
         fleet.start().await;
         let mut ids = BTreeMap::new();
         for name in WORKERS {
             ids.insert(name, fleet.worker_id(name).await);
         }
         let (loads, evidence) = (Vec::new(), Vec::new());
-        Self { testbed, fleet, coordinators: None, ids, files: true, loads, recovery: None, evidence }
+        Self { testbed, fleet, coordinators: None, proxies, ids, files: true, loads, recovery: None, evidence }
     }
 
     /// Describes a fleet with a worker beside each Engine, in the Engine's network namespace if there is one.

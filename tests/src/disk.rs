@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use longshore_tests::host::run_command;
+use crate::host::run_command;
 
 /// The disk is filled in blocks of this size, so less than a block stays free.
 const BLOCK: [u8; 4096] = [0; 4096];
@@ -14,21 +14,22 @@ const BLOCK: [u8; 4096] = [0; 4096];
 const REFILL_MS: u64 = 20;
 
 /// A file system in memory. It is unmounted when this is dropped.
-pub(crate) struct SmallDisk {
+#[derive(Debug)]
+pub struct SmallDisk {
     at: PathBuf,
 }
 
 impl SmallDisk {
     /// Makes the directory and mounts a file system of this size there.
-    pub(crate) fn mount(dir: &Path, size: &str) -> Self {
+    pub fn mount(dir: &Path, size: &str) -> Self {
         std::fs::create_dir_all(dir).expect("a directory");
         let options = format!("size={size},mode=700");
-        run_command("mount", &["-t", "tmpfs", "-o", &options, "longshore-chaos", &dir.display().to_string()]);
+        run_command("mount", &["-t", "tmpfs", "-o", &options, "longshore-test", &dir.display().to_string()]);
         Self { at: dir.to_owned() }
     }
 
     /// Keeps it full for this long. Returns how many bytes that took.
-    pub(crate) async fn keep_full(&self, secs: u32) -> u64 {
+    pub async fn keep_full(&self, secs: u32) -> u64 {
         let mut bytes = self.fill();
         let mut refill = tokio::time::interval(Duration::from_millis(REFILL_MS));
         for _ in 0..u64::from(secs) * 1000 / REFILL_MS {
@@ -38,7 +39,8 @@ impl SmallDisk {
         bytes
     }
 
-    fn fill(&self) -> u64 {
+    /// Fills it once. Returns how many bytes that took.
+    pub fn fill(&self) -> u64 {
         let mut file = File::options().create(true).append(true).open(self.ballast()).expect("a file");
         let mut bytes = 0;
         loop {
@@ -50,8 +52,25 @@ impl SmallDisk {
         }
     }
 
+    /// Fills it up to this percentage. Call it once.
+    pub fn fill_to(&self, percent: u64) {
+        let missing = self.df("size") * percent / 100 - self.df("used");
+        run_command("fallocate", &["--length", &missing.to_string(), &self.ballast().display().to_string()]);
+    }
+
+    /// How much of it is used, rounded down.
+    pub fn percent_used(&self) -> u64 {
+        self.df("used") * 100 / self.df("size")
+    }
+
+    fn df(&self, column: &str) -> u64 {
+        let table =
+            run_command("df", &["--block-size=1", &format!("--output={column}"), &self.at.display().to_string()]);
+        table.split_whitespace().last().and_then(|bytes| bytes.parse().ok()).expect("a number of bytes")
+    }
+
     /// Whether a write fails now.
-    pub(crate) fn is_full(&self) -> bool {
+    pub fn is_full(&self) -> bool {
         let file = self.at.join("one-more");
         let full = std::fs::write(&file, BLOCK).is_err_and(|error| error.kind() == ErrorKind::StorageFull);
         // The file may exist and be empty.
@@ -60,7 +79,7 @@ impl SmallDisk {
     }
 
     /// Frees the space.
-    pub(crate) fn free(&self) {
+    pub fn free(&self) {
         std::fs::remove_file(self.ballast()).expect("it was filled");
     }
 
