@@ -1,7 +1,7 @@
 # The commands for developers. Each says what it installs first, can be repeated, and leaves nothing running.
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-chaos test-sim test-released bench lint fmt clean-services
+.PHONY: help build demo test test-chaos test-fleet test-sim test-released bench lint fmt clean-services
 
 help: ## this list
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -17,6 +17,9 @@ test: ## all tests, with their own RabbitMQ, Postgres and Docker Engines
 
 test-chaos: ## faults on a real fleet; ROWS=kill-worker,... selects some (`scripts/chaos.sh --list`)
 	@scripts/chaos.sh $(ROWS)
+
+test-fleet: ## snapshots, cache and cleanup on three hosts; ROWS=short or ROWS=fan-out,... (`scripts/test-fleet.sh --list`)
+	@scripts/test-fleet.sh $(ROWS)
 
 test-sim: ## 100,000 random schedules of faults in the simulator; SEED=n shows one
 	@scripts/test-sim.sh $(SEED)

@@ -1,0 +1,65 @@
+#!/usr/bin/env bash
+# Checks on a real fleet that snapshots travel, equal steps run once and disks stay free. Starts RabbitMQ, three Docker
+# Engines, an image registry and an S3 server for this run. Prints a line for each row.
+#
+#   test-fleet.sh [ROW,...]
+#   test-fleet.sh short        the rows that CI runs
+#   test-fleet.sh --list
+#
+# Everything runs in a new network namespace. So Engines and workers reach the registry on one loopback, and nothing
+# reaches another machine.
+set -euo pipefail
+# shellcheck source=scripts/lib/common.sh
+. "$(dirname "$0")/lib/common.sh"
+# shellcheck source=scripts/lib/session.sh
+. "$(dirname "$0")/lib/session.sh"
+cd "$root"
+
+fleet=$target/fleet
+services=$fleet/services
+
+# Prints the path of the suite. With --workspace it reuses what `make test` has compiled.
+build() {
+    cargo build --quiet --locked --workspace --bin longshore --test fleet --message-format json-render-diagnostics |
+        sed -n 's|.*"executable":"\([^"]*/fleet-[0-9a-f]*\)".*|\1|p'
+}
+
+# ---- within the namespace ---------------------------------------------------------------
+
+stop() {
+    "$root/scripts/services.sh" down "$services"
+    rm -rf "$fleet/tmp"
+    if [ "$1" != 0 ]; then say "ended with $1; the services' logs are in $services/log"; fi
+}
+
+# inside SUITE ROWS
+inside() {
+    at_exit stop
+    ip link set lo up
+    # Rows empty and damage the Engines, so these must be this run's own. No proxy can be reached from here.
+    unset "${!LONGSHORE_TEST_@}" {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY
+    say "starting RabbitMQ, three Docker Engines, a registry and an S3 server in $services"
+    "$root/scripts/services.sh" up "$services" --only rabbitmq,docker-1,docker-2,docker-3,registry,s3 \
+        --host-network --while $$ 8>&-
+    load_env "$services/env"
+    # The fleets' state and spools must be on a disk, and /tmp may be in memory.
+    mkdir -p "$fleet/tmp"
+    in_group env RUST_BACKTRACE=0 "TMPDIR=$fleet/tmp" "LONGSHORE_TEST_BINARY=$target/debug/longshore" \
+        "LONGSHORE_FLEET_ROWS=$2" "$1"
+}
+
+# ---- command line -----------------------------------------------------------------------
+
+case ${1:-} in
+    --inside) inside "$2" "$3"; exit ;;
+    --list) suite=$(build); LONGSHORE_FLEET_ROWS=list "$suite"; exit ;;
+    -*) usage ;;
+esac
+
+"$root/scripts/setup.sh" fleet
+mkdir -p "$fleet"
+only_one "$fleet/lock" "make test-fleet"
+suite=$(build)
+# The rest needs root: it creates a namespace and mounts small disks.
+as_root env "PATH=$PATH" "CARGO_TARGET_DIR=$target" \
+    unshare --net "$root/scripts/test-fleet.sh" --inside "$suite" "${1:-all}"

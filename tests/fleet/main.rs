@@ -1,0 +1,61 @@
+//! `make test-fleet`: snapshots travel, equal steps run once, disks stay free.
+//!
+//! Each of the [`rows`] starts a fleet of its own, the [`scenario`], on the services of `scripts/test-fleet.sh`. It sees
+//! what a user sees: the API, the command line, the [`engines`] and the [`files`] on disk. It returns its evidence as one
+//! line, or panics.
+//!
+//! `LONGSHORE_FLEET_ROWS` selects the rows: `all`, `short`, `list`, or names with commas between. Without it, as within
+//! `make test`, none runs.
+
+mod engines;
+mod files;
+mod rows;
+mod scenario;
+
+use std::process::ExitCode;
+use std::time::Instant;
+
+use longshore_tests::rows::panic_message;
+
+use crate::rows::{ROWS, Row};
+
+fn main() -> ExitCode {
+    let Ok(selected) = std::env::var("LONGSHORE_FLEET_ROWS") else {
+        eprintln!("fleet: `make test-fleet` runs these rows");
+        return ExitCode::SUCCESS;
+    };
+    if selected == "list" {
+        for row in ROWS {
+            println!("{:<20} {}{}", row.name, row.what, if row.short { " (short)" } else { "" });
+        }
+        return ExitCode::SUCCESS;
+    }
+    if let Some(unknown) = selected.split(',').find(|word| !ROWS.iter().any(|row| row.is_selected_by(word))) {
+        eprintln!("fleet: there is no row {unknown}; `scripts/test-fleet.sh --list` lists them");
+        return ExitCode::from(2);
+    }
+    run(&ROWS.iter().filter(|row| selected.split(',').any(|word| row.is_selected_by(word))).collect::<Vec<_>>())
+}
+
+fn run(rows: &[&Row]) -> ExitCode {
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let began = Instant::now();
+    let mut failed = Vec::new();
+    for row in rows {
+        println!("{:<20} {}", row.name, row.what);
+        let began = Instant::now();
+        engines::reset_all();
+        // In a task of its own: a panic is the result of this row only.
+        let result = runtime.block_on(runtime.spawn((row.run)()));
+        let verdict = if result.is_ok() { "ok" } else { "FAILED" };
+        failed.extend(result.is_err().then_some(row.name));
+        let text = result.unwrap_or_else(panic_message);
+        println!("  {verdict:<6} {:>4} s      {}", began.elapsed().as_secs(), text.lines().next().unwrap_or_default());
+    }
+    println!("\n{} passed, {} failed, in {} s", rows.len() - failed.len(), failed.len(), began.elapsed().as_secs());
+    if failed.is_empty() {
+        return ExitCode::SUCCESS;
+    }
+    println!("make test-fleet ROWS={}", failed.join(","));
+    ExitCode::FAILURE
+}

@@ -1,0 +1,108 @@
+//! Disks that are full, or nearly.
+
+use longshore_protocol::RunId;
+use longshore_tests::disk::SmallDisk;
+use longshore_tests::fan_out::{FanOut, nothing_ran_twice, starts_by_worker};
+use longshore_tests::proxy::{Direction, Fault};
+
+use crate::engines::{self, SMALL_DISK, SmallEngine, has_image};
+use crate::files;
+use crate::scenario::{MOVE, NOTHING_PARKED, Scenario, hosts, hosts_beside, proxy_for, until};
+
+/// The marks for eviction, in percent. Two of the snapshots must go to get from above one to below the other.
+const HIGH: u64 = 50;
+const LOW: u64 = 45;
+
+/// 4% of a small disk.
+const LARGE: FanOut = FanOut { bytes: 21_000_000, ..FanOut::of(1, 0) };
+
+pub(super) async fn sender() -> String {
+    let (small, [_, two, three]) = (SmallEngine::start(), engines::shared());
+    let fleet = hosts_beside(&[small.address.clone(), two, three], &["default", "default", "gate"], &[]).prepare();
+    let state = SmallDisk::mount(fleet.worker_state("one"), SMALL_DISK);
+    let mut scenario = Scenario::start(fleet, &["one", "three"]).await;
+    let run = scenario.submit(FanOut { gate: Some("gate"), ..FanOut::of(4, 0) }).await;
+    scenario.prepared(run).await;
+    scenario.join(&["two"]).await;
+    small.disk.fill();
+    state.fill();
+    says_it_is_full(&scenario, "one").await;
+    scenario.fleet.run(run).open_gate("gate").await;
+    let view = scenario.passes(run).await;
+    assert!(starts_by_worker(&view).into_keys().eq([&scenario.ids["two"]]), "the full host took work");
+    let why = scenario.why_says(run, "child[n=1]", &["could not push", "space"]).await;
+    small.disk.free();
+    state.free();
+    scenario.finish(format!("the other host ran every child; {why}")).await
+}
+
+pub(super) async fn receiver() -> String {
+    let (small, [one, ..]) = (SmallEngine::start(), engines::shared());
+    let mut fleet = hosts_beside(&[one, small.address.clone()], &["default", "other"], &[]).prepare();
+    let proxy = proxy_for(&mut fleet, "two").await;
+    let scenario = Scenario::start(fleet, &["one", "two"]).await;
+    proxy.plan(Direction::Download, Fault::HoldBody);
+    let run = scenario.submit(MOVE).await;
+    proxy.faults_happen().await;
+    small.disk.fill();
+    proxy.heal();
+    let why = scenario.why_says(run, "child[n=1]", &["could not fetch", "space"]).await;
+    says_it_is_full(&scenario, "two").await;
+    small.disk.free();
+    nothing_ran_twice(&scenario.passes(run).await);
+    scenario.finish(format!("passed once there was room; {why}")).await
+}
+
+pub(super) async fn store() -> String {
+    let fleet = hosts(&["default", "other"], &[]).prepare();
+    let disk = SmallDisk::mount(&files::blob_dir(&fleet), "16m");
+    let scenario = Scenario::start(fleet, &["one", "two"]).await;
+    disk.fill();
+    let run = scenario.submit(MOVE).await;
+    let why = scenario.why_says(run, "child[n=1]", &["could not push"]).await;
+    disk.free();
+    nothing_ran_twice(&scenario.passes(run).await);
+    scenario.finish(format!("passed once there was room; {why}")).await
+}
+
+async fn says_it_is_full(scenario: &Scenario, host: &str) {
+    scenario.until_host(host, "with a full disk", |view| view.disk_full).await;
+    let workers = scenario.fleet.cli(&["workers"]).await;
+    assert!(workers.contains("disk nearly full"), "longshore workers: {workers}");
+}
+
+pub(super) async fn eviction() -> String {
+    let small = SmallEngine::start();
+    let foreign = engines::build_local_image(&small.address);
+    let fleet = hosts_beside(std::slice::from_ref(&small.address), &["default"], NOTHING_PARKED);
+    let fleet = fleet.args(&["--disk-high", &HIGH.to_string(), "--disk-low", &LOW.to_string()]);
+    let scenario = Scenario::start(fleet.prepare(), &["one"]).await;
+    let open = scenario.submit(FanOut { gate: Some("default"), ..FanOut::of(2, 0) }).await;
+    let (_, needed) = scenario.prepared(open).await;
+    let mut cached = Vec::new();
+    for key in ["a", "b", "c", "d"] {
+        cached.push(scenario.prepared(use_cached(&scenario, key).await).await.1);
+    }
+    use_cached(&scenario, "a").await;
+
+    small.disk.fill_to(HIGH + 1);
+    until("the disk is below its low mark", || async { small.disk.percent_used() < LOW }).await;
+    assert!(has_image(&small.address, &needed), "the oldest snapshot is gone, which a run needs");
+    scenario.fleet.run(open).open_gate("gate").await;
+    nothing_ran_twice(&scenario.passes(open).await);
+    let kept: Vec<bool> = cached.iter().map(|snapshot| has_image(&small.address, snapshot)).collect();
+    assert_eq!(kept, [true, false, false, true], "kept of a, b, c, d; a was used last");
+    assert!(has_image(&small.address, &foreign), "an image of somebody else is gone");
+    let evidence = format!("from {}% to {}%: the 2 least recently used went", HIGH + 1, small.disk.percent_used());
+
+    small.disk.free();
+    use_cached(&scenario, "b").await;
+    scenario.finish(format!("{evidence}, a needed one and a foreign image stayed; an evicted key works again")).await
+}
+
+/// Runs a child on the cached files of this key.
+async fn use_cached(scenario: &Scenario, key: &str) -> RunId {
+    let run = scenario.submit(FanOut { keys: &[&format!("cache: {{key: {key}}}")], ..LARGE }).await;
+    scenario.passes(run).await;
+    run
+}

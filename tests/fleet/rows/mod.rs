@@ -1,0 +1,69 @@
+//! The scenarios, one row each.
+
+mod disks;
+mod equal;
+mod killed;
+mod registry;
+mod removed;
+mod retention;
+mod s3;
+mod travel;
+
+use futures_util::future::BoxFuture;
+
+pub(crate) struct Row {
+    pub(crate) name: &'static str,
+    pub(crate) what: &'static str,
+    /// Whether it is part of the short form, which CI runs.
+    pub(crate) short: bool,
+    /// Returns the evidence.
+    pub(crate) run: fn() -> BoxFuture<'static, String>,
+}
+
+/// All rows, in the order in which they run.
+pub(crate) const ROWS: &[Row] = &[
+    row("share", "164 children of 1 s on two hosts of 2 slots", || Box::pin(travel::share())).short(),
+    row("fan-out", "1 → 30 on three hosts, through the blob store", || Box::pin(travel::fan_out())).short(),
+    row("fan-out-registry", "1 → 30 through a registry with a login", || Box::pin(registry::fan_out())).short(),
+    row("fan-out-s3", "1 → 30 and a long log through S3, then gc", || Box::pin(s3::fan_out())).short(),
+    row("base-of-children", "children of an image that one host has", || Box::pin(travel::base_of_children())),
+    row("base-of-roots", "root steps of an image that one host has", || Box::pin(travel::base_of_roots())).short(),
+    row("equal-runs", "two equal runs at once", || Box::pin(equal::at_once())).short(),
+    row("cancel-follower", "the run that follows is cancelled", || Box::pin(equal::cancel_follower())).short(),
+    row("cancel-leader", "the run that executes is cancelled", || Box::pin(equal::cancel_leader())).short(),
+    row("cache-elsewhere", "a cache hit when only other hosts are left", || Box::pin(equal::cache_elsewhere())).short(),
+    row("registry-401", "the registry refuses the workers throughout", || Box::pin(registry::unauthorized())),
+    row("registry-429", "the registry answers 429 with Retry-After", || Box::pin(registry::rate_limit())),
+    row("registry-500", "the registry answers 500", || Box::pin(registry::server_error())),
+    row("registry-cut", "the registry cuts the stream of a layer", || Box::pin(registry::cut())).short(),
+    row("kill-holder", "the only host with the files dies", || Box::pin(killed::holder())).short(),
+    row("kill-sender", "a host dies in the middle of a push", || Box::pin(killed::sender())),
+    row("kill-receiver", "a host dies in the middle of a fetch", || Box::pin(killed::receiver())),
+    row("full-sender", "the disks of the only holder are full", || Box::pin(disks::sender())),
+    row("full-receiver", "an Engine's disk fills during a fetch", || Box::pin(disks::receiver())),
+    row("full-store", "the disk of the blob store is full", || Box::pin(disks::store())),
+    row("eviction", "an Engine's disk passes its high mark", || Box::pin(disks::eviction())).short(),
+    row("remove-layer", "a layer's directory is removed before a start", || Box::pin(removed::layer())),
+    row("remove-sent-layer", "a layer's directory is removed before a push", || Box::pin(removed::sent_layer())),
+    row("remove-blob", "a layer's blob is removed before a fetch", || Box::pin(removed::blob())).short(),
+    row("remove-source", "a source's blob is removed before its step", || Box::pin(removed::source())),
+    row("remove-image", "the only copy of a snapshot is removed", || Box::pin(removed::image())).short(),
+    row("remove-in-use", "a host loses all images while children run", || Box::pin(removed::images_in_use())),
+    row("lost-queues", "a worker never returns", || Box::pin(killed::queues())),
+    row("retention", "disk use after 20 and after 200 runs", || Box::pin(retention::disk_use())),
+];
+
+const fn row(name: &'static str, what: &'static str, run: fn() -> BoxFuture<'static, String>) -> Row {
+    Row { name, what, short: false, run }
+}
+
+impl Row {
+    const fn short(mut self) -> Self {
+        self.short = true;
+        self
+    }
+
+    pub(crate) fn is_selected_by(&self, word: &str) -> bool {
+        word == self.name || word == "all" || (word == "short" && self.short)
+    }
+}

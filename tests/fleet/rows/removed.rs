@@ -1,0 +1,107 @@
+//! Somebody removes a layer, a blob or an image while a run needs it.
+
+use std::path::Path;
+
+use longshore_coordinator::core::view::RunOutcome;
+use longshore_tests::engine::docker;
+use longshore_tests::fan_out::{BUSYBOX, FanOut, nothing_ran_twice, starts_by_worker};
+use longshore_tests::gate::GATE;
+use longshore_tests::proxy::{Direction, Fault};
+use longshore_tests::services;
+
+use crate::files;
+use crate::scenario::{MOVE, NOTHING_PARKED, Scenario, hosts, proxy_for};
+
+pub(super) async fn layer() -> String {
+    is_rebuilt_after(remove_top_layer, "default").await
+}
+
+pub(super) async fn sent_layer() -> String {
+    is_rebuilt_after(remove_top_layer, "other").await
+}
+
+pub(super) async fn image() -> String {
+    is_rebuilt_after(remove_image, "default").await
+}
+
+/// Damages the only copy of a snapshot before children in this pool need it.
+async fn is_rebuilt_after(damage: fn(&str, &str), pool: &str) -> String {
+    let scenario = Scenario::with_pools(&["default", "other"], NOTHING_PARKED).await;
+    let run = scenario.submit(FanOut { pool, gate: Some("other"), ..FanOut::of(4, 0) }).await;
+    let (holder, snapshot) = scenario.prepared(run).await;
+    damage(scenario.fleet.engine_of(holder), &snapshot);
+    scenario.fleet.run(run).open_gate("gate").await;
+    scenario.passes(run).await;
+    let why = scenario.rebuilt_once(run).await;
+    scenario.finish(why).await
+}
+
+pub(super) async fn images_in_use() -> String {
+    let scenario = Scenario::with_pools(&["default"; 2], NOTHING_PARKED).await;
+    let run = scenario.submit(FanOut::of(24, 1)).await;
+    let (holder, snapshot) = scenario.prepared(run).await;
+    scenario.fleet.run(run).until("both hosts work", |view| starts_by_worker(view).len() == 2).await;
+    remove_image(scenario.fleet.engine_of(holder), &snapshot);
+    remove_image(scenario.fleet.engine_of(holder), BUSYBOX);
+    let view = scenario.passes(run).await;
+    assert!(view.steps.iter().all(|step| step.rebuilds.is_empty()), "rebuilt although a host had a copy");
+    let retried = view.steps.iter().find(|step| step.attempts.len() > 1).expect("a child missed the snapshot");
+    let why = scenario.why_says(run, retried.step.as_str(), &["files of its parent"]).await;
+    scenario.finish(format!("no rebuild; {why}")).await
+}
+
+pub(super) async fn blob() -> String {
+    let mut fleet = hosts(&["default", "other"], &[]).prepare();
+    let proxy = proxy_for(&mut fleet, "two").await;
+    let scenario = Scenario::start(fleet, &["one", "two"]).await;
+    proxy.plan(Direction::Download, Fault::HoldRequest);
+    let run = scenario.submit(MOVE).await;
+    proxy.faults_happen().await;
+    remove_largest_blob(&scenario);
+    proxy.heal();
+    nothing_ran_twice(&scenario.passes(run).await);
+    let why = scenario.why_says(run, "child[n=1]", &["could not fetch"]).await;
+    scenario.finish(format!("pushed again; {why}")).await
+}
+
+pub(super) async fn source() -> String {
+    let mut scenario = Scenario::with_pools(&["default"], &[]).await;
+    files::write_source(&scenario.fleet, "source", "only the client had this\n");
+    let pipeline = format!(
+        r"
+name: source
+defaults: {{image: '{BUSYBOX}'}}
+steps:
+  - name: gate
+    run: {GATE}
+  - name: read
+    needs: [gate]
+    sources: [{{path: source, target: /src}}]
+    run: cat /src/text
+"
+    );
+    let run = scenario.fleet.run(scenario.submit_file(&pipeline, &[]).await);
+    remove_largest_blob(&scenario);
+    run.open_gate("gate").await;
+    nothing_ran_twice(&run.settles(RunOutcome::Passed).await);
+    assert_eq!(run.log("read").await, "only the client had this\n");
+    // The step notices nothing, so `why` has nothing to say.
+    scenario.fleet.coordinator().prints("restores a source").await;
+    scenario.finish("the coordinator restored it and logged a warning; the step ran once".to_owned()).await
+}
+
+fn remove_largest_blob(scenario: &Scenario) {
+    let (blob, _) = files::blobs(&scenario.fleet).pop().expect("a blob was uploaded");
+    std::fs::remove_file(blob).expect("it was listed");
+}
+
+fn remove_image(engine: &str, image: &str) {
+    docker(engine, &["image", "rm", "--force", image]);
+}
+
+/// Behind the Engine's back: it still lists the image.
+fn remove_top_layer(engine: &str, image: &str) {
+    let files = docker(engine, &["image", "inspect", "--format", "{{.GraphDriver.Data.UpperDir}}", image]);
+    let layer = Path::new(&files).parent().filter(|layer| layer.starts_with(services::dir()));
+    std::fs::remove_dir_all(layer.expect("a layer of this suite's Engine")).expect("the Engine named it");
+}

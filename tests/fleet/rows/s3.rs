@@ -1,0 +1,74 @@
+//! `coordinator --blobs s3://…`
+
+use longshore_coordinator::core::view::RunOutcome;
+use longshore_protocol::RunId;
+use longshore_tests::api::body_of;
+use longshore_tests::fan_out::BUSYBOX;
+use longshore_tests::services;
+use reqwest::Method;
+
+use super::travel::thirty_on_three_hosts;
+use crate::files;
+use crate::scenario::{HOSTS, Scenario, hosts, until};
+
+/// 5 MiB with 100 digits each: several sealed chunks.
+const LINES: usize = 52_000;
+
+pub(super) async fn fan_out() -> String {
+    bucket(Method::PUT, "").await;
+    let fleet = hosts(&["default"; 3], &[])
+        .coordinator_args(&["--blobs", "s3://longshore/fleet"])
+        .env("AWS_ENDPOINT", &services::env("LONGSHORE_TEST_S3"))
+        .env("AWS_REGION", "us-east-1")
+        // Without keys, the coordinator would ask a cloud's metadata service for some.
+        .env("AWS_ACCESS_KEY_ID", "tester")
+        .env("AWS_SECRET_ACCESS_KEY", "secret");
+    let mut scenario = Scenario::start(fleet.prepare(), &HOSTS).await;
+    let (_, evidence) = thirty_on_three_hosts(&scenario).await;
+    let blobs = objects().await.len();
+    assert!(blobs >= 3 && files::blobs(&scenario.fleet).is_empty(), "the bucket has {:?}", objects().await);
+
+    let long = long_log(&scenario).await;
+    scenario.fleet.cli(&["pin", &long.to_string()]).await;
+    scenario.fleet.kill_coordinator().await;
+    std::fs::remove_dir_all(files::blob_dir(&scenario.fleet)).expect("it has a blob directory");
+    scenario.fleet.add_coordinator_args(&["--keep", "1s", "--keep-uploads", "1s"]);
+    scenario.fleet.start_coordinator().await;
+    scenario.fleet.cli(&["gc"]).await;
+    let log = scenario.fleet.run(long).log("print").await;
+    assert!(log.lines().eq((1..=LINES).map(|n| format!("{n:0100}"))), "the log differs; it has {} bytes", log.len());
+
+    let chunks = objects().await;
+    assert!(chunks.iter().all(|name| name.contains("/logs/")), "gc left blobs: {chunks:?}");
+    scenario.fleet.cli(&["unpin", &long.to_string()]).await;
+    scenario.fleet.cli(&["gc"]).await;
+    until("the bucket is empty", || async { objects().await.is_empty() }).await;
+    assert_eq!(scenario.fleet.forget_deleted_runs().await, []);
+    let (bytes, chunks) = (log.len(), chunks.len());
+    scenario
+        .finish(format!("{evidence}; {bytes} bytes of log read back; gc removed {blobs} blobs, {chunks} chunks"))
+        .await
+}
+
+/// A run whose log is in the bucket.
+async fn long_log(scenario: &Scenario) -> RunId {
+    let pipeline = format!(
+        "name: long\nsteps:\n  - name: print\n    image: {BUSYBOX}\n    run: printf '%0100d\\n' $(seq {LINES})"
+    );
+    let run = scenario.fleet.submit(&pipeline).await;
+    run.settles(RunOutcome::Passed).await;
+    until("chunks are in the bucket", || async { objects().await.iter().any(|name| name.contains("/logs/")) }).await;
+    run.id
+}
+
+/// The names of blobs and chunks. They are in folders below the prefix.
+async fn objects() -> Vec<String> {
+    let listing = bucket(Method::GET, "?list-type=2&prefix=fleet/").await;
+    let names = listing.split("<Key>").filter_map(|rest| Some(rest.split_once("</Key>")?.0));
+    names.filter(|name| name.matches('/').count() > 1).map(str::to_owned).collect()
+}
+
+async fn bucket(method: Method, query: &str) -> String {
+    let client = longshore_protocol::http::plain().no_proxy().build().expect("no TLS to set up");
+    body_of(client.request(method, format!("{}/longshore{query}", services::env("LONGSHORE_TEST_S3")))).await
+}
