@@ -51,7 +51,15 @@ pub(crate) fn files_of(claim: &AttemptId, snapshot: Option<SnapshotId>) -> Base 
 
 pub(crate) fn hello(engine: &str, slots: u32, records: Vec<AttemptRecord>) -> Hello {
     let engine = EngineId::from(engine);
-    Hello { engine, pool: PoolName::default(), slots, version: "0".to_owned(), host: "h".to_owned(), records }
+    Hello {
+        engine,
+        pool: PoolName::default(),
+        slots,
+        version: "0".to_owned(),
+        host: "h".to_owned(),
+        records,
+        transfers: false,
+    }
 }
 
 /// A result without files or output.

@@ -116,6 +116,7 @@ impl SimulatedFleet {
             version: "0".to_owned(),
             host: "h".to_owned(),
             records: Vec::new(),
+            transfers: false,
         };
         self.send(index, Event::Hello(hello));
         self.deliver();
