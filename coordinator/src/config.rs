@@ -8,14 +8,17 @@ use std::time::Duration;
 use metrics_exporter_prometheus::PrometheusHandle;
 
 use crate::api::Tokens;
+use crate::blobs::Bucket;
 use crate::core::CoreConfig;
 use crate::error::CoordinatorError;
+use crate::retention::Retention;
 use crate::shared_dir;
 use crate::store::Store;
+use crate::store::local_cache::LocalCache;
 use crate::store::postgres::{PostgresAddress, PostgresStore};
 use crate::store::sqlite::SqliteStore;
 
-/// The largest packed source directory. Larger ones belong into an image.
+/// The largest packed source directory or layer. Larger ones belong into a registry.
 pub const BLOB_BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
 
 /// With a tick a second, a lease is exact to the second (P8).
@@ -30,6 +33,12 @@ pub struct Config {
     pub state: StateLocation,
     /// Directory of blobs and log chunks.
     pub blob_dir: PathBuf,
+    /// Where they are kept instead.
+    pub bucket: Option<Bucket>,
+    /// What is deleted, and when. `None`: nothing, because other stores share the blob directory.
+    pub retention: Option<Retention>,
+    /// Where cache records are, if not in the store.
+    pub local_cache: Option<LocalCache>,
     /// Largest blob that the API accepts.
     pub blob_bytes_max: u64,
     /// Address of the HTTP API. `None`: it is only called in process.
@@ -54,6 +63,9 @@ impl Config {
             prefix: prefix.into(),
             state,
             blob_dir,
+            bucket: None,
+            retention: None,
+            local_cache: None,
             blob_bytes_max: BLOB_BYTES_MAX,
             listen: None,
             advertise: None,
@@ -82,13 +94,17 @@ pub enum StateLocation {
 }
 
 impl StateLocation {
-    /// Opens the store and migrates its tables. `blob_dir` is where blobs and sealed logs are.
-    pub(crate) async fn open(&self, blob_dir: &Path) -> Result<Arc<dyn Store>, CoordinatorError> {
+    /// Opens the store and migrates its tables. `blob_dir` or `bucket` is where blobs and sealed logs are.
+    pub(crate) async fn open(
+        &self,
+        blob_dir: &Path,
+        bucket: Option<&Bucket>,
+    ) -> Result<Arc<dyn Store>, CoordinatorError> {
         match self {
             Self::Sqlite(file) => Ok(Arc::new(SqliteStore::open(file).await?)),
             Self::Postgres(address) => {
                 let store = PostgresStore::open(address).await?;
-                shared_dir::check(&store, blob_dir).await?;
+                shared_dir::check(&store, blob_dir, bucket).await?;
                 Ok(Arc::new(store))
             }
             Self::Open(store) => Ok(Arc::clone(store)),

@@ -28,6 +28,7 @@ use crate::driver::request::{REQUESTS_MAX, Request};
 use crate::driver::{self, Shared, TermError};
 use crate::error::CoordinatorError;
 use crate::logs::chunks::ChunkFiles;
+use crate::retention::Collector;
 use crate::store::epoch::RENEW;
 
 /// How often a standby tries to take the epoch: six times while it lapses.
@@ -43,6 +44,7 @@ const SERVER_GRACE: Duration = Duration::from_secs(5);
 pub struct Coordinator {
     driver: Shared,
     api: ApiState,
+    collector: Option<Arc<Collector>>,
     commands: mpsc::Receiver<Request>,
     leading: watch::Sender<bool>,
     listener: Option<TcpListener>,
@@ -61,34 +63,44 @@ impl Coordinator {
 
     async fn bind_and_open(config: Config, broker: Arc<dyn Broker>) -> Result<Self, CoordinatorError> {
         let listener = bind(&config).await?;
-        let store = config.state.open(&config.blob_dir).await?;
-        let blobs = Blobs::open(&config.blob_dir, config.blob_bytes_max).await?;
-        let chunks = ChunkFiles::in_blobs(&config.blob_dir);
+        let blobs = Blobs::open(&config.blob_dir, config.bucket.clone(), config.blob_bytes_max).await?;
+        let store = config.state.open(&config.blob_dir, config.bucket.as_ref()).await?;
+        let chunks = ChunkFiles::in_blobs(&config.blob_dir).with_bucket(config.bucket.clone());
         let feed = Arc::new(Feed::default());
         let (command_sender, commands) = mpsc::channel(REQUESTS_MAX);
         let (workers, workers_seen) = watch::channel(Vec::new());
         let (leading, leading_seen) = watch::channel(false);
         let closing = CancellationToken::new();
         let connection = broker.clone();
+        let lease = config.lease();
+        let topology = Topology::new(config.prefix, lease);
+        let Config { core, tick, local_cache, .. } = config;
+        let driver = Shared { broker, topology, store, chunks, local_cache, feed, core, tick, lease, workers };
+        let collector = config.retention.map(|retention| {
+            Arc::new(Collector::new(
+                retention,
+                driver.clone(),
+                blobs.clone(),
+                command_sender.clone(),
+                leading_seen.clone(),
+            ))
+        });
         let live = Live {
             commands: command_sender,
-            feed: Arc::clone(&feed),
+            feed: Arc::clone(&driver.feed),
             workers: workers_seen,
             leading: leading_seen,
             broker_connected: Arc::new(move || connection.connected()),
             forwarder: config.advertise.clone().map(Forwarder::new),
+            collector: collector.clone(),
             closing: closing.clone(),
         };
-        let lease = config.lease();
-        let api = ApiState::new(store.clone(), blobs, chunks.clone())
+        let api = ApiState::new(driver.store.clone(), blobs, driver.chunks.clone())
             .with_live(live)
             .with_tokens(config.tokens)
             .with_metrics(config.metrics);
-        let topology = Topology::new(config.prefix, lease);
-        let (core, tick) = (config.core, config.tick);
-        let driver = Shared { broker, topology, store, chunks, feed, core, tick, lease, workers };
         let holder = config.advertise.unwrap_or_else(|| format!("process {}", std::process::id()));
-        Ok(Self { driver, api, commands, leading, listener, holder, closing })
+        Ok(Self { driver, api, collector, commands, leading, listener, holder, closing })
     }
 
     /// The whole HTTP API, which can also be called in process. Requests that change something wait until this
@@ -118,12 +130,18 @@ impl Coordinator {
         let router = self.router();
         let server = self.listener.take().map(|listener| process::spawn(serve(listener, router, self.closing.clone())));
         let upkeep = process::spawn(drain_metrics(self.api.metrics(), self.closing.clone()));
+        let cleanup = self.collector.take().map(|collector| {
+            process::spawn(self.closing.clone().run_until_cancelled_owned(async move { collector.run().await }))
+        });
         let ended = self.lead_or_stand_by(&shutdown).await;
         self.closing.cancel();
         if let Some(server) = server {
             stop_server(server).await;
         }
         drop(upkeep.await);
+        if let Some(cleanup) = cleanup {
+            drop(cleanup.await);
+        }
         self.driver.store.close().await;
         ended
     }

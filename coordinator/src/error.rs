@@ -50,6 +50,15 @@ pub enum CoordinatorError {
         /// The directory that was given.
         dir: PathBuf,
     },
+    /// The same for a bucket.
+    #[error(
+        "the coordinators of this database keep blobs and sealed logs elsewhere than in {url}; to move them, stop all \
+         coordinators, copy the files there and run `DELETE FROM directory` in the database"
+    )]
+    OtherBucket {
+        /// The bucket that was given.
+        url: String,
+    },
     /// The journal cannot be replayed: a damaged file or a bug. Nothing was changed.
     #[error("{0}")]
     Journal(String),

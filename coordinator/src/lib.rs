@@ -6,7 +6,7 @@
 //! 2. [`core`] decides what to dispatch, retry and settle. It is pure: inputs in, journal entries and effects out;
 //! 3. [`driver`] is the one writer: a batch of inputs → core → one transaction → effects → acks;
 //! 4. [`store`] keeps the journal, the read tables, the outbox and the epoch (P3, P21); [`logs`] every output line
-//!    (P14); [`blobs`] source directories.
+//!    (P14); [`blobs`] source directories and layers; [`retention`] deletes what is old.
 //!
 //! [`coordinator`] is the process that runs the API and the driver. [`why`] explains from the journal why a step is in
 //! its state, and [`replay`] checks the read tables against the journal.
@@ -28,6 +28,7 @@ pub mod metrics;
 mod past;
 pub mod pipeline;
 pub mod replay;
+pub mod retention;
 mod shared_dir;
 pub mod store;
 pub mod why;

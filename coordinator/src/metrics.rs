@@ -35,7 +35,7 @@ pub const METRICS: &[MetricDoc] = &[
     ),
     counter(
         "longshore_steps_cached_total",
-        "Attempts that passed without running, because a snapshot for their cache key existed.",
+        "Attempts that passed without running, with the result of an equal step.",
         &[],
     ),
     histogram(
@@ -153,6 +153,9 @@ pub(crate) fn entry_saved(entry: &Entry) {
                 metrics::histogram!("longshore_phase_seconds", "phase" => phase).record(seconds(ms));
             }
         }
+        Entry::Reused { shared, .. } => {
+            metrics::counter!("longshore_steps_cached_total").increment(u64::from(shared.result.cached))
+        }
         Entry::Submitted { .. }
         | Entry::CancelAsked { .. }
         | Entry::StepCancelAsked { .. }
@@ -166,6 +169,10 @@ pub(crate) fn entry_saved(entry: &Entry) {
         | Entry::Ended { .. }
         | Entry::LogClosed { .. }
         | Entry::SnapshotDropped { .. }
+        | Entry::Transferred { .. }
+        | Entry::ImageResolved { .. }
+        | Entry::Followed { .. }
+        | Entry::Detached { .. }
         | Entry::Released { .. } => {}
     }
 }

@@ -44,6 +44,6 @@ pub async fn past(store_file: &Path, run: RunId, worker: &WorkerId) -> Result<Op
 /// The read-only API over a past run's file: `ls`, `show` and `logs` without a driver.
 pub fn reader(store_file: &Path, blob_dir: &Path) -> Result<axum::Router, StoreError> {
     let store = Arc::new(SqliteStore::open_to_read(store_file)?);
-    let state = ApiState::new(store, Blobs::open_to_read(blob_dir), ChunkFiles::in_blobs(blob_dir));
+    let state = ApiState::new(store, Blobs::without_uploads(blob_dir), ChunkFiles::in_blobs(blob_dir));
     Ok(api::router(state))
 }

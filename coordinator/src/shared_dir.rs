@@ -9,14 +9,19 @@ use tokio::fs::OpenOptions;
 use tokio::io::AsyncWriteExt;
 use uuid::Uuid;
 
+use crate::blobs::Bucket;
 use crate::error::CoordinatorError;
 use crate::store::postgres::PostgresStore;
 
 /// A file in the directory with a random text, which the database stores as well.
 const MARKER: &str = "shared-by";
 
-/// Rejects a directory other than the one that the database's first coordinator used.
-pub(crate) async fn check(store: &PostgresStore, dir: &Path) -> Result<(), CoordinatorError> {
+/// Rejects a directory or bucket other than the one that the database's first coordinator used.
+pub(crate) async fn check(store: &PostgresStore, dir: &Path, bucket: Option<&Bucket>) -> Result<(), CoordinatorError> {
+    if let Some(url) = bucket.map(Bucket::url) {
+        let is_shared = store.shared_marker(url).await? == url;
+        return if is_shared { Ok(()) } else { Err(CoordinatorError::OtherBucket { url: url.to_owned() }) };
+    }
     let marker = marker(dir).await.map_err(|error| CoordinatorError::Directory { dir: dir.to_owned(), error })?;
     if store.shared_marker(&marker).await? == marker {
         return Ok(());

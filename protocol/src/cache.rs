@@ -28,6 +28,9 @@ pub struct Recipe<'a> {
     user: Option<&'a str>,
     /// Blob and target of each source, for a step without a key.
     sources: Vec<(&'a str, &'a str)>,
+    /// The hash of the files that the user named. It replaces the hashes of the sources too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    files: Option<&'a BlobHash>,
 }
 
 impl<'a> Recipe<'a> {
@@ -49,7 +52,17 @@ impl<'a> Recipe<'a> {
             workdir: spec.workdir.as_deref(),
             user: spec.user.as_deref(),
             sources: if key.is_none() { sources.collect() } else { Vec::new() },
+            files: None,
         }
+    }
+
+    /// The same with the hash of the files that `cache.files` names, if it names any.
+    #[must_use]
+    pub fn with_files(mut self, files: Option<&'a BlobHash>) -> Self {
+        if files.is_some() {
+            self.sources.iter_mut().for_each(|(blob, _)| *blob = "");
+        }
+        Self { files, ..self }
     }
 
     /// The hash that names this recipe's snapshots.

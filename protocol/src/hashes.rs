@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::ids::{Fence, InvalidName};
+use crate::ids::{Attempt, ExecutionId, Fence, InvalidName};
 
 /// The blake3 hash of a blob's bytes, 64 hex digits.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
@@ -104,6 +104,13 @@ impl RecipeHash {
         hasher.update(b"longshore recipe 1");
         hasher.update(recipe);
         Self(hasher.finalize().to_hex()[..40].to_owned())
+    }
+
+    /// A hash for one attempt's snapshot of this recipe. Two attempts may write different files, and a name must stand
+    /// for the same files on every host.
+    #[must_use]
+    pub fn of_attempt(&self, execution: ExecutionId, attempt: Attempt) -> Self {
+        Self::of(format!("{self} {execution} {attempt}").as_bytes())
     }
 }
 

@@ -31,7 +31,7 @@ impl Caller {
         (!self.sees_all).then_some(self.tenant.as_str())
     }
 
-    fn sees(&self, run: &RunSummary) -> bool {
+    pub(super) fn sees(&self, run: &RunSummary) -> bool {
         self.only().is_none_or(|tenant| tenant == run.tenant)
     }
 }

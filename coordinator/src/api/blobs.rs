@@ -3,28 +3,47 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::rejection::PathRejection;
-use axum::extract::{Path, State};
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use longshore_protocol::BlobHash;
-use tokio_util::io::ReaderStream;
+use serde::Deserialize;
 
 use super::{ApiError, ApiState};
 
-/// Bytes read at a time. Each read hops to a thread that may wait for the disk, which costs more than a few bytes.
-const READ_BYTES: usize = 256 * 1024;
+#[derive(Debug, Deserialize)]
+pub(super) struct Options {
+    /// The client got other bytes than the name says. If the stored ones are damaged, they are removed first.
+    #[serde(default)]
+    verify: bool,
+}
 
-/// Also answers HEAD, for which axum drops the body.
 pub(super) async fn get(
+    State(state): State<Arc<ApiState>>,
+    hash: Result<Path<BlobHash>, PathRejection>,
+    options: Result<Query<Options>, QueryRejection>,
+) -> Result<Response, ApiError> {
+    let Path(hash) = hash?;
+    if options?.verify {
+        state.blobs.verify(&hash).await?;
+    }
+    let (pieces, bytes) = state.blobs.read(&hash).await?.ok_or(ApiError::NotFound("blob"))?;
+    Ok(answer(bytes, Body::from_stream(pieces)))
+}
+
+/// Whoever asks this skips an upload, so the blob is renewed (P27).
+pub(super) async fn head(
     State(state): State<Arc<ApiState>>,
     hash: Result<Path<BlobHash>, PathRejection>,
 ) -> Result<Response, ApiError> {
     let Path(hash) = hash?;
-    let (file, bytes) = state.blobs.read(&hash).await?.ok_or(ApiError::NotFound("blob"))?;
-    let headers = [(CONTENT_TYPE, "application/octet-stream".to_owned()), (CONTENT_LENGTH, bytes.to_string())];
-    Ok((headers, Body::from_stream(ReaderStream::with_capacity(file, READ_BYTES))).into_response())
+    Ok(answer(state.blobs.renew(&hash).await?.ok_or(ApiError::NotFound("blob"))?, Body::empty()))
+}
+
+fn answer(bytes: u64, body: Body) -> Response {
+    ([(CONTENT_TYPE, "application/octet-stream".to_owned()), (CONTENT_LENGTH, bytes.to_string())], body).into_response()
 }
 
 /// 201 once the blob is on disk, 200 if it was there before, 422 if its content has another hash.

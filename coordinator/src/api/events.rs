@@ -70,14 +70,16 @@ pub(super) async fn follow(
     headers: HeaderMap,
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, ApiError> {
     let Path(run) = run?;
-    state.run_of(&caller, run).await?;
+    let detached = state.run_of(&caller, run).await?.0.detached;
     let wake = Wake::new(&state, run);
-    let mut follower = Follower { store: state.store.clone(), run, wake, seen: 0, next: VecDeque::new(), over: false };
+    let mut follower =
+        Follower { store: state.store.clone(), run, wake, detached, seen: 0, next: VecDeque::new(), over: false };
     if let Some(seen) = last_event_id(&headers)? {
         follower.seen = seen;
     } else {
         let state = state.store.run(run).await?.ok_or(ApiError::NotFound("run"))?;
         follower.seen = state.change;
+        follower.detached = state.view.summary.detached;
         follower.next.push_back((state.change, RunEvent::View { view: state.view }));
     }
     let events = stream::unfold(follower, async |mut follower| {
@@ -98,6 +100,8 @@ struct Follower {
     store: Arc<dyn Store>,
     run: RunId,
     wake: Option<Wake>,
+    /// As the run's last summary has it.
+    detached: bool,
     /// The last change that was read.
     seen: u64,
     next: VecDeque<(u64, RunEvent)>,
@@ -134,12 +138,15 @@ impl Follower {
         for (change, what) in changes {
             self.seen = change;
             let event = match what {
-                Changed::Run(run) => RunEvent::Run { run },
+                Changed::Run(run) => {
+                    self.detached = run.detached;
+                    RunEvent::Run { run }
+                }
                 Changed::Step(step) => RunEvent::Step { step },
             };
             self.next.push_back((change, event));
         }
-        if done {
+        if done || self.detached {
             self.next.push_back((self.seen, RunEvent::End));
             self.over = true;
         }

@@ -83,7 +83,7 @@ pub(super) struct Followed {
 impl Followed {
     async fn is_complete(&self) -> Result<bool, ChunkError> {
         let run = self.selection.run;
-        if self.store.summary(run).await?.is_none_or(|(_, done)| done) {
+        if self.store.summary(run).await?.is_none_or(|(summary, done)| done || summary.detached) {
             return Ok(true);
         }
         let Some(step) = &self.step else { return Ok(false) };

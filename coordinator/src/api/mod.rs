@@ -9,6 +9,7 @@
 //! | `GET /v1/runs/{run}/events` | [`events`]: changes, as SSE with `Last-Event-ID` |
 //! | `GET /v1/runs/{run}/logs` | [`logs`]: raw bytes; SSE, or [`parts`], with `Last-Event-ID` |
 //! | `GET /v1/workers` | [`runs::workers`] |
+//! | `GET /v1/snapshots`, `POST /v1/gc`, `POST /v1/runs/{run}/pin`, `…/unpin` | [`cleanup`] |
 //! | `HEAD`, `GET`, `PUT /v1/blobs/{hash}` | [`blobs`] |
 //! | `GET /healthz`, `/readyz`, `/metrics` | [`health`] |
 //!
@@ -20,6 +21,7 @@
 
 mod auth;
 mod blobs;
+mod cleanup;
 mod error;
 mod events;
 mod forward;
@@ -63,9 +65,13 @@ pub(crate) fn router(state: ApiState) -> Router {
         .route("/v1/runs/{run}/steps/{step}/why", get(steps::why))
         .route("/v1/runs/{run}/events", get(events::follow))
         .route("/v1/runs/{run}/logs", get(logs::logs))
+        .route("/v1/runs/{run}/pin", post(cleanup::pin::<true>))
+        .route("/v1/runs/{run}/unpin", post(cleanup::pin::<false>))
+        .route("/v1/snapshots", get(cleanup::snapshots))
+        .route("/v1/gc", post(cleanup::gc))
         .route("/v1/workers", get(runs::workers))
         // A blob is streamed to disk and has a limit of its own.
-        .route("/v1/blobs/{hash}", get(blobs::get).put(blobs::put).layer(DefaultBodyLimit::disable()))
+        .route("/v1/blobs/{hash}", get(blobs::get).head(blobs::head).put(blobs::put).layer(DefaultBodyLimit::disable()))
         .route("/metrics", get(health::metrics))
         .layer(from_fn_with_state(state.clone(), forward::forward))
         .layer(from_fn_with_state(state.clone(), auth::authenticate))

@@ -1,7 +1,6 @@
 //! What the handlers share, and how they send a command to the leader.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use longshore_protocol::process::watch;
 use metrics_exporter_prometheus::PrometheusHandle;
@@ -12,12 +11,10 @@ use super::{ApiError, Forwarder, Tokens};
 use crate::blobs::Blobs;
 use crate::core::view::WorkerView;
 use crate::driver::feed::Feed;
-use crate::driver::request::Request;
+use crate::driver::request::{Request, ask};
 use crate::logs::chunks::ChunkFiles;
+use crate::retention::Collector;
 use crate::store::Store;
-
-/// How long a write waits for this process to lead. If nobody else leads, that takes milliseconds.
-const LEADER_WAIT: Duration = Duration::from_secs(5);
 
 /// What the handlers share.
 #[derive(Clone)]
@@ -41,6 +38,8 @@ pub(crate) struct Live {
     pub(crate) broker_connected: Arc<dyn Fn() -> bool + Send + Sync>,
     /// `None`: a standby rejects what only the leader can serve.
     pub(crate) forwarder: Option<Forwarder>,
+    /// `None`: this coordinator deletes nothing.
+    pub(crate) collector: Option<Arc<Collector>>,
     /// Cancelled when the process ends. Streams end then, so that the server can.
     pub(crate) closing: CancellationToken,
 }
@@ -86,22 +85,7 @@ impl ApiState {
         command: impl FnOnce(oneshot::Sender<T>) -> Request + Send,
     ) -> Result<T, ApiError> {
         let live = self.live.as_ref().ok_or(ApiError::ReadOnly)?;
-        let mut leading = live.leading.clone();
-        let led = async { leading.wait_for(|leading| *leading).await.is_ok() };
-        if !tokio::time::timeout(LEADER_WAIT, led).await.unwrap_or(false) {
-            return Err(ApiError::NotLeading);
-        }
-        let (reply, answer) = oneshot::channel();
-        let answered = async {
-            live.commands.send(command(reply)).await.ok()?;
-            answer.await.ok()
-        };
-        // Stop waiting when the term ends: otherwise the command would wait for the next term, or for ever.
-        tokio::select! {
-            biased;
-            answer = answered => answer.ok_or(ApiError::NotLeading),
-            _ = leading.wait_for(|leading| !*leading) => Err(ApiError::NotLeading),
-        }
+        ask(&live.commands, live.leading.clone(), command).await.ok_or(ApiError::NotLeading)
     }
 }
 
@@ -120,7 +104,7 @@ mod tests {
     async fn commands_that_no_term_takes_fail_when_the_term_ends() {
         let dir = tempfile::TempDir::new().unwrap();
         let store = SqliteStore::open(&dir.path().join("state.db")).await.unwrap();
-        let blobs = Blobs::open(dir.path(), 0).await.unwrap();
+        let blobs = Blobs::open(dir.path(), None, 0).await.unwrap();
         let (commands, received) = mpsc::channel(1);
         let (leading, leading_seen) = watch::channel(true);
         let live = Live {
@@ -130,6 +114,7 @@ mod tests {
             leading: leading_seen,
             broker_connected: Arc::new(|| true),
             forwarder: None,
+            collector: None,
             closing: CancellationToken::new(),
         };
         let state = ApiState::new(Arc::new(store), blobs, ChunkFiles::in_blobs(dir.path())).with_live(live);

@@ -61,7 +61,7 @@ async fn check_blobs(state: &ApiState, pipeline: &Pipeline) -> Result<(), ApiErr
             // Each blob is looked up once, however many steps use it.
             let found = match sizes.get(hash) {
                 Some(found) => *found,
-                None => *sizes.entry(hash).or_insert(state.blobs.size(hash).await?),
+                None => *sizes.entry(hash).or_insert(state.blobs.renew(hash).await?),
             };
             if let Some(found) = found
                 && found != *bytes
@@ -70,6 +70,9 @@ async fn check_blobs(state: &ApiState, pipeline: &Pipeline) -> Result<(), ApiErr
                 return Err(ApiError::InvalidPipeline(message));
             }
         }
+    }
+    for hash in sizes.keys() {
+        state.blobs.hold(hash).await;
     }
     let missing: Vec<BlobHash> =
         sizes.into_iter().filter(|(_, found)| found.is_none()).map(|(hash, _)| hash.clone()).collect();

@@ -7,8 +7,9 @@ use serde::{Deserialize, Serialize};
 pub use crate::logs::event::{LogEvent, LogLine, Missing, PartialLine};
 
 use crate::core::journal::NotPassed;
-use crate::core::view::{RunSummary, RunView, StepView, WorkerView};
+use crate::core::view::{RunSummary, RunView, SnapshotView, StepView, WorkerView};
 use crate::pipeline::Pipeline;
+use crate::retention::KeptSnapshot;
 
 /// The body of `POST /v1/runs`. Sending it again with the same id and pipeline gets the same answer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -90,4 +91,21 @@ pub struct ErrorDetail {
     pub message: String,
     /// What to do about it, if that is known.
     pub hint: Option<String>,
+}
+
+/// The answer to `GET /v1/snapshots`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct SnapshotList {
+    /// By name.
+    pub snapshots: Vec<ListedSnapshot>,
+}
+
+/// A snapshot in a list.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ListedSnapshot {
+    /// Its name, and where it is.
+    #[serde(flatten)]
+    pub view: SnapshotView,
+    /// The caller's newest run that made or reused it.
+    pub kept_by: Option<KeptSnapshot>,
 }

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use longshore_protocol::broker::Delivery;
 use longshore_protocol::event::AttemptId;
-use tokio::sync::mpsc;
+use longshore_protocol::output::Segment;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::{Interval, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
@@ -46,6 +47,19 @@ pub(super) enum TaskResult {
     QueueLength { queue: JobQueue, dispatched: u64, messages: u32 },
     /// The open end of a log was sealed, or that failed.
     Sealed { claim: AttemptId, chunks: Result<Vec<(ChunkRow, Sealed)>, ChunkError> },
+    /// Some of a log was read for a follower.
+    Copied(LogPiece),
+}
+
+/// The next lines of the log that an attempt follows (P26).
+#[derive(Debug)]
+pub(super) struct LogPiece {
+    pub(super) follower: AttemptId,
+    pub(super) segments: Vec<Segment>,
+    /// Only in the last piece: whether nothing was missing.
+    pub(super) whole: Option<bool>,
+    /// Bounds the pieces in memory.
+    pub(super) _permit: OwnedSemaphorePermit,
 }
 
 /// Everything that the writer takes inputs from.

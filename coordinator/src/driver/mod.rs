@@ -6,7 +6,7 @@
 //! 2. [`inputs`] collects a batch: API [`request`]s, worker [`deliveries`], results of the tasks;
 //! 3. [`writer`] passes each input to the core, saves what follows in one transaction, then publishes and acks;
 //! 4. around it, [`outbox`] publishes messages (P3), [`lease_clock`] sends ticks (P8), [`job_queues`] looks for lost
-//!    jobs (P6), and [`feed`] wakes the streams of the API.
+//!    jobs (P6), [`log_copies`] reads logs for followers (P26), and [`feed`] wakes the streams of the API.
 
 mod deliveries;
 mod error;
@@ -14,6 +14,7 @@ pub(crate) mod feed;
 mod inputs;
 mod job_queues;
 mod lease_clock;
+mod log_copies;
 mod open_steps;
 mod outbox;
 mod recover;
@@ -35,6 +36,7 @@ use crate::core::CoreConfig;
 use crate::core::view::WorkerView;
 use crate::logs::chunks::ChunkFiles;
 use crate::store::Store;
+use crate::store::local_cache::LocalCache;
 use feed::Feed;
 
 pub(crate) use error::TermError;
@@ -50,6 +52,7 @@ pub(crate) struct Shared {
     pub(crate) topology: Topology,
     pub(crate) store: Arc<dyn Store>,
     pub(crate) chunks: ChunkFiles,
+    pub(crate) local_cache: Option<LocalCache>,
     pub(crate) feed: Arc<Feed>,
     pub(crate) core: CoreConfig,
     pub(crate) tick: Duration,

@@ -1,16 +1,23 @@
 //! Requests of the API that only the leader can serve.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
 use longshore_protocol::outcome::CancelledBy;
-use longshore_protocol::{ExecutionId, RunId};
-use tokio::sync::oneshot;
+use longshore_protocol::process::watch;
+use longshore_protocol::{BlobHash, EngineId, ExecutionId, RunId, SnapshotId};
+use tokio::sync::{mpsc, oneshot};
 
 use crate::core::NotRetried;
 use crate::core::journal::NotPassed;
-use crate::core::view::LiveStep;
+use crate::core::view::{LiveStep, SnapshotView};
 use crate::pipeline::{Pipeline, STEPS_MAX};
 
 /// Commands that wait for the next transaction, which takes milliseconds. Further callers wait to send theirs.
 pub(crate) const REQUESTS_MAX: usize = 64;
+
+/// How long a request waits for this process to lead. If nobody else leads, that takes milliseconds.
+const LEADER_WAIT: Duration = Duration::from_secs(5);
 
 /// A request to the leader. It replies once the transaction is saved; if the reply's sender is dropped instead, the
 /// term has ended.
@@ -32,6 +39,16 @@ pub(crate) enum Request {
     Retry { run: RunId, only: Vec<NotPassed>, reply: oneshot::Sender<Result<(), NotRetried>> },
     /// Tell what the core knows of a step beyond the journal.
     LiveStep { run: RunId, execution: ExecutionId, reply: oneshot::Sender<Option<LiveStep>> },
+    /// List the snapshots on the hosts.
+    Snapshots { reply: oneshot::Sender<Vec<SnapshotView>> },
+    /// List the blobs that open runs have pushed.
+    BlobsInUse { reply: oneshot::Sender<BTreeSet<BlobHash>> },
+    /// Pin a run, or unpin it.
+    Pin { run: RunId, pinned: bool, reply: oneshot::Sender<()> },
+    /// Delete a run from the store. `false` if it is in use.
+    Delete { run: RunId, reply: oneshot::Sender<bool> },
+    /// Remove the snapshots of deleted runs from the hosts.
+    RemoveSnapshots { snapshots: Vec<(SnapshotId, EngineId)>, reply: oneshot::Sender<()> },
 }
 
 /// Whether a submitted run is new.
@@ -47,7 +64,13 @@ impl Request {
     pub(super) fn is_abandoned(&self) -> bool {
         match self {
             Self::Submit { reply, .. } => reply.is_closed(),
-            Self::Cancel { reply, .. } | Self::CancelSteps { reply, .. } => reply.is_closed(),
+            Self::Cancel { reply, .. }
+            | Self::CancelSteps { reply, .. }
+            | Self::Pin { reply, .. }
+            | Self::RemoveSnapshots { reply, .. } => reply.is_closed(),
+            Self::Snapshots { reply } => reply.is_closed(),
+            Self::BlobsInUse { reply } => reply.is_closed(),
+            Self::Delete { reply, .. } => reply.is_closed(),
             Self::LiveStep { reply, .. } => reply.is_closed(),
             Self::Retry { reply, .. } => reply.is_closed(),
         }
@@ -57,10 +80,38 @@ impl Request {
     pub(super) fn steps(&self) -> usize {
         match self {
             Self::Submit { pipeline, .. } => pipeline.steps.len().max(1),
-            Self::Cancel { .. } | Self::LiveStep { .. } => 1,
-            // The run's size is not known here, so count the largest.
-            Self::Retry { .. } => STEPS_MAX,
+            Self::Cancel { .. }
+            | Self::LiveStep { .. }
+            | Self::Snapshots { .. }
+            | Self::BlobsInUse { .. }
+            | Self::Pin { .. } => 1,
+            Self::RemoveSnapshots { snapshots, .. } => snapshots.len().max(1),
+            // The run's size is not known here, so count the largest. So no retry follows a deletion in its batch.
+            Self::Retry { .. } | Self::Delete { .. } => STEPS_MAX,
             Self::CancelSteps { steps, .. } => steps.len().max(1),
         }
+    }
+}
+
+/// Sends a request to the driver and waits for its reply. `None` if this process does not lead, or no longer.
+pub(crate) async fn ask<T>(
+    driver: &mpsc::Sender<Request>,
+    mut leading: watch::Receiver<bool>,
+    request: impl FnOnce(oneshot::Sender<T>) -> Request + Send,
+) -> Option<T> {
+    let led = async { leading.wait_for(|leading| *leading).await.is_ok() };
+    if !tokio::time::timeout(LEADER_WAIT, led).await.unwrap_or(false) {
+        return None;
+    }
+    let (reply, answer) = oneshot::channel();
+    let answered = async {
+        driver.send(request(reply)).await.ok()?;
+        answer.await.ok()
+    };
+    // Stop waiting when the term ends: otherwise the request would wait for the next term, or for ever.
+    tokio::select! {
+        biased;
+        answer = answered => answer,
+        _ = leading.wait_for(|leading| !*leading) => None,
     }
 }

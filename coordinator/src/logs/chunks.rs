@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use futures_util::TryStreamExt as _;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::{Offsets, Segment};
 use longshore_protocol::process::blocking;
@@ -11,7 +12,7 @@ use longshore_protocol::{Attempt, ExecutionId, RunId};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::Semaphore;
 
-use crate::blobs::Incoming;
+use crate::blobs::{Bucket, Incoming, unless_missing};
 use crate::store::batch::ChunkRow;
 use crate::store::packed::{Chunk, count, unpack};
 use crate::store::{Store, StoreError};
@@ -23,6 +24,9 @@ pub const CHUNK_BYTES: u64 = 1024 * 1024;
 /// Logs sealed at once. Each holds its open end in memory, and one of the store's connections while it reads. Hundreds
 /// of logs of a fleet may be due at the same time.
 const SEALS_MAX: usize = 2;
+
+/// The folder of all chunks.
+const LOGS: &str = "logs";
 
 /// An order to seal saved lines of one log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,25 +74,33 @@ pub enum ChunkError {
     },
 }
 
-/// The files of the chunks: `logs/RUN/EXECUTION-ATTEMPT-LINE.zst` in the blob directory.
+/// The files of the chunks: `logs/RUN/EXECUTION-ATTEMPT-LINE.zst` in the blob directory or the bucket.
 #[derive(Clone, Debug)]
 pub struct ChunkFiles {
     blob_dir: PathBuf,
+    bucket: Option<Bucket>,
     seals: Arc<Semaphore>,
 }
 
 impl ChunkFiles {
     /// The chunks in a blob directory.
     pub fn in_blobs(dir: &Path) -> Self {
-        Self { blob_dir: dir.to_owned(), seals: Arc::new(Semaphore::new(SEALS_MAX)) }
+        Self { blob_dir: dir.to_owned(), bucket: None, seals: Arc::new(Semaphore::new(SEALS_MAX)) }
     }
 
-    fn file(&self, run: RunId, execution: ExecutionId, attempt: Attempt, first_line: u64) -> PathBuf {
-        self.logs().join(run.to_string()).join(format!("{}-{attempt}-{first_line}.zst", execution.to_hex()))
+    /// Writes new chunks to a bucket, if there is one. Those in the directory are still found.
+    #[must_use]
+    pub fn with_bucket(self, bucket: Option<Bucket>) -> Self {
+        Self { bucket, ..self }
     }
 
-    fn logs(&self) -> PathBuf {
-        self.blob_dir.join("logs")
+    /// Removes the chunks of a run that was deleted.
+    pub async fn remove(&self, run: RunId) -> std::io::Result<()> {
+        if let Some(bucket) = &self.bucket {
+            bucket.remove_folder(&format!("{LOGS}/{run}")).await?;
+        }
+        let dir = self.blob_dir.join(LOGS).join(run.to_string());
+        blocking(move || unless_missing(std::fs::remove_dir_all(dir))).await.map(drop)
     }
 
     /// Seals as many whole chunks as there are; the rest stays open. Chunks count once their rows are saved. After a
@@ -109,8 +121,8 @@ impl ChunkFiles {
             }
             rows_of_chunk.push(&row)?;
             if raw_bytes >= CHUNK_BYTES {
-                let file = self.file(order.claim.run, order.claim.execution, order.claim.attempt, first_line);
-                let bytes = self.write(&file, std::mem::take(&mut rows_of_chunk).finish()?).await?;
+                let name = name(order.claim.run, order.claim.execution, order.claim.attempt, first_line);
+                let bytes = self.write(&name, std::mem::take(&mut rows_of_chunk).finish()?).await?;
                 let chunk = ChunkRow { claim: order.claim.clone(), first_line, lines, before, bytes };
                 chunks.push((chunk, Sealed { after, raw_bytes }));
                 first_line += lines;
@@ -123,14 +135,28 @@ impl ChunkFiles {
 
     /// Writes a file and returns its size once it is on disk, with its name. It gets its name when it is complete,
     /// because a leader that was deposed and does not know it yet may write it again.
-    async fn write(&self, file: &Path, packed: Vec<u8>) -> Result<u64, ChunkError> {
+    async fn write(&self, name: &str, packed: Vec<u8>) -> Result<u64, ChunkError> {
         let written = async {
+            if let Some(bucket) = &self.bucket {
+                return bucket.write(name, &mut packed.as_slice()).await;
+            }
             let (incoming, mut open) = Incoming::create(&self.blob_dir).await?;
             open.write_all(&packed).await?;
-            incoming.place(open, file).await?;
-            Ok(packed.len() as u64)
+            incoming.place(open, &self.blob_dir.join(name)).await
         };
-        written.await.map_err(|error| ChunkError::Io { file: file.to_owned(), error })
+        written.await.map_err(|error| ChunkError::Io { file: self.shown(name), error })?;
+        Ok(packed.len() as u64)
+    }
+
+    /// A chunk's place, for messages.
+    fn shown(&self, name: &str) -> PathBuf {
+        self.bucket.as_ref().map_or(self.blob_dir.as_path(), |bucket| Path::new(bucket.url())).join(name)
+    }
+
+    async fn download(&self, name: &str) -> std::io::Result<Option<Vec<u8>>> {
+        let Some(bucket) = &self.bucket else { return Ok(None) };
+        let Some((pieces, _)) = bucket.read(name).await? else { return Ok(None) };
+        Ok(Some(pieces.try_collect::<Vec<_>>().await?.concat()))
     }
 
     /// The output of a chunk.
@@ -169,13 +195,14 @@ impl ChunkFiles {
         first_line: u64,
         decode: impl FnOnce(Vec<u8>) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, ChunkError> {
-        let file = self.file(run, execution, attempt, first_line);
-        let logs = self.logs();
+        let name = name(run, execution, attempt, first_line);
+        let (file, dir, has_bucket) = (self.shown(&name), self.blob_dir.clone(), self.bucket.is_some());
+        let downloaded = self.download(&name).await.transpose();
         let read = move || {
-            let packed = match std::fs::read(&file) {
+            let packed = match downloaded.unwrap_or_else(|| std::fs::read(dir.join(name))) {
                 Ok(packed) => packed,
                 // If the whole directory is missing, a network share is probably not mounted.
-                Err(error) if error.kind() == ErrorKind::NotFound && logs.is_dir() => {
+                Err(error) if error.kind() == ErrorKind::NotFound && (has_bucket || dir.join(LOGS).is_dir()) => {
                     return Err(ChunkError::Lost { file, why: error.to_string() });
                 }
                 Err(error) => return Err(ChunkError::Io { file, error }),
@@ -185,4 +212,8 @@ impl ChunkFiles {
         // Unpacking takes milliseconds of processor time, so it runs on a thread that no other task waits for.
         blocking(read).await
     }
+}
+
+fn name(run: RunId, execution: ExecutionId, attempt: Attempt, first_line: u64) -> String {
+    format!("{LOGS}/{run}/{}-{attempt}-{first_line}.zst", execution.to_hex())
 }

@@ -70,6 +70,9 @@ const CPUS: std::ops::RangeInclusive<f64> = 0.01..=4096.0;
 /// A cache key is hashed, and shown to people.
 const CACHE_KEY_CHARS_MAX: usize = 512;
 
+/// Each pattern may cost a walk through a directory.
+const CACHE_PATTERNS_MAX: usize = 100;
+
 /// Each source directory is a blob to upload and a call to the Engine.
 const SOURCES_MAX: usize = 100;
 
@@ -338,6 +341,18 @@ pub(super) fn cache_key(key: &str) -> Check {
         1..=CACHE_KEY_CHARS_MAX if !key.contains(char::is_control) => Ok(()),
         _ => Err(format!("the cache key must have 1 to {CACHE_KEY_CHARS_MAX} characters and no line breaks")),
     }
+}
+
+pub(super) fn cache_patterns(count: usize) -> Check {
+    if (1..=CACHE_PATTERNS_MAX).contains(&count) {
+        Ok(())
+    } else {
+        Err(format!("`files` must have 1 to {CACHE_PATTERNS_MAX} patterns"))
+    }
+}
+
+pub(super) fn cache_pattern(pattern: &str) -> Check {
+    plain("a pattern of `files`", pattern)
 }
 
 /// The size of a step's arguments and environment.

@@ -30,12 +30,12 @@ mod validate;
 pub use diagnostic::{Diagnostic, PipelineErrors};
 pub use file::json_schema;
 pub use limits::{FILE_BYTES_MAX, STEPS_MAX};
-pub use model::{Blob, Concurrency, Parent, Pipeline, PlannedStep, SnapshotRule, SourceDir};
+pub use model::{Blob, CacheRule, Concurrency, Parent, Pipeline, PlannedStep, SnapshotRule, SourceDir};
 pub use normalize::{find_name, normalized};
 pub use retry::{Retry, RetryOn};
 pub use select::select_names;
 pub use show::{to_dot, to_text};
-pub use units::duration_text;
+pub use units::{duration_ms, duration_text, size_bytes};
 pub use validate::validate;
 
 use diagnostic::Diagnostics;

@@ -15,6 +15,9 @@ pub struct Pipeline {
     /// How long the run may take after its submission, ms. `None`: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
+    /// Whether cached steps run whatever results exist. Their new results replace those.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_cache: bool,
     /// INVARIANT: in a topological order: a step comes after those it waits for. [`validate`](super::validate) checks
     /// it.
     pub steps: Vec<PlannedStep>,
@@ -43,6 +46,9 @@ pub struct PlannedStep {
     /// the step runs, and on which files. Unique in the pipeline.
     #[serde(default)]
     pub cache_key: Option<String>,
+    /// The rest of its `cache`. `None` if it has none, or only a key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cache: Option<CacheRule>,
     /// When its container is committed.
     #[serde(default)]
     pub snapshot: SnapshotRule,
@@ -58,6 +64,20 @@ pub struct PlannedStep {
     /// Limits how many steps of a group run at the same time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub concurrency: Option<Concurrency>,
+}
+
+/// How a step is cached, beside its [key](PlannedStep::cache_key). The default is `cache: true`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CacheRule {
+    /// How old a result may be, ms. `None`: no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl_ms: Option<u64>,
+    /// Patterns of the submitter's files whose content counts instead of the sources', relative to the pipeline file.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub files: Vec<String>,
+    /// The hash of those files. `None` until the submitter has read them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files_hash: Option<BlobHash>,
 }
 
 /// A concurrency group: limits how many of its steps run at the same time, across all runs of a tenant.
@@ -111,6 +131,11 @@ pub enum SnapshotRule {
 }
 
 impl PlannedStep {
+    /// Whether it takes the result of an equal step.
+    pub fn is_cached(&self) -> bool {
+        self.cache_key.is_some() || self.cache.is_some()
+    }
+
     /// The steps that it waits for: the parent first, then `needs`.
     pub fn waits_for(&self) -> impl Iterator<Item = &StepName> {
         let parent = match &self.parent {

@@ -143,8 +143,8 @@ fn with(step: &PlannedStep) -> String {
     if let Some(concurrency) = &step.concurrency {
         words.push(format!("group {} × {}", concurrency.group, concurrency.max));
     }
-    if let Some(key) = &step.cache_key {
-        words.push(format!("cache {key}"));
+    if step.is_cached() {
+        words.push(cache(step));
     }
     if step.snapshot == SnapshotRule::Always {
         words.push("snapshot always".to_owned());
@@ -191,4 +191,15 @@ pub fn to_dot(pipeline: &Pipeline) -> String {
 
 fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
+}
+
+/// `cache`, `cache deps-1`, `cache by Cargo.lock for 1d`.
+fn cache(step: &PlannedStep) -> String {
+    let mut words = vec!["cache".to_owned()];
+    words.extend(step.cache_key.clone());
+    if let Some(rule) = &step.cache {
+        words.extend((!rule.files.is_empty()).then(|| format!("by {}", rule.files.join(" "))));
+        words.extend(rule.ttl_ms.map(|ttl| format!("for {}", duration_text(ttl))));
+    }
+    words.join(" ")
 }

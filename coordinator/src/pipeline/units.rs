@@ -2,7 +2,7 @@
 //! means.
 
 /// Parses a duration, such as `90s`, `10m`, `1h30m` or `2d`, to milliseconds.
-pub(super) fn duration_ms(text: &str) -> Result<u64, String> {
+pub fn duration_ms(text: &str) -> Result<u64, String> {
     const UNITS: [(char, u64); 4] = [('d', 86_400_000), ('h', 3_600_000), ('m', 60_000), ('s', 1000)];
     let mut total: u64 = 0;
     let mut units = UNITS.iter();
@@ -35,7 +35,7 @@ pub(super) fn duration_ms(text: &str) -> Result<u64, String> {
 }
 
 /// Parses a size, such as `512MiB`, to bytes.
-pub(super) fn size_bytes(text: &str) -> Result<u64, String> {
+pub fn size_bytes(text: &str) -> Result<u64, String> {
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let (number, unit) = text.split_at(digits);
     let shift = match unit {

@@ -85,5 +85,9 @@ fn step(step: &PlannedStep) -> Result<(), String> {
     limits::priority(step.priority)?;
     step.queue_timeout_ms.map_or(Ok(()), limits::queue_timeout_ms)?;
     step.concurrency.as_ref().map_or(Ok(()), limits::concurrency)?;
+    if let Some(cache) = step.cache.as_ref().filter(|cache| !cache.files.is_empty()) {
+        limits::cache_patterns(cache.files.len())?;
+        cache.files.iter().try_for_each(|pattern| limits::cache_pattern(pattern))?;
+    }
     step.cache_key.as_deref().map_or(Ok(()), limits::cache_key)
 }

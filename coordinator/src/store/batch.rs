@@ -1,12 +1,14 @@
 //! The only way to write: everything that follows from a batch of inputs, in one transaction (P3).
 
+use std::collections::BTreeMap;
+
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::topology::Address;
 use longshore_protocol::{RunId, StepName};
 use serde::{Deserialize, Serialize};
 
-use crate::core::journal::{Entry, JobQueue, LogGap, Millis};
+use crate::core::journal::{CacheKey, CacheRecord, Entry, JobQueue, LogGap, Millis};
 use crate::core::view::{RunSummary, StepView};
 
 /// What one transaction writes. The writer assigns all numbers (`seq`, `change`, `id`). A `change` numbers the changes
@@ -31,6 +33,12 @@ pub struct Batch {
     pub log_ends: Vec<LogEnd>,
     /// Chunks whose file is on disk.
     pub chunks: Vec<ChunkRow>,
+    /// Cache records that are new or changed.
+    pub cache: BTreeMap<CacheKey, CacheRecord>,
+    /// Runs that are pinned (`true`) or no longer.
+    pub pins: BTreeMap<RunId, bool>,
+    /// Runs that are deleted, after all of the above: journal entries, views, logs, and the cache records of those logs.
+    pub deleted: Vec<RunId>,
 }
 
 /// A journal entry.

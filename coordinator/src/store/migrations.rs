@@ -10,9 +10,13 @@ pub(super) const SQLITE: &[(&str, &str)] = &[
     ("spine", include_str!("../../migrations/sqlite/0001_spine.sql")),
     ("runs of tenant", include_str!("../../migrations/sqlite/0002_runs_of_tenant.sql")),
     ("epoch of entry", include_str!("../../migrations/sqlite/0003_epoch_of_entry.sql")),
+    ("cache and pins", include_str!("../../migrations/sqlite/0004_cache_and_pins.sql")),
 ];
 
-pub(super) const POSTGRES: &[(&str, &str)] = &[("spine", include_str!("../../migrations/postgres/0001_spine.sql"))];
+pub(super) const POSTGRES: &[(&str, &str)] = &[
+    ("spine", include_str!("../../migrations/postgres/0001_spine.sql")),
+    ("cache and pins", include_str!("../../migrations/postgres/0002_cache_and_pins.sql")),
+];
 
 pub(super) fn migrator(steps: &'static [(&str, &str)]) -> Migrator {
     let migration = |(version, (name, sql)): (i64, &(&'static str, &'static str))| {

@@ -11,6 +11,7 @@
 
 pub mod batch;
 pub mod epoch;
+pub mod local_cache;
 pub mod log_rows;
 mod migrations;
 pub mod packed;
@@ -26,7 +27,7 @@ use futures_util::future::BoxFuture;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, StepName};
 
-use crate::core::journal::{Entry, Millis};
+use crate::core::journal::{CacheKey, CacheRecord, Entry, Millis};
 use crate::core::view::{RunSummary, StepView};
 use batch::{Batch, OutboxRow};
 use log_rows::{RowPlace, Selection, StoredRow};
@@ -140,6 +141,21 @@ pub trait Store: std::fmt::Debug + Send + Sync {
 
     /// The whole journal of one run, for tests and for people.
     fn entries_of(&self, run: RunId) -> Answer<'_, Vec<Entry>>;
+
+    /// The records of those keys that have one, in any order. For the writer, which must not wait for readers.
+    fn cache_records<'a>(&'a self, keys: &'a [CacheKey]) -> Answer<'a, Vec<CacheRecord>>;
+
+    /// The records whose snapshots were pushed.
+    fn pushed_records(&self) -> Answer<'_, Vec<CacheRecord>>;
+
+    /// Whether a log exists and may still grow.
+    fn is_log_open<'a>(&'a self, claim: &'a AttemptId) -> Answer<'a, bool>;
+
+    /// The pinned runs, by id.
+    fn pinned(&self) -> Answer<'_, Vec<RunId>>;
+
+    /// About how many bytes a run's journal entries, views and logs take, its chunks included.
+    fn run_bytes(&self, run: RunId) -> Answer<'_, u64>;
 
     /// How many messages are in the outbox.
     fn outbox_rows(&self) -> Answer<'_, u64>;

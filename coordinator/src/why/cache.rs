@@ -4,11 +4,22 @@ use longshore_protocol::{PoolName, WorkerId};
 
 use super::words::{self, list};
 use crate::core::journal::CacheLook;
+use crate::pipeline::{PlannedStep, duration_text};
 
-/// A sentence about a missed cache key. `look` says which workers were asked; older journals do not have it.
+/// A sentence about a missed cache key. `look` says which workers were asked; there is none if the coordinator
+/// looked for a record.
 pub(super) fn missed(key: &str, look: Option<&CacheLook>, owner: Option<&WorkerId>, pool: &PoolName) -> String {
     let reason = look.map(|look| format!(": {}", reason(look, owner, pool))).unwrap_or_default();
     format!("no snapshot was found for its cache key {key}{reason}")
+}
+
+/// The same for a step that is cached by its content.
+pub(super) fn no_result(step: &PlannedStep) -> String {
+    let rule = step.cache.as_ref();
+    let content = if rule.is_some_and(|rule| !rule.files.is_empty()) { "`files`" } else { "sources" };
+    let age =
+        rule.and_then(|rule| rule.ttl_ms).map(|ttl| format!(" of the last {}", duration_text(ttl))).unwrap_or_default();
+    format!("the cache had no result{age} for the same image, earlier steps, command, environment and {content}")
 }
 
 fn reason(look: &CacheLook, owner: Option<&WorkerId>, pool: &PoolName) -> String {

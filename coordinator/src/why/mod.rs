@@ -3,7 +3,7 @@
 //!
 //! * [`timeline`] reads the run's journal, so a run that is long done is explained like a live one;
 //! * [`ended`] how an attempt ended, and whose retries that uses up; [`cache`] why a cache key was missed; [`settled`] why
-//!   the step has its outcome;
+//!   the step has its outcome; [`shared`] and [`transfer`] what it got from equal steps and other hosts;
 //! * [`now`] adds what only the live core knows: the queue before the step, silent workers, unreachable files;
 //! * [`progress`] how far the other steps of the run are; [`words`] what things are called in a sentence.
 //!
@@ -16,7 +16,9 @@ mod ended;
 mod now;
 mod progress;
 mod settled;
+mod shared;
 mod timeline;
+mod transfer;
 mod words;
 
 use longshore_protocol::{Attempt, Outcome, RunId, StepName};

@@ -7,6 +7,9 @@ use crate::core::view::{LiveStep, Reach, StepPhase, WaitsFor};
 
 /// Sentences about the present; none once the step is settled. Without the live core, only what the journal says.
 pub(super) fn now(timeline: &Timeline<'_>, present: Option<&LiveStep>) -> Vec<String> {
+    if let (StepPhase::Running, Some(origin)) = (timeline.phase(), timeline.follows) {
+        return vec![format!("it waits for the result of {} of run {}", origin.step, origin.run)];
+    }
     let mut now = match timeline.phase() {
         StepPhase::Settled => return Vec::new(),
         StepPhase::Waiting => return waiting(timeline, present).into_iter().collect(),
@@ -56,6 +59,8 @@ fn waits_for_turn(waits: &WaitsFor) -> Option<String> {
             };
             format!("it waits for concurrency group {group}, which runs {limit} at a time: {holders}{before}")
         }
+        WaitsFor::Transfer => "it waits until a host of its pool has fetched the files that it starts from".to_owned(),
+        WaitsFor::Image { reference } => format!("it waits until a worker has found or pulled the image {reference}"),
         WaitsFor::Worker { pool } => no_worker(pool.as_str()),
         WaitsFor::Turn { pool, slots: 0, .. } => format!("no worker of pool {pool} accepts steps now"),
         WaitsFor::Turn { pool, slots, waiting, priority, .. } => {

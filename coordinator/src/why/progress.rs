@@ -44,8 +44,8 @@ impl<'a> RunProgress<'a> {
         let (execution, phase) = match entry {
             Entry::Dispatched { execution, .. } => (execution, StepPhase::Queued),
             Entry::Accepted { execution, .. } => (execution, StepPhase::Preparing),
-            Entry::Started { execution, .. } => (execution, StepPhase::Running),
-            Entry::Ended { execution, .. } => (execution, StepPhase::Waiting),
+            Entry::Started { execution, .. } | Entry::Followed { execution, .. } => (execution, StepPhase::Running),
+            Entry::Ended { execution, .. } | Entry::Reused { execution, .. } => (execution, StepPhase::Waiting),
             Entry::Settled { execution, outcome, .. } => {
                 self.steps.insert(*execution, Progress { phase: StepPhase::Settled, outcome: Some(outcome) });
                 if outcome.is_passed() {
@@ -66,7 +66,10 @@ impl<'a> RunProgress<'a> {
             }
             _ => return,
         };
-        self.steps.entry(*execution).or_insert_with(Progress::none).phase = phase;
+        // P26: a detached attempt goes on after its step is settled.
+        if !self.is_settled(*execution) {
+            self.steps.entry(*execution).or_insert_with(Progress::none).phase = phase;
+        }
     }
 
     pub(super) fn of(&self, execution: ExecutionId) -> Progress<'a> {

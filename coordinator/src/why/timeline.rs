@@ -7,7 +7,7 @@ use longshore_protocol::{Attempt, ExecutionId, Outcome, PoolName, RunId, StepNam
 use super::progress::{Progress, RunProgress};
 use super::words::{self, list, time};
 use super::{About, TimelineEntry, cache, ended};
-use crate::core::journal::{CacheLook, End, Entry, JobQueue, JournaledBase, Millis, NotPassed, RetryCause};
+use crate::core::journal::{CacheLook, End, Entry, JobQueue, JournaledBase, Millis, NotPassed, Origin, RetryCause};
 use crate::core::view::StepPhase;
 use crate::logs::event::Missing;
 use crate::pipeline::{Parent, Pipeline, PlannedStep};
@@ -26,6 +26,9 @@ pub(super) struct Timeline<'a> {
     pub(super) backoff_until: Option<Millis>,
     pub(super) retries: Retries,
     pub(super) cancelled: bool,
+    /// The equal step that its current attempt follows.
+    pub(super) follows: Option<&'a Origin>,
+    no_cache: bool,
 }
 
 /// An attempt that has not ended.
@@ -83,6 +86,8 @@ impl<'a> Timeline<'a> {
             backoff_until: None,
             retries: Retries::default(),
             cancelled: false,
+            follows: None,
+            no_cache: pipeline.no_cache,
         };
         let needed = list(step.waits_for());
         let needed = if needed.is_empty() { "no other step".to_owned() } else { needed };
@@ -136,7 +141,7 @@ impl<'a> Timeline<'a> {
         self.entries.push(TimelineEntry { at_ms, about, attempt: None, charge: None, cause: None, text });
     }
 
-    fn add_of(&mut self, attempt: Attempt, at_ms: Millis, about: About, text: String) {
+    pub(super) fn add_of(&mut self, attempt: Attempt, at_ms: Millis, about: About, text: String) {
         let attempt = Some(attempt);
         self.entries.push(TimelineEntry { at_ms, about, attempt, charge: None, cause: None, text });
     }
@@ -179,7 +184,7 @@ impl<'a> Timeline<'a> {
             {
                 self.follow_own(at, entry);
             }
-            _ => {}
+            _ => self.follow_shared(at, entry),
         }
     }
 
@@ -276,7 +281,10 @@ impl<'a> Timeline<'a> {
             (JournaledBase::Parent { .. } | JournaledBase::Snapshot { .. }, JobQueue::Worker(_)) => {
                 format!(", which has the files of {}", self.parent_name())
             }
-            (JournaledBase::Image { .. }, JobQueue::Worker(_)) => ", which has a snapshot for its cache key".to_owned(),
+            (JournaledBase::Image { .. }, JobQueue::Worker(_)) if cache.is_some() => {
+                ", which has a snapshot for its cache key".to_owned()
+            }
+            (JournaledBase::Image { .. }, JobQueue::Worker(_)) => ", which has its image".to_owned(),
             _ => String::new(),
         };
         let text = format!("attempt {attempt} was put on {}{because}", words::queue(queue));
@@ -284,15 +292,25 @@ impl<'a> Timeline<'a> {
     }
 
     fn ended(&mut self, at: Millis, attempt: Attempt, end: &'a End) {
+        match (end, self.follows) {
+            (End::Gone { reason }, Some(_)) => return self.stopped_following(at, attempt, reason),
+            (End::Withdrawn, Some(_)) => return self.stopped_following(at, attempt, "it was cancelled"),
+            _ => {}
+        }
         let current = self.attempt.take();
         if let End::Finished(AttemptResult { outcome: Outcome::Passed, cached: true, .. }) = end {
             let text = "a snapshot was found for its cache key, so nothing had to run".to_owned();
             return self.add_of(attempt, at, About::Cache, text);
         }
         let (owner, started_at) = current.as_ref().map_or((None, None), |current| (current.owner, current.started_at));
-        if let (End::Finished(_), Some(current), Some(key), Some(_)) = (end, &current, &self.step.cache_key, started_at)
+        if let (End::Finished(_), Some(current), Some(_)) = (end, &current, started_at)
+            && self.step.is_cached()
         {
-            let text = cache::missed(key, current.cache, owner, self.pool());
+            let text = match (&self.step.cache_key, current.cache) {
+                _ if self.no_cache => "it ran because the run was submitted with --no-cache".to_owned(),
+                (Some(key), look) => cache::missed(key, look, owner, self.pool()),
+                (None, _) => cache::no_result(self.step),
+            };
             self.add_of(attempt, at, About::Cache, text);
         }
         let after =
@@ -307,6 +325,11 @@ impl<'a> Timeline<'a> {
         });
     }
 
+    fn stopped_following(&mut self, at: Millis, attempt: Attempt, reason: &str) {
+        self.follows = None;
+        self.add_of(attempt, at, About::Ended, format!("attempt {attempt} got no result: {reason}"));
+    }
+
     fn retried(&mut self, at: Millis, because: RetryCause, not_before: Millis) {
         self.backoff_until = (not_before > at).then_some(not_before);
         let by = match because {
@@ -319,7 +342,7 @@ impl<'a> Timeline<'a> {
                 format!("its `retry` rule retries it (retry {} of {})", self.retries.user, self.step.retry.max)
             }
             RetryCause::Gone => "it is dispatched again".to_owned(),
-            RetryCause::Lineage => "it is dispatched again once the files of its parent are rebuilt".to_owned(),
+            RetryCause::Lineage => "it is dispatched again once a host has the files of its parent".to_owned(),
             RetryCause::HandedBack => "it is dispatched to another worker".to_owned(),
             RetryCause::GoVoid => "it is dispatched again, because the coordinator's go came too late".to_owned(),
         };

@@ -31,6 +31,12 @@ mod parked_containers;
 mod placement;
 mod rebuilds;
 mod snapshots;
+mod transfers;
+
+// Steps that need not run.
+mod cache_records;
+mod followers;
+mod shared_faults;
 
 // Whose turn it is.
 mod concurrency_groups;

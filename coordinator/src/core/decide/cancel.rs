@@ -37,6 +37,11 @@ impl Core {
 
     /// P11: an unclaimed job is withdrawn at once. An owned attempt ends when its owner reports so, or with its lease.
     pub(super) fn cancel_attempt(&mut self, key: AttemptKey, by: CancelledBy, now: Millis, out: &mut Decision) {
+        if self.state.attempt(key).owner.is_some() && self.is_followed(key) {
+            // P26
+            let execution = self.state.step(key.run, key.step).execution;
+            return self.append(Entry::Detached { run: key.run, execution, attempt: key.attempt }, now, out);
+        }
         match self.state.attempt(key).owner.clone() {
             Some(owner) => {
                 let claim = self.state.claim(key);

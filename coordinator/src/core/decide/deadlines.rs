@@ -57,15 +57,15 @@ impl Core {
         if run.queue_deadline(index).is_none_or(|at| now < at) {
             return false;
         }
-        let unclaimed = step.attempts.last().is_some_and(|attempt| attempt.owner.is_none());
+        let key = AttemptKey { run: id, step: index, attempt: step.last() };
+        let unclaimed = || self.state.attempt(self.leader_of(key).unwrap_or(key)).owner.is_none();
         match step.stage {
             Stage::Waiting { .. } => {
                 let (execution, attempt) = (step.execution, step.last().next());
                 let end = End::Expired { reason: self.why_expired(id, index) };
                 self.append(Entry::Ended { run: id, execution, attempt, end }, now, out);
             }
-            Stage::Attempting if unclaimed => {
-                let key = AttemptKey { run: id, step: index, attempt: step.last() };
+            Stage::Attempting if unclaimed() => {
                 let end = End::Expired { reason: self.why_expired(id, index) };
                 self.end_attempt(key, end, now, out);
             }

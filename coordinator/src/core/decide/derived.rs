@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use longshore_protocol::event::AttemptResult;
+use longshore_protocol::event::{AttemptId, AttemptResult};
 use longshore_protocol::{Attempt, ExecutionId, RunId, WorkerId};
 
 use super::fill_queues::group_member;
@@ -68,16 +68,27 @@ impl Core {
             Entry::Retried { run, execution, not_before_ms, .. } => self.retried(*run, execution, *not_before_ms),
             Entry::Settled { run, execution, outcome } => self.settled(*run, execution, outcome.is_passed()),
             Entry::RunSettled { run, .. } => self.run_settled(*run),
-            Entry::LogClosed { run, execution, attempt, .. } => {
-                let key = self.key(*run, execution, *attempt);
-                self.fleet.logs.close(key);
-                self.shown(*run, key.step)
-            }
+            Entry::LogClosed { run, execution, attempt, .. } => self.log_closed(self.key(*run, execution, *attempt)),
             Entry::RebuildStarted { run, rebuild, .. } => self.step_changed(*run, rebuild),
             Entry::Started { run, execution, .. } | Entry::FilesLost { run, execution, .. } => {
                 self.shown(*run, self.state.runs[run].index(execution))
             }
-            Entry::SnapshotDropped { .. } | Entry::Released { .. } => Shown::Nothing,
+            Entry::ImageResolved { run, .. } => {
+                self.use_images(*run);
+                Shown::Nothing
+            }
+            Entry::Followed { run, execution, attempt, log, .. } => {
+                self.followed(self.key(*run, execution, *attempt), log)
+            }
+            Entry::Reused { run, execution, attempt, .. } => {
+                self.stop_following(self.key(*run, execution, *attempt));
+                self.step_changed(*run, execution)
+            }
+            Entry::Detached { run, execution, attempt } => {
+                self.shares.ended((*run, self.key(*run, execution, *attempt).step), at);
+                self.step_changed(*run, execution)
+            }
+            Entry::SnapshotDropped { .. } | Entry::Released { .. } | Entry::Transferred { .. } => Shown::Nothing,
         }
     }
 
@@ -98,6 +109,10 @@ impl Core {
     fn retry_asked(&mut self, run: RunId, steps: &[ExecutionId]) -> Shown {
         let state = &self.state.runs[&run];
         let steps = steps.iter().map(|step| state.index(step)).collect();
+        for step in 0..state.pipeline.steps.len() {
+            self.use_files(run, step);
+        }
+        self.use_images(run);
         self.opened(run, steps)
     }
 
@@ -152,7 +167,50 @@ impl Core {
             self.groups.hold(name, &group_member);
         }
         self.queue_changed(queue);
+        self.lead_equal_steps(key);
         self.shown(key.run, key.step)
+    }
+
+    /// P26: equal steps that wait for their turn can follow this attempt instead.
+    fn lead_equal_steps(&mut self, key: AttemptKey) {
+        self.equal.stop_waiting((key.run, key.step));
+        let run = &self.state.runs[&key.run];
+        let Some(cache_key) = run.cache_key(key.step).filter(|_| run.steps[key.step].rebuild_of.is_none()) else {
+            return;
+        };
+        for (run, step) in self.equal.runs(cache_key, key) {
+            self.leave_lane(run, step);
+            self.changed.insert((run, step));
+        }
+    }
+
+    fn followed(&mut self, key: AttemptKey, leader: &AttemptId) -> Shown {
+        self.stop_waiting(key.run, key.step);
+        self.equal.follow(leader, key);
+        self.shown(key.run, key.step)
+    }
+
+    fn stop_following(&mut self, key: AttemptKey) {
+        if let Some(follows) = &self.state.attempt(key).follows {
+            self.equal.unfollow(&follows.log, key);
+        }
+    }
+
+    fn stop_waiting(&mut self, id: RunId, step: usize) {
+        self.leave_lane(id, step);
+        self.leave_group(id, step);
+        self.equal.stop_waiting((id, step));
+    }
+
+    fn log_closed(&mut self, key: AttemptKey) -> Shown {
+        self.fleet.logs.close(key);
+        self.equal.close(key);
+        let run = &self.state.runs[&key.run];
+        if run.is_detached() {
+            Shown::RunAndSteps(key.run, vec![run.original(key.step)])
+        } else {
+            self.shown(key.run, key.step)
+        }
     }
 
     fn accepted(&mut self, key: AttemptKey, worker: &WorkerId, at: Millis) -> Shown {
@@ -177,9 +235,15 @@ impl Core {
         self.shares.ended((key.run, key.step), at);
         let run = &self.state.runs[&key.run];
         self.ready.refunded(&run.planned(key.step).spec.pool, &run.tenant, key.run);
-        self.leave_lane(key.run, key.step);
-        self.leave_group(key.run, key.step);
+        self.stop_waiting(key.run, key.step);
+        self.stop_following(key);
         let attempt = self.state.attempt(key);
+        if !attempt.result().is_some_and(|result| result.outcome.is_passed()) {
+            self.equal.close(key);
+        }
+        if let (Some(accepted), Some(demand)) = (attempt.accepted_at, self.demand_key(key.run, key.step)) {
+            self.demands.sibling_ended(demand, at.saturating_sub(accepted), at);
+        }
         let (queue, owner) = (attempt.queue.clone(), attempt.owner.clone());
         if let Some(queue) = queue {
             self.queue_changed(&queue);
@@ -200,6 +264,10 @@ impl Core {
 
     fn run_settled(&mut self, run: RunId) -> Shown {
         self.shares.forget(run);
+        self.fleet.transfers.forget(run);
+        for name in self.state.runs[&run].images.keys() {
+            self.resolving.remove(&(run, name.clone()));
+        }
         if let Some(at) = self.state.runs[&run].deadline() {
             self.deadlines.remove(&(at, run));
         }
@@ -208,8 +276,8 @@ impl Core {
 
     fn settled(&mut self, id: RunId, execution: &ExecutionId, passed: bool) -> Shown {
         let step = self.state.runs[&id].index(execution);
-        self.leave_lane(id, step);
-        self.leave_group(id, step);
+        self.stop_waiting(id, step);
+        self.use_files(id, self.state.runs[&id].original(step));
         let run = &self.state.runs[&id];
         if let Some(of) = run.steps[step].rebuild_of {
             // P20: either the files are back, or they cannot be rebuilt.

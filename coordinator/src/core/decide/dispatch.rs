@@ -60,7 +60,7 @@ impl Core {
         /// Enough to recognise the fleet by; a journal entry is no list of workers.
         const NAMED: usize = 8;
         let planned = run.planned(index);
-        let cached = planned.cached.as_deref()?;
+        let cached = &run.local_cache_name(index)?;
         let parents_image = run.parent(index).and_then(|parent| run.available_files(parent)?.image);
         let name = match (&planned.image, parents_image) {
             (Some(reference), _) => self.fleet.cached_name(cached, reference),
@@ -86,8 +86,11 @@ impl Core {
 fn keep_of(run: &Run, index: usize) -> Keep {
     let of = run.original(index);
     let planned = run.planned(index);
-    match (&planned.cached, planned.snapshot) {
-        (Some(id), _) => Keep::Cached { id: (**id).clone() },
+    // P25: the record of a test, or of a row of an evaluation, needs no files.
+    let only_result = run.graph.children[of] == 0 && !planned.has_cache_key && run.cache_key(index).is_some();
+    match (run.cached_name(index, run.steps[index].last().next()), planned.snapshot) {
+        (Some(_), SnapshotRule::Auto) if only_result => Keep::Nothing,
+        (Some(id), _) => Keep::Cached { id },
         (None, SnapshotRule::Always) => Keep::Always,
         (None, SnapshotRule::Auto) => match run.steps[of].children {
             0 => Keep::Nothing,

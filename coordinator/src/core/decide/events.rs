@@ -51,7 +51,10 @@ impl Core {
             Event::Accepted(claim) => self.on_accepted(sender, claim, now, out),
             Event::Started(started) => self.on_started(sender, started, now, out),
             Event::Finished(finished) => self.on_finished(sender, finished, now, out),
-            Event::Transfer(_) | Event::Resolved { .. } => {}
+            Event::Transfer(transfer) => self.on_transfer(sender.worker, transfer, now, out),
+            Event::Resolved { run, reference, image } => {
+                self.on_resolved(sender.worker, (*run, reference), *image, now, out)
+            }
             Event::Records { records } | Event::Hello(Hello { records, .. }) => {
                 self.on_all_records(sender, records, now, out);
             }
@@ -82,6 +85,7 @@ impl Core {
         self.append_heard(sender, now, out);
         self.on_all_records(sender, records, now, out);
         self.tell_stored_again(worker, out);
+        self.end_transfers(worker, "the worker was restarted", now, out);
     }
 
     fn hello_from_heartbeat(&self, sender: Sender) -> Option<Hello> {
@@ -212,7 +216,7 @@ impl Core {
         };
         if let Some(finished) = finished {
             self.end_finished(key, &finished.result, now, out);
-        } else if let Some(by) = self.state.runs[&key.run].cancelled_by(key.step) {
+        } else if let Some(by) = self.attempt_cancelled_by(key) {
             // Said before, but a restarted worker has forgotten it.
             Self::reply(sender, Control::Cancel { claim: claim.clone(), by }, out);
         } else if record.phase == Phase::Preparing {
@@ -253,7 +257,7 @@ impl Core {
         let run = &self.state.runs[&key.run];
         let needed = run.steps[run.original(key.step)].children > 0;
         let fault = match &result.outcome {
-            Outcome::Cancelled { .. } if run.cancelled_by(key.step).is_none() => {
+            Outcome::Cancelled { .. } if run.cancelled_by(key.step).is_none() && !self.state.attempt(key).detached => {
                 Some((InfraStage::Exec, "its worker cancelled it without being asked"))
             }
             Outcome::Skipped { .. } => Some((InfraStage::Exec, "its worker skipped it")),

@@ -18,7 +18,7 @@ impl Core {
     /// Lets the owner start an exclusive attempt that it just said it has. Renews the owner's lease, counted from when it sent
     /// this message.
     pub(super) fn send_go(&mut self, sender: Sender, key: AttemptKey, out: &mut Decision) {
-        let cancelled = self.state.runs[&key.run].cancelled_by(key.step).is_some();
+        let cancelled = self.attempt_cancelled_by(key).is_some();
         if !self.is_exclusive(key) || cancelled || self.state.attempt(key).started_at.is_some() {
             return;
         }

@@ -15,6 +15,14 @@ impl Core {
         if self.ready.lane_of(id, index).is_some() {
             return;
         }
+        self.demands.remove((id, index));
+        // P26: no step has two attempts that run. It is looked at again when the detached one has ended.
+        if self.waits_for_image(id, index, out)
+            || self.tries_cache(id, index, now, out)
+            || self.state.step(id, index).runs_detached()
+        {
+            return self.leave_group(id, index);
+        }
         let Some(lane) = self.lane(id, index, now, out) else { return self.leave_group(id, index) };
         let run = &self.state.runs[&id];
         if let Some((name, group_member)) = group_member(run, id, index)
@@ -25,6 +33,9 @@ impl Core {
         let step = ready_step(run, id, index);
         let weight = self.config.weight(&run.tenant);
         self.shares.waits(lane.pool(), &step.tenant, weight, id);
+        if let Lane::Engine(_, engine) = &lane {
+            self.add_demand(id, index, Some(engine.clone()), now);
+        }
         self.ready.put(lane, &step);
     }
 
@@ -91,7 +102,7 @@ impl Core {
         self.shares.less_is_queued(pool, &step.tenant, step.run)
     }
 
-    fn has_free_slot(&self, lane: &Lane) -> bool {
+    pub(super) fn has_free_slot(&self, lane: &Lane) -> bool {
         let free = |worker: &WorkerId| self.slots.of_worker(worker).is_some_and(|slots| slots.free() > slots.queued);
         match lane {
             Lane::Pool(pool) => self.slots.of_pool(pool).spare > 0,
@@ -103,6 +114,14 @@ impl Core {
     fn lane_has_room(&self, lane: &Lane) -> bool {
         match lane {
             Lane::Pool(pool) => self.pool_has_room(pool),
+            // P23: a queued job cannot move any more. So steps that idle hosts could take are not queued ahead.
+            Lane::Engine(pool, _)
+                if self.slots.idle(pool).next().is_some()
+                    && self.ready.len(lane) <= self.slots.of_pool(pool).spare
+                    && !self.has_free_slot(lane) =>
+            {
+                false
+            }
             Lane::Engine(pool, engine) => self.slots.beside(engine).any(|worker| self.worker_has_room(pool, worker)),
             Lane::Worker(pool, worker) => self.worker_has_room(pool, worker),
         }
@@ -131,6 +150,7 @@ impl Core {
 
     /// A step no longer waits for room.
     pub(super) fn leave_lane(&mut self, id: RunId, index: usize) {
+        self.demands.remove((id, index));
         if self.ready.lane_of(id, index).is_none() {
             return;
         }
@@ -141,7 +161,9 @@ impl Core {
     }
 
     pub(super) fn leave_group(&mut self, id: RunId, index: usize) {
-        if let Some((name, group_member)) = group_member(&self.state.runs[&id], id, index) {
+        if let Some((name, group_member)) = group_member(&self.state.runs[&id], id, index)
+            && !self.state.step(id, index).runs_detached()
+        {
             self.groups.leave(&name, &group_member);
         }
     }
@@ -155,6 +177,7 @@ impl Core {
             engine: worker.hello.engine.clone(),
             slots: if closed { 0 } else { worker.hello.slots as usize },
             owned: worker.owned.len(),
+            transfers: worker.hello.transfers,
             queued: self.fleet.queues.len(&JobQueue::Worker(id.clone())),
         });
         let before = self.slots.set(id, now.clone());
@@ -189,7 +212,7 @@ pub(crate) fn group_member(run: &Run, id: RunId, index: usize) -> Option<(GroupN
     Some((name, GroupMember { step: (id, index), priority, since, max: concurrency.max }))
 }
 
-fn ready_step(run: &Run, id: RunId, index: usize) -> ReadyStep {
+pub(super) fn ready_step(run: &Run, id: RunId, index: usize) -> ReadyStep {
     let depth = run.graph.depth[run.original(index)];
     ReadyStep { tenant: Arc::clone(&run.tenant), priority: run.planned(index).priority, run: id, step: index, depth }
 }

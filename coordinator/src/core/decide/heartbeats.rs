@@ -39,7 +39,7 @@ impl Core {
         if !worker.alive {
             self.append(Entry::WorkerReturned { worker: sender.worker.clone() }, now, out);
         }
-        self.note_status(sender.worker, heartbeat);
+        self.note_status(sender.worker, heartbeat, now, out);
 
         // P7: heartbeats overtake events. Until all events sent before this one are processed, a new attempt in it is no
         // news, and a missing one proves nothing.
@@ -65,19 +65,27 @@ impl Core {
         }
     }
 
-    fn note_status(&mut self, worker: &WorkerId, heartbeat: &Heartbeat) {
+    fn note_status(&mut self, worker: &WorkerId, heartbeat: &Heartbeat, now: Millis, out: &mut Decision) {
         let status = self.fleet.heard_now(worker);
         status.slots_free = Some(heartbeat.slots_free);
         status.disk_free_bytes = heartbeat.disk_free_bytes;
         status.full.clone_from(&heartbeat.full);
-        status.snapshots = u32::try_from(heartbeat.snapshots.len()).unwrap_or(u32::MAX);
+        status.disk_full = heartbeat.disk_full;
+        status.listed_at_ms = now;
         status.parked = u32::try_from(heartbeat.parked.len()).unwrap_or(u32::MAX);
         let running = heartbeat.attempts.iter().filter(|record| !matches!(record.phase, Phase::Finished(_))).count();
-        status.closed = heartbeat.slots_free == 0 && running < heartbeat.slots as usize;
-        // Heartbeats say where cached files are; the journal says where a parent's are.
-        let cached = heartbeat.snapshots.iter().filter(|snapshot| snapshot.is_cached());
-        self.fleet.set_cached(worker, cached.cloned().collect());
+        status.closed = heartbeat.disk_full || (heartbeat.slots_free == 0 && running < heartbeat.slots as usize);
         self.update_slots(worker);
+        for snapshot in self.fleet.set_snapshots(worker, heartbeat.snapshots.iter().cloned().collect()) {
+            self.remove_stale_copy(worker, &snapshot, out);
+        }
+        // P27
+        self.evict(worker, &heartbeat.evictable, out);
+        if heartbeat.disk_full && heartbeat.last_event <= self.state.workers[worker].number {
+            for key in self.fleet.queues.of_worker(worker) {
+                self.job_gone(key, &format!("the disk of worker {worker} is nearly full"), now, out);
+            }
+        }
     }
 
     /// P8: a tick came back through the heartbeat queue. Ends the leases of silent workers, gives up jobs that no worker
@@ -105,6 +113,8 @@ impl Core {
             self.job_gone(key, "it left its queue and no worker claimed it", now, out);
         }
         self.check_due_logs(now, out);
+        self.repeat_questions(out);
+        self.repeat_transfers(out);
     }
 
     /// P8, P11: the worker's attempts are lost, and the jobs in its queue are dispatched again (P6).
@@ -124,5 +134,6 @@ impl Core {
         for key in self.fleet.queues.of_worker(worker) {
             self.job_gone(key, "the worker it was sent to was lost", now, out);
         }
+        self.end_transfers(worker, "the worker was lost", now, out);
     }
 }

@@ -69,10 +69,7 @@ impl Core {
         }
         let gap = match &attempt.end {
             Some(End::Finished(AttemptResult { output, .. })) => {
-                let stored = self.fleet.logs.offsets(key);
-                let stdout = output.stdout.saturating_sub(stored.stdout);
-                let stderr = output.stderr.saturating_sub(stored.stderr);
-                LogGap::Bytes { missing: Offsets { stdout, stderr } }
+                LogGap::Bytes { missing: missing(*output, self.fleet.logs.offsets(key)) }
             }
             Some(_) => LogGap::EndUnknown,
             None => return,
@@ -80,9 +77,12 @@ impl Core {
         self.close_log(key, gap, now, out);
     }
 
-    fn close_log(&mut self, key: AttemptKey, gap: LogGap, now: Millis, out: &mut Decision) {
+    pub(super) fn close_log(&mut self, key: AttemptKey, gap: LogGap, now: Millis, out: &mut Decision) {
         let AttemptId { run, execution, attempt } = self.state.claim(key);
         self.append(Entry::LogClosed { run, execution, attempt, gap }, now, out);
+        if gap == LogGap::None {
+            self.update_record(key, now, out);
+        }
     }
 
     /// Requests the rest of logs whose attempts have finished and that have not grown for some ticks.
@@ -110,4 +110,9 @@ impl Core {
             self.tell(&owner, Control::Resend { claim: self.state.claim(key), stored }, out);
         }
     }
+}
+
+/// How much of each stream is not stored.
+pub(super) fn missing(output: Offsets, stored: Offsets) -> Offsets {
+    Offsets { stdout: output.stdout.saturating_sub(stored.stdout), stderr: output.stderr.saturating_sub(stored.stderr) }
 }

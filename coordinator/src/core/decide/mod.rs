@@ -5,21 +5,30 @@
 //! and `next` looks at every step that changed, until nothing is left to decide. `settle` retries, settles and skips.
 //! `fill_queues` chooses whose turn it is, `placement` where a step can run, and `dispatch` writes the job. `rebuild`
 //! restores lost files (P20), `logs` closes logs (P14), `exclusive` starts exclusive steps (P18).
+//!
+//! `spread` and `transfers` move snapshots to other hosts (P23), `cleanup` removes them (P27). `images`, `cache` and
+//! `follow` find the steps that need not run (P24 to P26).
 
+mod cache;
 mod cancel;
+mod cleanup;
 mod deadlines;
 mod derived;
 mod dispatch;
 mod events;
 mod exclusive;
 mod fill_queues;
+mod follow;
 mod heartbeats;
+mod images;
 mod logs;
 mod next;
 mod placement;
 mod rebuild;
 mod retry;
 mod settle;
+mod spread;
+mod transfers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,11 +37,12 @@ use longshore_protocol::event::AttemptId;
 use longshore_protocol::{Epoch, Incarnation, PoolName, RunId, WorkerId};
 
 pub(crate) use self::fill_queues::group_member;
+use self::images::Resolving;
 pub use self::retry::NotRetried;
 use super::config::CoreConfig;
 use super::fleet::Fleet;
-use super::journal::{Effect, Entry, Input, JobQueue, Millis};
-use super::schedule::{FairShare, Groups, Lane, Ready, Slots};
+use super::journal::{CacheChange, CacheKey, Effect, Entry, ImageName, Input, JobQueue, Millis};
+use super::schedule::{Demands, EqualSteps, FairShare, Groups, Lane, Ready, Slots};
 use super::state::{AttemptKey, Graph, Illegal, Ownership, Stage, State};
 
 /// The state, and whatever is derived from it and from heartbeats.
@@ -46,7 +56,8 @@ pub struct Core {
     changed: BTreeSet<(RunId, usize)>,
     /// Steps to look at again at a given moment.
     timers: BTreeSet<(Millis, RunId, usize)>,
-    /// Steps whose parent's files are out of reach, while no worker could rebuild them.
+    /// Steps whose parent's files are out of reach, while no worker could rebuild them; or whose image no worker
+    /// could resolve.
     pub(super) stranded: BTreeSet<(RunId, usize)>,
     /// When each run exceeds its timeout.
     deadlines: BTreeSet<(Millis, RunId)>,
@@ -54,6 +65,9 @@ pub struct Core {
     pub(super) ready: Ready,
     pub(super) groups: Groups,
     pub(super) slots: Slots,
+    pub(super) demands: Demands,
+    equal: EqualSteps,
+    resolving: BTreeMap<(RunId, ImageName), Resolving>,
     /// By pool: lanes of a worker or an Engine that have a free slot and still wait, because a step in the pool's lane goes
     /// first.
     yielding: BTreeMap<PoolName, BTreeSet<Lane>>,
@@ -66,6 +80,8 @@ pub struct Decision {
     pub entries: Vec<Entry>,
     /// To be published once the entries are saved.
     pub effects: Vec<Effect>,
+    /// Changes of cache records, to be saved with the entries (P25).
+    pub cache: Vec<(CacheKey, CacheChange)>,
     /// Runs whose [`RunSummary`](super::view::RunSummary) changed.
     pub runs: BTreeSet<RunId>,
     /// Steps, by index, whose [`StepView`](super::view::StepView) changed.
@@ -152,6 +168,9 @@ impl Core {
             ready: Ready::default(),
             groups: Groups::default(),
             slots: Slots::default(),
+            demands: Demands::default(),
+            equal: EqualSteps::default(),
+            resolving: BTreeMap::new(),
             yielding: BTreeMap::new(),
         }
     }
@@ -201,6 +220,9 @@ impl Core {
             }
             Input::Stored { claim, offsets } => self.on_stored(claim, *offsets, now, &mut out),
             Input::Gap { claim, stored } => self.on_gap(claim, *stored, now, &mut out),
+            Input::LookedUp { key, record } => self.on_looked_up(key, record.as_deref(), now, &mut out),
+            Input::LogCopied { claim, stored, whole } => self.on_log_copied(claim, *stored, *whole, now, &mut out),
+            Input::RemoveSnapshots { snapshots } => self.remove_snapshots(snapshots, &mut out),
             Input::WakeUp => {}
         }
         self.decide_rest(now, &mut out);

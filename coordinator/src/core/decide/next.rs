@@ -14,7 +14,7 @@ impl Core {
             while let Some((run, step)) = self.changed.pop_first() {
                 self.decide_step(run, step, now, out);
             }
-            if !self.fill_queues(now, out) && self.changed.is_empty() {
+            if !self.fill_queues(now, out) && self.changed.is_empty() && !self.spread(now, out) {
                 return;
             }
         }

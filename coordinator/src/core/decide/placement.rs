@@ -1,16 +1,16 @@
-//! Where a step can run: where its files are.
+//! Where a step can run: where its files are, or where they can get.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use longshore_protocol::job::Base;
 use longshore_protocol::outcome::{InfraCause, InfraReason};
-use longshore_protocol::{EngineId, PoolName, RunId, SnapshotId, WorkerId};
+use longshore_protocol::{EngineId, PoolName, RunId, WorkerId};
 
 use super::{Core, Decision};
-use crate::core::journal::Millis;
+use crate::core::journal::{Entry, Millis};
 use crate::core::schedule::Lane;
-use crate::core::state::{Run, StepFiles};
+use crate::core::state::{Run, StartSnapshot, StepFiles};
 
 /// Where a step's next attempt can go.
 pub(super) enum Placement {
@@ -18,6 +18,10 @@ pub(super) enum Placement {
     Pool(Base),
     /// To workers whose Engines have the files.
     Beside(Beside),
+    /// Nowhere yet: a host of its pool must fetch the files first (P23).
+    Transfer,
+    /// Nowhere, because no host can get the image that the run has resolved (P24).
+    ImageLost,
     /// Nowhere yet: the files are with workers that are away, and no live one could rebuild them.
     Stranded,
     /// Nowhere, because the files are lost. With the reason, if the state still counts on them.
@@ -27,7 +31,7 @@ pub(super) enum Placement {
 }
 
 pub(super) struct Beside {
-    workers: Vec<WorkerId>,
+    pub(super) workers: Vec<WorkerId>,
     /// The one of them that has the parent's parked container.
     owner: Option<WorkerId>,
     lane: Lane,
@@ -41,6 +45,11 @@ impl Core {
         match self.place(run, index) {
             Placement::Pool(_) => return Some(Lane::Pool(run.planned(index).spec.pool.clone())),
             Placement::Beside(Beside { lane, .. }) => return Some(lane),
+            Placement::Transfer => self.add_demand(id, index, None, now),
+            Placement::ImageLost => {
+                self.append(Entry::ImageResolved { run: id, name: run.image_name(index), found: None }, now, out);
+                self.changed.insert((id, index));
+            }
             Placement::Stranded => {
                 self.stranded.insert((id, index));
             }
@@ -51,22 +60,27 @@ impl Core {
     }
 
     pub(super) fn place(&self, run: &Run, index: usize) -> Placement {
-        let planned = run.planned(index);
-        let pool = &planned.spec.pool;
-        match (run.parent(index), &planned.image) {
-            (Some(parent), _) => self.place_child(run, parent, pool),
-            (None, Some(image)) => self.place_on_image(pool, planned.cached.as_deref(), image),
+        match (run.parent(index), &run.planned(index).image) {
+            (Some(parent), _) => self.place_child(run, index, parent),
+            (None, Some(image)) => self.place_on_image(run, index, image),
             (None, None) => unreachable!("a step without a parent has an image"),
         }
     }
 
-    /// Anywhere, unless some Engine has its cached files: there it needs not run at all.
-    fn place_on_image(&self, pool: &PoolName, cached: Option<&SnapshotId>, image: &str) -> Placement {
-        let base = Base::Image { reference: image.to_owned(), pinned: None };
-        let name = cached.map(|cached| self.fleet.cached_name(cached, image));
-        let mut workers = name.map(|name| self.workers_beside(pool, None, &name)).unwrap_or_default();
+    /// Anywhere, unless not every host can get the image, or the worker looks for cached files and some Engine has them.
+    fn place_on_image(&self, run: &Run, index: usize, image: &str) -> Placement {
+        let pool = &run.planned(index).spec.pool;
+        let base =
+            Base::Image { reference: image.to_owned(), pinned: run.resolved_image(index).map(|found| found.image) };
+        if let Some(start) = run.start_snapshot(index) {
+            return self.place_on_snapshot(pool, &start, None, base).unwrap_or(Placement::ImageLost);
+        }
+        let Some(cached) = run.local_cache_name(index) else { return Placement::Pool(base) };
+        let name = self.fleet.cached_name(&cached, image);
+        let engines = self.fleet.who_has(&name).filter_map(|worker| Some(&self.slots.of_worker(worker)?.engine));
+        let mut workers = self.workers_beside(pool, engines.collect());
         // A worker that takes no steps is no reason to wait, since any other will do.
-        workers.retain(|worker| self.slots.of_worker(worker).is_some_and(|slots| slots.slots > 0));
+        workers.retain(|worker| self.takes_steps(worker));
         match self.lane_beside(pool, &workers) {
             Some(lane) => Placement::Beside(Beside { workers, owner: None, lane, base }),
             None => Placement::Pool(base),
@@ -74,24 +88,56 @@ impl Core {
     }
 
     /// Where its parent's files are.
-    fn place_child(&self, run: &Run, parent: usize, pool: &PoolName) -> Placement {
+    fn place_child(&self, run: &Run, index: usize, parent: usize) -> Placement {
+        let pool = &run.planned(index).spec.pool;
         let Some(files) = run.available_files(parent) else { return Placement::FilesLost(None) };
         if files.snapshot.is_none() && files.parked.is_none() {
             return Placement::FilesLost(Some("another step continued in its container".to_owned())); // P19
         }
-        let owner = self.live_owner(files, pool);
-        let (workers, lane) = if let Some(snapshot) = &files.snapshot {
-            let workers = self.workers_beside(pool, Some(&files.engine), snapshot);
-            let lane = self.lane_beside(pool, &workers);
-            (workers, lane)
-        } else {
-            let lane = owner.as_ref().map(|owner| Lane::Worker(pool.clone(), owner.clone()));
-            (owner.clone().into_iter().collect(), lane)
-        };
-        let Some(lane) = lane else { return self.out_of_reach(run, parent, pool) };
+        let owner = self.live_owner(files, pool).filter(|_| files.parked.is_some());
         let StepFiles { execution, attempt, image, .. } = *files;
         let base = Base::Parent { execution, attempt, snapshot: files.snapshot.clone(), image };
-        Placement::Beside(Beside { workers, owner: owner.filter(|_| files.parked.is_some()), lane, base })
+        let start = run.start_snapshot(index);
+        let placed = match &start {
+            Some(start) => self.place_on_snapshot(pool, start, owner, base),
+            None => owner.map(|owner| {
+                let lane = Lane::Worker(pool.clone(), owner.clone());
+                Placement::Beside(Beside { workers: vec![owner.clone()], owner: Some(owner), lane, base })
+            }),
+        };
+        // P27: a full disk may stay full, so the files are rebuilt where there is room.
+        let may_rebuild = || !run.planned(parent).spec.exclusive && self.slots.of_pool(pool).slots > 0;
+        match placed {
+            Some(Placement::Beside(Beside { workers, .. }))
+                if workers.iter().all(|worker| self.fleet.disk_is_full(worker)) && may_rebuild() =>
+            {
+                Placement::FilesLost(Some(format!("the disk of worker {} is nearly full", workers[0])))
+            }
+            Some(placed) => placed,
+            None => self.out_of_reach(run, parent, pool, start.as_ref()),
+        }
+    }
+
+    /// Beside a snapshot, or where it can be fetched. `None` if it cannot get to the pool.
+    fn place_on_snapshot(
+        &self,
+        pool: &PoolName,
+        start: &StartSnapshot,
+        owner: Option<WorkerId>,
+        base: Base,
+    ) -> Option<Placement> {
+        let mut workers = self.workers_beside(pool, self.engines_with(start));
+        if workers.iter().any(|worker| self.takes_steps(worker)) {
+            workers.retain(|worker| self.takes_steps(worker));
+        } else if self.can_transfer(pool, start) {
+            return Some(Placement::Transfer);
+        }
+        let lane = self.lane_beside(pool, &workers)?;
+        Some(Placement::Beside(Beside { owner: owner.filter(|owner| workers.contains(owner)), workers, lane, base }))
+    }
+
+    fn takes_steps(&self, worker: &WorkerId) -> bool {
+        self.slots.of_worker(worker).is_some_and(|slots| slots.slots > 0)
     }
 
     /// The worker that wrote the files, if it is live, serves this pool and still has the same Engine.
@@ -100,11 +146,8 @@ impl Core {
         (slots.pool == *pool && slots.engine == files.engine).then(|| files.worker.clone())
     }
 
-    /// The workers of a pool beside this Engine, or beside one on which a worker reported the snapshot.
-    fn workers_beside(&self, pool: &PoolName, engine: Option<&EngineId>, snapshot: &SnapshotId) -> Vec<WorkerId> {
-        let reported =
-            self.fleet.who_has(snapshot).filter_map(|worker| self.slots.of_worker(worker)).map(|slots| &slots.engine);
-        let engines: BTreeSet<&EngineId> = engine.into_iter().chain(reported).collect();
+    /// The workers of a pool beside these Engines.
+    fn workers_beside(&self, pool: &PoolName, engines: BTreeSet<&EngineId>) -> Vec<WorkerId> {
         let workers = engines.into_iter().flat_map(|engine| self.slots.beside(engine));
         workers
             .filter(|worker| self.slots.of_worker(worker).is_some_and(|slots| slots.pool == *pool))
@@ -129,7 +172,7 @@ impl Core {
 
     /// No live worker of the pool is beside the files. They are given up only while a worker is there that could rebuild
     /// them: before that, the first to return may be the one that has them.
-    fn out_of_reach(&self, run: &Run, parent: usize, pool: &PoolName) -> Placement {
+    fn out_of_reach(&self, run: &Run, parent: usize, pool: &PoolName, start: Option<&StartSnapshot>) -> Placement {
         let engines_of = |pool: &PoolName| -> BTreeSet<&EngineId> {
             let workers = self.state.workers.values();
             let live = workers.filter(|worker| worker.alive && worker.hello.pool == *pool);
@@ -141,9 +184,16 @@ impl Core {
         }
         let name = run.log_name(parent);
         let engine = run.available_files(parent).map(|files| files.engine.to_string()).unwrap_or_default();
-        let reason = format!("no worker of pool {pool} is beside Engine {engine}, which has the files of {name}");
-        if rebuilders.is_disjoint(&takers) {
-            // Wherever the files are rebuilt, no worker of the child's pool is beside them.
+        let reason = match start.and_then(|start| self.fleet.transfers.get(&start.id)?.given_up(self.fleet.tick)) {
+            Some(why) => format!("the files of {name} could not be moved to a host of pool {pool}: {why}"),
+            None => format!("no worker of pool {pool} is beside Engine {engine}, which has the files of {name}"),
+        };
+        let transfers = |pool| self.slots.transferring(pool).next().is_some();
+        let are_gone = start.is_none_or(|start| self.senders(start).is_empty());
+        if rebuilders.is_disjoint(&takers)
+            && !(are_gone && transfers(pool) && transfers(&run.planned(parent).spec.pool))
+        {
+            // Wherever the files are rebuilt, they cannot get to a worker of the child's pool.
             return Placement::Impossible(InfraCause::SnapshotLost.with(reason));
         }
         Placement::FilesLost(Some(reason))
@@ -151,7 +201,9 @@ impl Core {
 
     /// The worker with the most spare slots; of several, the first by id.
     fn freest<'a>(&self, workers: impl Iterator<Item = &'a WorkerId>) -> Option<WorkerId> {
-        workers.min_by_key(|worker| (Reverse(self.spare(worker)), *worker)).cloned()
+        // The journal knows of slots that became free after the last heartbeat.
+        let is_busy = |worker| self.slots.of_worker(worker).is_none_or(|slots| slots.spare() == 0);
+        workers.min_by_key(|worker| (Reverse(self.spare(worker)), is_busy(*worker), *worker)).cloned()
     }
 
     /// Free slots without those for which a job is queued. Negative: the number of jobs that wait.

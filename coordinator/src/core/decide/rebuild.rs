@@ -55,8 +55,10 @@ impl Core {
         let run = &self.state.runs[&child.run];
         let Some(parent) = run.parent(child.step) else { return };
         let base = self.state.attempt(child).base.as_ref();
-        if run.available_files(parent).is_some_and(|files| files.is_base(base)) {
-            let reason = format!("{} did not find them", run.log_name(child.step));
+        let are_current =
+            run.steps[parent].children > 0 && run.available_files(parent).is_some_and(|files| files.is_base(base));
+        let reason = format!("{} did not find them", run.log_name(child.step));
+        if are_current && !self.copy_not_found(child) {
             self.files_lost(child.run, parent, reason, now, out);
         }
     }
@@ -66,6 +68,7 @@ impl Core {
         let Some(files) = run.available_files(index).cloned() else { return };
         let (execution, ephemeral) = (run.steps[index].execution, run.has_ephemeral_files(index));
         self.append(Entry::FilesLost { run: id, execution, reason }, now, out);
+        self.remove_stale_copies(&files.name(), out);
         // An owner that returns must remove them. A live owner keeps them, since other steps may be on their way to it.
         let owner_is_away = self.state.workers.get(&files.worker).is_some_and(|worker| !worker.alive);
         if owner_is_away && ephemeral {
@@ -124,6 +127,9 @@ impl Core {
             self.append(Entry::Released { run: id, execution }, now, out);
             let claim = AttemptId { run: id, execution: files.execution, attempt: files.attempt };
             self.tell(&files.worker, Control::Release { claim }, out);
+        }
+        if let Some(snapshot) = &files.snapshot {
+            self.remove_stale_copies(snapshot, out);
         }
         if let Some(snapshot) = files.snapshot.filter(|_| ephemeral) {
             // Any worker beside the Engine can do it. If none is live, the owner finds the message when it returns.

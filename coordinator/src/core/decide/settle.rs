@@ -27,7 +27,11 @@ impl Core {
         if self.state.attempt(key).missed_its_files() {
             // At once, even if the step is cancelled: others may be about to start from the same files.
             self.files_not_found(key, now, out);
+        } else if self.state.attempt(key).missed_its_image() {
+            self.copy_not_found(key);
         }
+        self.end_followers(key, now, out);
+        self.leave_leader(key, now, out);
     }
 
     /// An attempt ended: its step is retried or settled (promise 5).
@@ -92,6 +96,8 @@ impl Core {
         let (execution, attempt, charged) = (step.execution, step.last(), step.charged);
         match cause {
             RetryCause::Infra => self.config.backoff(execution, attempt, charged.infra + 1),
+            // P26: the next follower runs at once.
+            RetryCause::Gone if step.attempts.last().is_some_and(|attempt| attempt.follows.is_some()) => 0,
             // A queue that does not exist would return the next job as fast; and where a `go` comes too late, the
             // coordinator is slow.
             RetryCause::Gone | RetryCause::GoVoid => self.config.backoff(execution, attempt, charged.gone + 1),

@@ -4,6 +4,7 @@
 
 mod logs;
 mod queues;
+mod transfers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -14,6 +15,8 @@ use longshore_protocol::{ImageHash, Incarnation, SnapshotId, WorkerId};
 
 pub(crate) use self::logs::{Logs, StoredNotice};
 pub(crate) use self::queues::Queues;
+pub(crate) use self::transfers::Transfers;
+use super::journal::Millis;
 
 #[derive(Debug, Default)]
 pub(crate) struct Fleet {
@@ -25,8 +28,9 @@ pub(crate) struct Fleet {
     pub(crate) unjoined: BTreeMap<WorkerId, Unjoined>,
     pub(crate) queues: Queues,
     pub(crate) logs: Logs,
-    /// The workers that reported a cached snapshot. INVARIANT: the exact reverse of [`WorkerStatus::cached`].
-    cached_by: BTreeMap<SnapshotId, BTreeSet<WorkerId>>,
+    pub(crate) transfers: Transfers,
+    /// The workers that reported a snapshot. INVARIANT: the exact reverse of [`WorkerStatus::snapshots`].
+    held_by: BTreeMap<SnapshotId, BTreeSet<WorkerId>>,
     /// The content of each image when a step last started from it, by the pipelines' reference. A hint where to look for
     /// cached files. INVARIANT: at most [`IMAGES_MAX`].
     images: BTreeMap<String, ImageHash>,
@@ -42,13 +46,15 @@ pub(crate) struct WorkerStatus {
     pub(crate) heard_at: u64,
     /// `None` before the first heartbeat.
     pub(crate) slots_free: Option<u32>,
-    /// Its cached snapshots: a step may be sent to them.
-    pub(crate) cached: BTreeSet<SnapshotId>,
-    pub(crate) snapshots: u32,
+    /// The snapshots on its Engine.
+    pub(crate) snapshots: BTreeSet<SnapshotId>,
+    /// When it listed them.
+    pub(crate) listed_at_ms: Millis,
     pub(crate) parked: u32,
     pub(crate) disk_free_bytes: Option<u64>,
     /// It reports no free slot, though not all are taken: it drains, or its disk is full.
     pub(crate) closed: bool,
+    pub(crate) disk_full: bool,
     /// Its attempts whose output fills their share of its disk (P15).
     pub(crate) full: Vec<AttemptId>,
     /// When it was last asked for a sync, while an event is missing (P9).
@@ -69,7 +75,7 @@ pub(crate) struct Unjoined {
 impl Fleet {
     pub(crate) fn joined(&mut self, worker: &WorkerId) {
         self.unjoined.remove(worker);
-        self.set_cached(worker, BTreeSet::new());
+        self.set_snapshots(worker, BTreeSet::new());
         let status = WorkerStatus { heard_at: self.tick, ..WorkerStatus::default() };
         self.workers.insert(worker.clone(), status);
     }
@@ -90,20 +96,38 @@ impl Fleet {
         self.workers.get(worker)?.slots_free
     }
 
-    pub(crate) fn set_cached(&mut self, worker: &WorkerId, cached: BTreeSet<SnapshotId>) {
+    /// Notes what a worker lists. Returns what it did not list before.
+    pub(crate) fn set_snapshots(&mut self, worker: &WorkerId, snapshots: BTreeSet<SnapshotId>) -> Vec<SnapshotId> {
         let status = self.workers.entry(worker.clone()).or_default();
-        for gone in status.cached.difference(&cached) {
-            if let Some(workers) = self.cached_by.get_mut(gone) {
+        for gone in status.snapshots.difference(&snapshots) {
+            if let Some(workers) = self.held_by.get_mut(gone) {
                 workers.remove(worker);
                 if workers.is_empty() {
-                    self.cached_by.remove(gone);
+                    self.held_by.remove(gone);
                 }
             }
         }
-        for new in cached.difference(&status.cached) {
-            self.cached_by.entry(new.clone()).or_default().insert(worker.clone());
+        let new: Vec<SnapshotId> = snapshots.difference(&status.snapshots).cloned().collect();
+        for new in &new {
+            self.held_by.entry(new.clone()).or_default().insert(worker.clone());
         }
-        status.cached = cached;
+        status.snapshots = snapshots;
+        new
+    }
+
+    /// Every snapshot that a worker has listed, with those workers.
+    pub(crate) fn snapshots(&self) -> impl Iterator<Item = (&SnapshotId, &BTreeSet<WorkerId>)> {
+        self.held_by.iter()
+    }
+
+    /// The workers that listed a snapshot, or fetched it since.
+    pub(crate) fn with_copy<'a>(&'a self, snapshot: &SnapshotId) -> impl Iterator<Item = &'a WorkerId> + use<'a> {
+        let fetched = self.transfers.get(snapshot).map(|copies| &copies.fetched);
+        self.held_by.get(snapshot).into_iter().chain(fetched).flatten()
+    }
+
+    pub(crate) fn disk_is_full(&self, worker: &WorkerId) -> bool {
+        self.workers.get(worker).is_some_and(|status| status.disk_full)
     }
 
     /// An image's content, as the last step that started from it reported.
@@ -125,7 +149,7 @@ impl Fleet {
 
     /// The workers that reported this snapshot, or one [under](SnapshotId::is_under) this name.
     pub(crate) fn who_has<'a>(&'a self, name: &'a SnapshotId) -> impl Iterator<Item = &'a WorkerId> {
-        let from_there = self.cached_by.range((Bound::Included(name), Bound::Unbounded));
+        let from_there = self.held_by.range((Bound::Included(name), Bound::Unbounded));
         let of_name = from_there.take_while(|(snapshot, _)| snapshot.as_str().starts_with(name.as_str()));
         of_name.filter(|(snapshot, _)| snapshot.is_under(name)).flat_map(|(_, workers)| workers)
     }

@@ -1,13 +1,13 @@
 //! What is journalled: facts and decisions, in the order in which they became true.
 
-use longshore_protocol::event::{AttemptResult, Hello};
-use longshore_protocol::job::Base;
+use longshore_protocol::event::{AttemptId, Hello};
 use longshore_protocol::outcome::CancelledBy;
-use longshore_protocol::output::Offsets;
+use longshore_protocol::transfer::Transfer;
 use longshore_protocol::{Attempt, ExecutionId, Incarnation, Outcome, RunId, SnapshotId, WorkerId};
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::attempt::{CacheLook, End, JournaledBase, LogGap, RetryCause};
+use super::cache::{ImageName, Origin, ResolvedImage, SharedResult};
 use super::effect::JobQueue;
 use super::outcome::{NotPassed, RunOutcome};
 use crate::pipeline::Pipeline;
@@ -205,112 +205,59 @@ pub enum Entry {
         #[serde(rename = "remake")]
         rebuild: ExecutionId,
     },
-}
-
-/// Which workers could have had a step's cached files when it was dispatched: explains a cache miss.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CacheLook {
-    /// Live workers of the step's pool.
-    pub asked: u32,
-    /// The first of them by id, so that people recognise the fleet.
-    pub named: Vec<WorkerId>,
-    /// Those that had not reported their snapshots yet.
-    #[serde(default)]
-    pub silent: u32,
-    /// Those that had the files, first ones only.
-    pub has: Vec<WorkerId>,
-}
-
-/// The files that an attempt starts from: a job's [`Base`] without what only its worker needs.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "kind", rename_all = "snake_case")]
-pub enum JournaledBase {
-    /// An image.
-    Image {
-        /// As the user wrote it.
-        reference: String,
+    /// A push or a fetch of files that the run needs has ended (P23). It changes no state: `why` reads it.
+    Transferred {
+        /// The run.
+        run: RunId,
+        /// The step whose files they are; `None` for an image.
+        execution: Option<ExecutionId>,
+        /// Who pushed or fetched.
+        worker: WorkerId,
+        /// Its report.
+        transfer: Box<Transfer>,
     },
-    /// Its parent's files.
-    Parent {
-        /// The parent, or its rebuild.
+    /// From now on, an image's name stands for this content in the run (P24).
+    ImageResolved {
+        /// The run.
+        run: RunId,
+        /// The name.
+        name: ImageName,
+        /// `None`: no host has it (any more), so each worker takes what it finds under the name.
+        found: Option<ResolvedImage>,
+    },
+    /// An attempt gets no job: it follows an equal step, which has run (P25) or is running (P26).
+    Followed {
+        /// The run.
+        run: RunId,
+        /// The step.
         execution: ExecutionId,
-        /// The attempt that wrote them.
+        /// The attempt.
         attempt: Attempt,
-        /// Their snapshot, if they were committed.
-        snapshot: Option<SnapshotId>,
+        /// The equal step.
+        origin: Origin,
+        /// The log that is copied into the attempt's own.
+        log: AttemptId,
     },
-    /// Its parent's files, in journals from before containers were parked. Read, never written.
-    Snapshot {
-        /// The parent's snapshot.
-        id: SnapshotId,
+    /// An attempt ended with the result of the step that it followed.
+    Reused {
+        /// The run.
+        run: RunId,
+        /// The step.
+        execution: ExecutionId,
+        /// The attempt.
+        attempt: Attempt,
+        /// The result.
+        shared: Box<SharedResult>,
     },
-}
-
-impl From<&Base> for JournaledBase {
-    fn from(base: &Base) -> Self {
-        match base.clone() {
-            Base::Image { reference, pinned: _ } => Self::Image { reference },
-            Base::Parent { execution, attempt, snapshot, image: _ } => Self::Parent { execution, attempt, snapshot },
-        }
-    }
-}
-
-/// How an attempt ended.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(tag = "kind", rename_all = "snake_case")]
-pub enum End {
-    /// Its owner reported this; or the coordinator itself, of an attempt that no worker could run.
-    Finished(AttemptResult),
-    /// Its owner was lost, or lost the attempt.
-    Lost {
-        /// For people.
-        reason: String,
+    /// A cancelled step left its attempt to the steps that follow it (P26). Its end no longer concerns the step.
+    Detached {
+        /// The run.
+        run: RunId,
+        /// The step.
+        execution: ExecutionId,
+        /// The attempt.
+        attempt: Attempt,
     },
-    /// Its job reached no worker (P6): dispatched again, charged to nobody.
-    Gone {
-        /// For people.
-        reason: String,
-    },
-    /// No worker claimed it within its `queue_timeout`.
-    Expired {
-        /// For people, with a hint.
-        reason: String,
-    },
-    /// It was cancelled before a worker claimed it.
-    Withdrawn,
-}
-
-/// Why a step gets another attempt.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum RetryCause {
-    /// The fleet failed: charged to the fleet's retries.
-    Infra,
-    /// The job reached no worker: charged to nobody (P6).
-    Gone,
-    /// The step failed: charged to the user's `retry` rule.
-    User,
-    /// Its parent's files were not where it was sent: charged to nobody (P20).
-    Lineage,
-    /// Its worker shut down: charged to nobody.
-    HandedBack,
-    /// It is exclusive, and no `go` came in time, so it never began: charged to nobody (P18).
-    GoVoid,
-}
-
-/// What is missing at a log's end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(tag = "kind", rename_all = "snake_case")]
-pub enum LogGap {
-    /// Nothing.
-    None,
-    /// This many bytes of each stream, by the length that `finished` reported.
-    Bytes {
-        /// Of each stream.
-        missing: Offsets,
-    },
-    /// Unknown: the worker was lost before it reported `finished`.
-    EndUnknown,
 }
 
 impl Entry {
@@ -336,6 +283,11 @@ impl Entry {
             | Self::SnapshotDropped { run, .. }
             | Self::Released { run, .. }
             | Self::FilesLost { run, .. }
+            | Self::Transferred { run, .. }
+            | Self::ImageResolved { run, .. }
+            | Self::Followed { run, .. }
+            | Self::Reused { run, .. }
+            | Self::Detached { run, .. }
             | Self::RebuildStarted { run, .. } => Some(*run),
         }
     }
@@ -363,6 +315,11 @@ impl Entry {
             Self::Released { .. } => "released",
             Self::FilesLost { .. } => "left_lost",
             Self::RebuildStarted { .. } => "remake_begun",
+            Self::Transferred { .. } => "transferred",
+            Self::ImageResolved { .. } => "image_resolved",
+            Self::Followed { .. } => "followed",
+            Self::Reused { .. } => "reused",
+            Self::Detached { .. } => "detached",
         }
     }
 

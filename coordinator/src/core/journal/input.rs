@@ -6,8 +6,9 @@ use longshore_protocol::event::{AttemptId, EventMessage};
 use longshore_protocol::heartbeat::Heartbeat;
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::output::Offsets;
-use longshore_protocol::{Epoch, ExecutionId, RunId, WorkerId};
+use longshore_protocol::{EngineId, Epoch, ExecutionId, RunId, SnapshotId, WorkerId};
 
+use super::cache::{CacheKey, CacheRecord};
 use super::effect::JobQueue;
 use super::outcome::NotPassed;
 use crate::pipeline::Pipeline;
@@ -93,6 +94,27 @@ pub enum Input {
         claim: AttemptId,
         /// The end of the stored output.
         stored: Offsets,
+    },
+    /// The answer to one of [`Core::cache_lookups`](crate::core::Core::cache_lookups) (P25).
+    LookedUp {
+        /// The key.
+        key: CacheKey,
+        /// Its record, with every change that was decided so far.
+        record: Option<Box<CacheRecord>>,
+    },
+    /// The log that an attempt follows is closed, and all that could be read of it is copied.
+    LogCopied {
+        /// The follower.
+        claim: AttemptId,
+        /// The end of its stored output.
+        stored: Offsets,
+        /// Whether the other log had no gap.
+        whole: bool,
+    },
+    /// The runs that kept these snapshots were deleted (P27). Those that an open run needs stay.
+    RemoveSnapshots {
+        /// Each with the Engine that committed it.
+        snapshots: Vec<(SnapshotId, EngineId)>,
     },
     /// Time passed: a backoff or a deadline may be over.
     WakeUp,

@@ -1,11 +1,15 @@
 //! Plain data: what the core is told, what it writes, and what is to be done outside.
 
+mod attempt;
+mod cache;
 mod effect;
 mod entry;
 mod input;
 mod outcome;
 
+pub use attempt::{CacheLook, End, JournaledBase, LogGap, RetryCause};
+pub use cache::{CacheChange, CacheKey, CacheRecord, ImageName, Origin, ResolvedImage, SharedResult};
 pub use effect::{Effect, JobQueue};
-pub use entry::{CacheLook, End, Entry, JournaledBase, LogGap, RetryCause};
+pub use entry::Entry;
 pub use input::{Input, Millis};
 pub use outcome::{NotPassed, RunOutcome};

@@ -2,13 +2,19 @@
 //!
 //! A ready step first needs a place in its concurrency group ([`Groups`]). Then it waits in a lane ([`Ready`]) until a queue
 //! has room ([`Slots`]) and its tenant and run have received the least slot-time ([`FairShare`]).
+//!
+//! [`Demands`] groups the same steps by the snapshot that they start from, [`EqualSteps`] by their cache key.
 
+mod demand;
+mod equal;
 mod fair_share;
 mod groups;
 mod least_first;
 mod ready;
 mod slots;
 
+pub(crate) use self::demand::{Demand, DemandKey, Demands};
+pub(crate) use self::equal::EqualSteps;
 pub use self::fair_share::WEIGHT_MAX;
 pub(crate) use self::fair_share::{FairShare, is_behind};
 pub(crate) use self::groups::{GroupMember, GroupName, Groups};

@@ -14,6 +14,8 @@ pub(crate) struct Slots {
     workers: BTreeMap<WorkerId, WorkerSlots>,
     pools: BTreeMap<PoolName, PoolSlots>,
     beside: BTreeMap<EngineId, BTreeSet<WorkerId>>,
+    /// By pool: the workers that can fetch snapshots and have a spare slot.
+    idle: BTreeMap<PoolName, BTreeSet<WorkerId>>,
 }
 
 /// One live worker.
@@ -27,6 +29,8 @@ pub(crate) struct WorkerSlots {
     pub(crate) owned: usize,
     /// Jobs in its own queue.
     pub(crate) queued: usize,
+    /// Whether it can push, fetch and resolve.
+    pub(crate) transfers: bool,
 }
 
 /// A pool's live workers together.
@@ -45,7 +49,7 @@ impl WorkerSlots {
         self.slots.saturating_sub(self.owned)
     }
 
-    fn spare(&self) -> usize {
+    pub(crate) fn spare(&self) -> usize {
         self.slots.saturating_sub(self.owned + self.queued)
     }
 
@@ -82,6 +86,9 @@ impl Slots {
             if let Some(beside) = self.beside.get_mut(&before.engine) {
                 beside.remove(worker);
             }
+            if let Some(idle) = self.idle.get_mut(&before.pool) {
+                idle.remove(worker);
+            }
             self.workers.remove(worker);
         }
         if let Some(now) = now {
@@ -91,6 +98,9 @@ impl Slots {
             pool.spare += now.spare();
             pool.own_queued += now.queued;
             self.beside.entry(now.engine.clone()).or_default().insert(worker.clone());
+            if now.transfers && now.spare() > 0 {
+                self.idle.entry(now.pool.clone()).or_default().insert(worker.clone());
+            }
             self.workers.insert(worker.clone(), now);
         }
         before
@@ -107,6 +117,16 @@ impl Slots {
     /// Every pool that has or had a worker.
     pub(crate) fn pools(&self) -> impl Iterator<Item = &PoolName> {
         self.pools.keys()
+    }
+
+    /// The workers of a pool that can push, fetch and resolve.
+    pub(crate) fn transferring(&self, pool: &PoolName) -> impl Iterator<Item = (&WorkerId, &WorkerSlots)> {
+        self.workers.iter().filter(move |(_, slots)| slots.transfers && slots.pool == *pool)
+    }
+
+    /// Those of them that have a spare slot.
+    pub(crate) fn idle(&self, pool: &PoolName) -> impl Iterator<Item = (&WorkerId, &WorkerSlots)> {
+        self.idle.get(pool).into_iter().flatten().map(|worker| (worker, &self.workers[worker]))
     }
 
     /// The live workers beside an Engine.

@@ -1,16 +1,17 @@
-//! Changes the state by one entry, or rejects the entry: the one place that checks transitions.
+//! Changes the state by one entry, or rejects the entry.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use longshore_protocol::event::{AttemptResult, Hello};
+use longshore_protocol::event::Hello;
 use longshore_protocol::outcome::{CancelledBy, InfraCause};
 use longshore_protocol::{Attempt, ExecutionId, Incarnation, Outcome, RunId, WorkerId};
 
 use super::check::{Checked, Illegal, ensure};
 use super::compact::CompactPipeline;
-use super::files::{FilesStatus, Parked, StepFiles};
-use super::{AttemptKey, AttemptState, Graph, Run, Stage, State, Step, Tally, Worker, cache_names};
-use crate::core::journal::{End, Entry, LogGap, Millis, RetryCause, RunOutcome};
+use super::shared::Follows;
+use super::{AttemptKey, AttemptState, Graph, Run, Stage, State, Step, Tally, Worker, recipes};
+use crate::core::journal::{Entry, LogGap, Millis, RunOutcome};
 use crate::pipeline::Pipeline;
 
 impl State {
@@ -46,6 +47,13 @@ impl State {
             Entry::Released { run, execution } => self.released(*run, *execution),
             Entry::FilesLost { run, execution, reason } => self.files_lost(*run, *execution, reason),
             Entry::RebuildStarted { run, execution, rebuild } => self.rebuild_started(*run, *execution, *rebuild, at),
+            Entry::Transferred { run, .. } => self.run(*run).map(drop),
+            Entry::ImageResolved { run, name, found } => self.image_resolved(*run, name, found.as_ref()),
+            Entry::Followed { run, execution, attempt, origin, log } => {
+                self.followed(*run, *execution, *attempt, Follows { origin: origin.clone(), log: log.clone() }, at)
+            }
+            Entry::Reused { run, execution, attempt, shared } => self.reused(*run, *execution, *attempt, shared, at),
+            Entry::Detached { run, execution, attempt } => self.detached(*run, *execution, *attempt),
         };
         checked.map_err(|why| Illegal { entry: entry.word(), of: entry.subject(), why })
     }
@@ -71,9 +79,9 @@ impl State {
                 Step { ready_at: at, ..step }
             })
             .collect();
-        let run = Run {
+        let mut run = Run {
             tenant: Arc::from(tenant),
-            pipeline: CompactPipeline::new(pipeline, cache_names::of_steps(tenant, pipeline, &graph)),
+            pipeline: CompactPipeline::new(pipeline, recipes::of_steps(tenant, pipeline, &graph)),
             graph,
             submitted_at: at,
             settled_at: None,
@@ -88,7 +96,12 @@ impl State {
             tally: Tally::default(),
             rebuilds_open: 0,
             logs_open: 0,
+            logs_detached: 0,
+            images: BTreeMap::new(),
         };
+        for step in (0..pipeline.steps.len()).filter(|step| pipeline.steps[*step].is_cached()) {
+            run.must_resolve(step);
+        }
         self.runs.insert(id, run);
         Ok(())
     }
@@ -152,158 +165,6 @@ impl State {
         Ok(())
     }
 
-    fn dispatched(&mut self, run: RunId, execution: ExecutionId, attempt: Attempt, new: AttemptState) -> Checked {
-        let (run, step) = self.of(run, execution)?;
-        ensure(run.cancelled_by(step).is_none(), "the step is cancelled")?;
-        let step = &mut run.steps[step];
-        ensure(matches!(step.stage, Stage::Waiting { .. }), "the step is not waiting for an attempt")?;
-        ensure(step.blockers == 0, "a step that it waits for has not passed")?;
-        ensure(attempt == step.last().next(), "attempts count up by one")?;
-        step.attempts.push(new);
-        step.stage = Stage::Attempting;
-        Ok(())
-    }
-
-    /// The step's current attempt, which must be this one.
-    fn current(run: &mut Run, step: usize, attempt: Attempt) -> Result<&mut AttemptState, &'static str> {
-        let step = &mut run.steps[step];
-        ensure(step.stage == Stage::Attempting && step.last() == attempt, "the attempt is not current")?;
-        step.attempts.last_mut().ok_or("the step has no attempt")
-    }
-
-    fn accepted(
-        &mut self,
-        id: RunId,
-        execution: ExecutionId,
-        attempt: Attempt,
-        (worker_id, number): (&WorkerId, u64),
-        at: Millis,
-    ) -> Checked {
-        let worker = self.workers.get_mut(worker_id).ok_or("the worker never joined")?;
-        ensure(worker.alive, "the worker's lease has ended")?;
-        let run = self.runs.get_mut(&id).ok_or("there is no such run")?;
-        let step = run.find(&execution).ok_or("the run has no such execution")?;
-        let current = Self::current(run, step, attempt)?;
-        ensure(current.owner.is_none(), "the attempt has an owner")?; // P5
-        current.owner = Some(worker_id.clone());
-        current.accepted_at = Some(at);
-        run.logs_open += 1;
-        // P7: a heartbeat brought the claim before its event. Only heartbeats sent after that event can show that the worker
-        // no longer has the attempt.
-        let number = if number == 0 { worker.number + 1 } else { number };
-        worker.owned.insert(AttemptKey { run: id, step, attempt }, number);
-        Ok(())
-    }
-
-    fn started(
-        &mut self,
-        run: RunId,
-        execution: ExecutionId,
-        attempt: Attempt,
-        container: &str,
-        at: Millis,
-    ) -> Checked {
-        let (run, step) = self.of(run, execution)?;
-        let current = Self::current(run, step, attempt)?;
-        ensure(current.owner.is_some(), "the attempt has no owner")?;
-        ensure(current.started_at.is_none(), "it started before")?;
-        current.started_at = Some(at);
-        current.container = Some(container.to_owned());
-        let (base, owner) = (current.base.clone(), current.owner.clone());
-        if let Some(parent) = run.parent(step)
-            && let Some(files) = run.steps[parent].files.as_mut()
-            && files.is_base(base.as_ref())
-            && owner.as_ref() == Some(&files.worker)
-        {
-            files.child_started_in(container);
-        }
-        Ok(())
-    }
-
-    fn ended(&mut self, id: RunId, execution: ExecutionId, attempt: Attempt, end: &End, at: Millis) -> Checked {
-        let (run, index) = self.of(id, execution)?;
-        if matches!(run.steps[index].stage, Stage::Waiting { .. }) {
-            return Self::ended_undispatched(&mut run.steps[index], attempt, end, at);
-        }
-        let current = Self::current(run, index, attempt)?;
-        match end {
-            End::Finished(_) | End::Lost { .. } => ensure(current.owner.is_some(), "the attempt has no owner")?,
-            // P11: an owned attempt ends by its owner's report or with its lease.
-            End::Gone { .. } | End::Withdrawn | End::Expired { .. } => {
-                ensure(current.owner.is_none(), "the attempt has an owner")?;
-            }
-        }
-        current.end = Some(end.clone());
-        current.ended_at = Some(at);
-        let owner = current.owner.clone();
-        let step = &mut run.steps[index];
-        step.stage = Stage::Ended;
-        step.charged.lost += u32::from(matches!(end, End::Lost { .. }));
-        let Some(owner) = owner else { return Ok(()) };
-        let worker = self.workers.get_mut(&owner).expect("an owner has joined");
-        let key = AttemptKey { run: id, step: index, attempt };
-        let number = worker.owned.remove(&key).expect("an owner owns its attempt");
-        worker.spooled.insert(key, number);
-        if let End::Finished(AttemptResult { outcome: Outcome::Passed, snapshot, parked, image, .. }) = end
-            && (snapshot.is_some() || *parked)
-        {
-            let engine = worker.hello.engine.clone();
-            let step = &mut self.of(id, execution)?.0.steps[index];
-            let container = step.attempts.last().and_then(|attempt| attempt.container.clone());
-            step.files = Some(Box::new(StepFiles {
-                execution,
-                attempt,
-                snapshot: snapshot.clone(),
-                parked: parked.then_some(Parked(container)),
-                image: *image,
-                engine,
-                worker: owner,
-                status: FilesStatus::Available,
-            }));
-        }
-        Ok(())
-    }
-
-    /// The attempt ended before any worker was asked.
-    fn ended_undispatched(step: &mut Step, attempt: Attempt, end: &End, at: Millis) -> Checked {
-        ensure(step.blockers == 0, "a step that it waits for has not passed")?;
-        ensure(attempt == step.last().next(), "attempts count up by one")?;
-        let infra = matches!(end, End::Finished(AttemptResult { outcome, .. }) if outcome.is_infra());
-        ensure(infra || matches!(end, End::Expired { .. }), "what was never dispatched can only fail by the fleet")?;
-        let never_sent = AttemptState::new(None, None, at);
-        step.attempts.push(AttemptState { end: Some(end.clone()), ended_at: Some(at), ..never_sent });
-        step.stage = Stage::Ended;
-        Ok(())
-    }
-
-    fn retried(&mut self, run: RunId, execution: ExecutionId, because: RetryCause, not_before: Millis) -> Checked {
-        let (run, step) = self.of(run, execution)?;
-        let step = &mut run.steps[step];
-        ensure(step.stage == Stage::Ended, "no attempt has just ended")?;
-        let last = step.attempts.last().ok_or("the step has no attempt")?;
-        let outcome = last.outcome();
-        let cause = outcome.as_ref().and_then(Outcome::cause);
-        let charged = &mut step.charged;
-        let (charge, fits) = match because {
-            RetryCause::Infra => (Some(&mut charged.infra), outcome.is_some_and(|outcome| outcome.is_infra())),
-            RetryCause::User => (Some(&mut charged.user), outcome.is_some_and(|outcome| outcome.is_users_failure())),
-            RetryCause::Gone => (Some(&mut charged.gone), matches!(last.end, Some(End::Gone { .. }))),
-            // P20: charged to nobody; the number of rebuilds is limited instead.
-            RetryCause::Lineage => (None, last.missed_its_files()),
-            RetryCause::HandedBack => (None, cause == Some(InfraCause::HandedBack)),
-            RetryCause::GoVoid => (Some(&mut charged.gone), cause == Some(InfraCause::GoVoid)), // P18
-        };
-        ensure(fits, "the attempt did not end that way")?; // promise 5
-        if let Some(charge) = charge {
-            *charge += 1;
-        }
-        if because != RetryCause::Gone {
-            step.ready_at = not_before;
-        }
-        step.stage = Stage::Waiting { not_before };
-        Ok(())
-    }
-
     fn settled(&mut self, run: RunId, execution: ExecutionId, outcome: &Outcome, at: Millis) -> Checked {
         let (run, index) = self.of(run, execution)?;
         may_settle(&run.steps[index], outcome)?;
@@ -354,11 +215,13 @@ impl State {
         let (run, index) = self.of(id, execution)?;
         let number = (attempt.0 as usize).wrapping_sub(1);
         let closing = run.steps[index].attempts.get_mut(number).ok_or("there is no such attempt")?;
-        let owner = closing.owner.clone().ok_or("no worker wrote to this log")?;
+        ensure(closing.has_log(), "no worker wrote to this log")?;
         ensure(closing.end.is_some(), "the attempt has not ended")?;
         ensure(closing.log.is_none(), "the log is closed")?;
         closing.log = Some(gap);
         run.logs_open -= 1;
+        run.logs_detached -= u32::from(closing.detached);
+        let Some(owner) = closing.owner.clone() else { return Ok(()) };
         let worker = self.workers.get_mut(&owner).expect("an owner has joined");
         worker.spooled.remove(&AttemptKey { run: id, step: index, attempt });
         Ok(())

@@ -4,8 +4,9 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
+use longshore_protocol::StepName;
+use longshore_protocol::cache::RecipeHash;
 use longshore_protocol::job::{Command, StepSpec};
-use longshore_protocol::{SnapshotId, StepName};
 
 use crate::pipeline::{Concurrency, Parent, Pipeline, PlannedStep, Retry, SnapshotRule, SourceDir};
 
@@ -13,6 +14,7 @@ use crate::pipeline::{Concurrency, Parent, Pipeline, PlannedStep, Retry, Snapsho
 pub(crate) struct CompactPipeline {
     pub(crate) name: String,
     pub(crate) timeout_ms: Option<u64>,
+    pub(crate) no_cache: bool,
     /// As the pipeline has them.
     pub(crate) steps: Box<[CompactStep]>,
 }
@@ -21,8 +23,8 @@ pub(crate) struct CompactPipeline {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct CompactStep {
     pub(crate) name: StepName,
-    /// The name of its cached files, if it has a cache key.
-    pub(crate) cached: Option<Box<SnapshotId>>,
+    /// Its recipe, if it is cached.
+    pub(crate) cached: Option<Box<RecipeHash>>,
     text: Text,
     common: Arc<Common>,
 }
@@ -43,6 +45,8 @@ pub(crate) struct Common {
     pub(crate) spec: StepSpec,
     pub(crate) sources: Vec<SourceDir>,
     pub(crate) retry: Retry,
+    pub(crate) has_cache_key: bool,
+    pub(crate) cache_ttl_ms: Option<u64>,
     pub(crate) snapshot: SnapshotRule,
     pub(crate) keep_going: bool,
     pub(crate) priority: i32,
@@ -59,8 +63,8 @@ impl Deref for CompactStep {
 }
 
 impl CompactPipeline {
-    /// `cached` has one name per step: see [`cache_names`](super::cache_names).
-    pub(crate) fn new(pipeline: &Pipeline, cached: Vec<Option<Box<SnapshotId>>>) -> Self {
+    /// `cached` has one recipe per step: see [`recipes`](super::recipes).
+    pub(crate) fn new(pipeline: &Pipeline, cached: Vec<Option<Box<RecipeHash>>>) -> Self {
         let mut steps: Vec<CompactStep> = Vec::with_capacity(pipeline.steps.len());
         for (step, cached) in pipeline.steps.iter().zip(cached) {
             let (text, common) = split(step);
@@ -69,12 +73,17 @@ impl CompactPipeline {
             let common = before.map_or_else(|| Arc::new(common), |before| Arc::clone(&before.common));
             steps.push(CompactStep { name: step.name.clone(), cached, text, common });
         }
-        Self { name: pipeline.name.clone(), timeout_ms: pipeline.timeout_ms, steps: steps.into() }
+        Self {
+            name: pipeline.name.clone(),
+            timeout_ms: pipeline.timeout_ms,
+            no_cache: pipeline.no_cache,
+            steps: steps.into(),
+        }
     }
 }
 
 fn split(step: &PlannedStep) -> (Text, Common) {
-    let PlannedStep { name: _, parent, needs: _, spec, sources, retry, cache_key: _, .. } = step;
+    let PlannedStep { name: _, parent, needs: _, spec, sources, retry, cache_key, cache, .. } = step;
     let (text, rest) = match &spec.command {
         Command::Script { script, shell } => {
             (Text::Script(Box::from(&**script)), Command::Script { script: String::new(), shell: shell.clone() })
@@ -90,6 +99,8 @@ fn split(step: &PlannedStep) -> (Text, Common) {
         spec: StepSpec { command: rest, ..spec.clone() },
         sources: sources.clone(),
         retry: retry.clone(),
+        has_cache_key: cache_key.is_some(),
+        cache_ttl_ms: cache.as_ref().and_then(|cache| cache.ttl_ms),
         snapshot: step.snapshot,
         keep_going: step.keep_going,
         priority: step.priority,

@@ -1,5 +1,6 @@
 //! The files of steps, and which steps still need them (P19, P20).
 
+use longshore_protocol::event::AttemptResult;
 use longshore_protocol::{Attempt, EngineId, ExecutionId, Fence, ImageHash, Outcome, RunId, SnapshotId, WorkerId};
 
 use super::check::{Checked, ensure};
@@ -18,6 +19,8 @@ pub(crate) struct StepFiles {
     pub(crate) parked: Option<Parked>,
     /// The image below them, if the worker reported it.
     pub(crate) image: Option<ImageHash>,
+    /// The size of their layers above the image, as far as it was reported.
+    pub(crate) bytes: u64,
     pub(crate) engine: EngineId,
     pub(crate) worker: WorkerId,
     pub(crate) status: FilesStatus,
@@ -56,14 +59,58 @@ impl StepFiles {
             self.parked = None; // P19: the child keeps it
         } else if self.snapshot.is_none() {
             // The parked container did not fit, so its owner committed it under this name and restored that for the child.
-            let owner = self.worker.clone();
-            let fence = Fence { execution: self.execution, attempt: self.attempt, owner };
-            self.snapshot = Some(SnapshotId::ephemeral(&fence));
+            self.snapshot = Some(self.name());
         }
+    }
+
+    /// The name of their snapshot, or the one that a commit of the parked container would give it.
+    pub(crate) fn name(&self) -> SnapshotId {
+        let fence = || Fence { execution: self.execution, attempt: self.attempt, owner: self.worker.clone() };
+        self.snapshot.clone().unwrap_or_else(|| SnapshotId::ephemeral(&fence()))
     }
 }
 
+/// The snapshot that a step starts from.
+pub(crate) struct StartSnapshot<'a> {
+    pub(crate) id: SnapshotId,
+    /// The Engine that had it first.
+    pub(crate) home: &'a EngineId,
+    pub(crate) bytes: u64,
+}
+
 impl Run {
+    /// Notes the files that a step's last attempt kept, if it passed.
+    pub(super) fn keep_files(&mut self, index: usize, result: &AttemptResult, engine: EngineId, worker: WorkerId) {
+        if !result.outcome.is_passed() || (result.snapshot.is_none() && !result.parked) {
+            return;
+        }
+        let below =
+            self.parent(index).and_then(|parent| self.steps[parent].files.as_ref()).map_or(0, |files| files.bytes);
+        let step = &mut self.steps[index];
+        let container = step.attempts.last().and_then(|attempt| attempt.container.clone());
+        step.files = Some(Box::new(StepFiles {
+            execution: step.execution,
+            attempt: step.last(),
+            snapshot: result.snapshot.clone(),
+            parked: result.parked.then_some(Parked(container)),
+            image: result.image,
+            bytes: below.saturating_add(result.snapshot_bytes.unwrap_or(0)),
+            engine,
+            worker,
+            status: FilesStatus::Available,
+        }));
+    }
+
+    /// What a host must have to run a step: its parent's committed files, or an image that hosts cannot pull.
+    pub(crate) fn start_snapshot(&self, step: usize) -> Option<StartSnapshot<'_>> {
+        if let Some(parent) = self.parent(step) {
+            let files = self.available_files(parent)?;
+            return Some(StartSnapshot { id: files.snapshot.clone()?, home: &files.engine, bytes: files.bytes });
+        }
+        let found = self.image(step).filter(|image| image.scarce)?.found.as_ref()?;
+        Some(StartSnapshot { id: SnapshotId::of_image(found.image), home: &found.engine, bytes: 0 })
+    }
+
     /// Every step that continues with a step's files, hidden ones included.
     pub(crate) fn children_of(&self, step: usize) -> impl Iterator<Item = usize> {
         let dependents = self.graph.dependents[step].iter().copied();

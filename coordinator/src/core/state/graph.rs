@@ -15,6 +15,8 @@ pub(crate) struct Graph {
     pub(crate) blockers: Vec<u32>,
     /// Per step: the number of steps between its files and their image.
     pub(crate) depth: Vec<u32>,
+    /// Per step: its ancestor that starts from an image, or itself.
+    pub(crate) root: Vec<usize>,
     /// Per step: the number of steps that continue with its files.
     pub(crate) children: Vec<u32>,
 }
@@ -28,6 +30,7 @@ impl Graph {
             dependents: vec![Vec::new(); count],
             blockers: vec![0; count],
             depth: vec![0; count],
+            root: (0..count).collect(),
             children: vec![0; count],
         };
         let mut indices = BTreeMap::new();
@@ -45,6 +48,7 @@ impl Graph {
                 graph.parent[index] = Some(parent);
                 graph.children[parent] += 1;
                 graph.depth[index] = graph.depth[parent] + 1;
+                graph.root[index] = graph.root[parent];
             }
             if indices.insert(&step.name, index).is_some() {
                 return Err("two steps have the same name");

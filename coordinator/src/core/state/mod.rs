@@ -1,12 +1,15 @@
 //! What the journal adds up to. Only [`State::apply`] changes it.
 
 mod apply;
-mod cache_names;
+mod attempts;
 mod check;
 mod compact;
 mod files;
 mod graph;
+mod images;
+mod recipes;
 mod reopen;
+mod shared;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,9 +22,11 @@ use longshore_protocol::{Attempt, ExecutionId, Incarnation, InfraStage, Outcome,
 
 pub use self::check::Illegal;
 use self::compact::{CompactPipeline, CompactStep};
-pub(crate) use self::files::StepFiles;
+pub(crate) use self::files::{StartSnapshot, StepFiles};
 pub(crate) use self::graph::Graph;
-use super::journal::{End, JobQueue, JournaledBase, LogGap, Millis, RunOutcome};
+use self::images::RunImage;
+use self::shared::Follows;
+use super::journal::{End, ImageName, JobQueue, JournaledBase, LogGap, Millis, RunOutcome};
 use crate::pipeline::Retry;
 
 /// Every run in memory, and every worker that ever joined.
@@ -66,8 +71,12 @@ pub(crate) struct Run {
     pub(crate) tally: Tally,
     /// Hidden steps that are not settled.
     pub(crate) rebuilds_open: u32,
-    /// Attempts with an owner and an open log (P14).
+    /// Attempts with an open log (P14).
     pub(crate) logs_open: u32,
+    /// The detached ones among them (P26).
+    pub(crate) logs_detached: u32,
+    /// The images whose names must be resolved (P24).
+    pub(crate) images: BTreeMap<ImageName, RunImage>,
 }
 
 /// How many steps are settled, and how they ended.
@@ -156,6 +165,10 @@ pub(crate) struct AttemptState {
     pub(crate) ended_at: Option<Millis>,
     /// Set when its log is closed.
     pub(crate) log: Option<LogGap>,
+    /// The equal step whose result it takes. INVARIANT: then it has neither a queue nor an owner.
+    pub(crate) follows: Option<Box<Follows>>,
+    /// It runs only for its followers (P26).
+    pub(crate) detached: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -355,6 +368,8 @@ impl AttemptState {
             end: None,
             ended_at: None,
             log: None,
+            follows: None,
+            detached: false,
         }
     }
 
@@ -366,6 +381,21 @@ impl AttemptState {
             End::Expired { reason } => Some(Outcome::infra(InfraStage::Queue, reason.as_str())),
             End::Gone { .. } | End::Withdrawn => None,
         }
+    }
+
+    /// Its result, if its owner reported one or it reused one.
+    pub(crate) fn result(&self) -> Option<&AttemptResult> {
+        if let Some(End::Finished(result)) = &self.end { Some(result) } else { None }
+    }
+
+    /// Whether anybody writes its log.
+    pub(crate) fn has_log(&self) -> bool {
+        self.owner.is_some() || self.follows.is_some()
+    }
+
+    /// Whether it ended because its host could not get its image.
+    pub(crate) fn missed_its_image(&self) -> bool {
+        self.result().is_some_and(|result| result.outcome.cause() == Some(InfraCause::ImageMissing))
     }
 
     /// Whether it ended because its parent's files were not where it was sent.

@@ -36,6 +36,8 @@ impl State {
         run.cancelled = false;
         run.timed_out = false;
         run.failed_first = None;
+        // An image that no host had may exist by now.
+        run.images.values_mut().for_each(|image| image.resolved = image.found.is_some());
         for step in &mut run.steps {
             step.rebuild_failed = false;
             step.rebuilds_forgiven = step.rebuilds.len();

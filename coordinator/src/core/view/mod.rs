@@ -14,7 +14,7 @@ pub use self::live::{LiveStep, Reach};
 pub(crate) use self::waiting::Waited;
 pub use self::waiting::WaitsFor;
 use super::journal::Millis;
-pub use super::journal::RunOutcome;
+pub use super::journal::{Origin, RunOutcome};
 
 /// A run in a list.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -39,6 +39,9 @@ pub struct RunSummary {
     pub outcome: Option<RunOutcome>,
     /// Whether it is being cancelled.
     pub cancelling: bool,
+    /// It is settled, but a command of it still runs for equal steps of other runs (P26). Streams do not wait for that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub detached: bool,
     /// The number of its steps. In JSON not `steps`, which a [`RunView`] has beside it.
     #[serde(rename = "steps_total")]
     pub steps: u32,
@@ -78,7 +81,7 @@ pub struct StepView {
     /// Whether the user cancelled this step and it is not settled yet.
     #[serde(default)]
     pub cancelling: bool,
-    /// Whether it passed because its cached files were found.
+    /// Whether it passed with the result of an equal step.
     pub cached: bool,
     /// Every attempt, the first one first.
     pub attempts: Vec<AttemptView>,
@@ -154,6 +157,9 @@ pub struct AttemptView {
     pub usage: Option<Usage>,
     /// Whether its log will not grow any more.
     pub log_closed: bool,
+    /// The equal step that ran the command in its place.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<Origin>,
 }
 
 /// A worker, as the coordinator sees it.
@@ -184,4 +190,18 @@ pub struct WorkerView {
     pub parked: u32,
     /// Free bytes on its Engine's disk, if it can see them.
     pub disk_free_bytes: Option<u64>,
+    /// Whether it takes no steps, because that disk is nearly full.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub disk_full: bool,
+}
+
+/// A snapshot that live workers have listed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SnapshotView {
+    /// Its name as an image.
+    pub snapshot: SnapshotId,
+    /// The workers whose Engines have it.
+    pub workers: Vec<WorkerId>,
+    /// Whether a step of an open run may still start from it.
+    pub needed: bool,
 }

@@ -3,7 +3,7 @@
 use longshore_protocol::RunId;
 use longshore_protocol::event::AttemptResult;
 
-use super::{AttemptView, RebuildView, RunSummary, RunView, StepPhase, StepView, WorkerView};
+use super::{AttemptView, RebuildView, RunSummary, RunView, SnapshotView, StepPhase, StepView, WorkerView};
 use crate::core::decide::Core;
 use crate::core::journal::End;
 use crate::core::state::{AttemptState, Run, Stage, Step};
@@ -42,12 +42,23 @@ impl Core {
                 slots_free: status.and_then(|status| status.slots_free).unwrap_or(0),
                 alive: worker.alive,
                 silent_ticks: u32::try_from(self.fleet.silence(id)).unwrap_or(u32::MAX),
-                snapshots: status.map_or(0, |status| status.snapshots),
+                snapshots: status.map_or(0, |status| u32::try_from(status.snapshots.len()).unwrap_or(u32::MAX)),
                 parked: status.map_or(0, |status| status.parked),
                 disk_free_bytes: status.and_then(|status| status.disk_free_bytes),
+                disk_full: self.fleet.disk_is_full(id),
             }
         });
         view.collect()
+    }
+
+    /// The snapshots on the Engines of live workers, by name.
+    pub fn snapshots(&self) -> Vec<SnapshotView> {
+        let all = self.fleet.snapshots().map(|(snapshot, workers)| SnapshotView {
+            snapshot: snapshot.clone(),
+            workers: workers.iter().filter(|worker| self.slots.of_worker(worker).is_some()).cloned().collect(),
+            needed: self.needs_snapshot(snapshot),
+        });
+        all.filter(|view| !view.workers.is_empty()).collect()
     }
 }
 
@@ -62,6 +73,7 @@ fn summary(id: RunId, run: &Run) -> RunSummary {
         retries: run.retries,
         outcome: run.outcome,
         cancelling: (run.cancelled || run.timed_out) && run.outcome.is_none(),
+        detached: run.is_detached(),
         steps: u32::try_from(run.pipeline.steps.len()).unwrap_or(u32::MAX),
         steps_settled: run.tally.settled,
     }
@@ -101,7 +113,9 @@ fn attempt_views(step: &Step) -> Vec<AttemptView> {
 fn phase(step: &Step) -> StepPhase {
     match (step.stage, step.attempts.last()) {
         (Stage::Settled, _) => StepPhase::Settled,
-        (Stage::Attempting, Some(AttemptState { started_at: Some(_), .. })) => StepPhase::Running,
+        (Stage::Attempting, Some(AttemptState { started_at: Some(_), .. } | AttemptState { follows: Some(_), .. })) => {
+            StepPhase::Running
+        }
         (Stage::Attempting, Some(AttemptState { owner: Some(_), .. })) => StepPhase::Preparing,
         (Stage::Attempting, _) => StepPhase::Queued,
         (Stage::Waiting { .. } | Stage::Ended, _) => StepPhase::Waiting,
@@ -109,10 +123,7 @@ fn phase(step: &Step) -> StepPhase {
 }
 
 fn attempt_view(number: u32, attempt: &AttemptState) -> AttemptView {
-    let result = match &attempt.end {
-        Some(End::Finished(result)) => Some(result),
-        _ => None,
-    };
+    let result = attempt.result();
     AttemptView {
         attempt: longshore_protocol::Attempt(number),
         worker: attempt.owner.clone(),
@@ -127,7 +138,7 @@ fn attempt_view(number: u32, attempt: &AttemptState) -> AttemptView {
         parked: result.is_some_and(|result| result.parked),
         phases: result.map(|result| result.phases),
         usage: result.and_then(|result| result.usage),
-        // An attempt without an owner has no log that could grow.
-        log_closed: attempt.log.is_some() || (attempt.end.is_some() && attempt.owner.is_none()),
+        log_closed: attempt.log.is_some() || (attempt.end.is_some() && !attempt.has_log()),
+        origin: attempt.follows.as_ref().map(|follows| follows.origin.clone()),
     }
 }

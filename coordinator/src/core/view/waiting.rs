@@ -3,7 +3,7 @@
 use longshore_protocol::{Outcome, PoolName, RunId, StepName, WorkerId};
 
 use crate::core::decide::{Core, group_member};
-use crate::core::journal::{Entry, JobQueue, Millis};
+use crate::core::journal::{Entry, ImageName, JobQueue, Millis};
 use crate::core::schedule::Lane;
 use crate::core::state::Stage;
 
@@ -28,6 +28,13 @@ pub enum WaitsFor {
         of: StepName,
         /// The worker that had them last.
         worker: WorkerId,
+    },
+    /// A host of its pool that has fetched the files that it starts from (P23).
+    Transfer,
+    /// A worker's answer to what its image's name stands for (P24).
+    Image {
+        /// The name.
+        reference: String,
     },
     /// A place in its concurrency group.
     Group {
@@ -96,6 +103,17 @@ impl Core {
         if let Some(waits) = self.waits_for_turn(id, index) {
             return Some(waits);
         }
+        if self.demands.has_no_host((id, index)) {
+            return Some(WaitsFor::Transfer);
+        }
+        if run.parent(index).is_none() && run.image(index).is_some_and(|image| !image.resolved) {
+            let ImageName { reference, pool } = run.image_name(index);
+            return Some(if self.slots.of_pool(&pool).workers == 0 {
+                WaitsFor::Worker { pool }
+            } else {
+                WaitsFor::Image { reference }
+            });
+        }
         if let Some(parent) = run.parent(index) {
             let of = run.planned(parent).name.clone();
             if run.open_rebuild(parent).is_some() {
@@ -148,7 +166,16 @@ impl Core {
     /// The number of ready steps that are not dispatched, for each pool that has or had a worker. `None` counts those of all
     /// other pools together, since pipeline files can name any.
     pub fn ready_by_pool(&self) -> Vec<(Option<PoolName>, usize)> {
-        let waiting = self.ready.by_pool();
+        let mut waiting = self.ready.by_pool();
+        // Steps that need a first worker to resolve their image: a pool that scales from zero must see them.
+        for (id, index) in &self.stranded {
+            if let Some(run) = self.state.runs.get(id)
+                && run.parent(*index).is_none()
+                && run.steps[*index].stage != Stage::Settled
+            {
+                *waiting.entry(&run.planned(*index).spec.pool).or_default() += 1;
+            }
+        }
         let mut known: Vec<_> =
             (self.slots.pools()).map(|pool| (Some(pool.clone()), waiting.get(pool).copied().unwrap_or(0))).collect();
         let all: usize = waiting.values().sum();

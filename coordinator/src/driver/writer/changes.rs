@@ -8,13 +8,15 @@ use longshore_protocol::{Attempt, ExecutionId, RunId};
 use tokio::sync::oneshot;
 
 use crate::core::NotRetried;
-use crate::core::journal::Entry;
+use crate::core::journal::{CacheChange, CacheKey, Entry};
 use crate::driver::request::SubmitReply;
 use crate::store::batch::Batch;
 
 #[derive(Default)]
 pub(super) struct Changes {
     pub(super) batch: Batch,
+    /// Changes of cache records that are not in the batch yet.
+    pub(super) cache: Vec<(CacheKey, CacheChange)>,
     /// Runs whose summary changed.
     pub(super) runs: BTreeSet<RunId>,
     /// Steps whose view changed, by index.
@@ -37,7 +39,8 @@ pub(super) struct Changes {
 #[derive(Default)]
 pub(super) struct Replies {
     pub(super) submits: Vec<(oneshot::Sender<SubmitReply>, SubmitReply)>,
-    pub(super) cancels: Vec<oneshot::Sender<()>>,
+    pub(super) saved: Vec<oneshot::Sender<()>>,
+    pub(super) deletions: Vec<oneshot::Sender<bool>>,
     pub(super) retries: Vec<oneshot::Sender<Result<(), NotRetried>>>,
 }
 
@@ -47,8 +50,11 @@ impl Replies {
         for (reply, answer) in self.submits {
             reply.send(answer).ok();
         }
-        for reply in self.cancels {
+        for reply in self.saved {
             reply.send(()).ok();
+        }
+        for reply in self.deletions {
+            reply.send(true).ok();
         }
         for reply in self.retries {
             reply.send(Ok(())).ok();
@@ -76,9 +82,10 @@ impl Changes {
 
     /// Whether there is nothing to save. Ask once the logs' lines are in the batch.
     pub(super) fn is_empty(&self) -> bool {
-        let Batch { entries, runs, steps, outbox, outbox_done, logs, log_rows, log_ends, chunks } = &self.batch;
+        let Batch { entries, runs, steps, outbox, outbox_done, logs, log_rows, log_ends, chunks, cache, pins, deleted } =
+            &self.batch;
         let rows = entries.len() + runs.len() + steps.len() + outbox.len() + outbox_done.len();
         let log_rows = logs.len() + log_rows.len() + log_ends.len() + chunks.len();
-        rows + log_rows + self.runs.len() + self.steps.len() == 0
+        rows + log_rows + cache.len() + pins.len() + deleted.len() + self.runs.len() + self.steps.len() == 0
     }
 }

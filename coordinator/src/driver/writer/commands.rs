@@ -32,11 +32,11 @@ impl Writer {
             }
             Request::Cancel { run, by, reply } => {
                 self.apply(&Input::Cancel { run, by }, changes);
-                changes.replies.cancels.push(reply);
+                changes.replies.saved.push(reply);
             }
             Request::CancelSteps { run, steps, reply } => {
                 self.apply(&Input::CancelSteps { run, steps }, changes);
-                changes.replies.cancels.push(reply);
+                changes.replies.saved.push(reply);
             }
             // Errors and views need no transaction, so their replies go at once.
             Request::Retry { run, only, reply } => match self.retry(run, only, changes).await {
@@ -45,6 +45,23 @@ impl Writer {
             },
             Request::LiveStep { run, execution, reply } => {
                 drop(reply.send(self.core.present(run, execution, self.now)));
+            }
+            Request::Snapshots { reply } => drop(reply.send(self.core.snapshots())),
+            Request::BlobsInUse { reply } => drop(reply.send(self.core.blobs_in_use())),
+            Request::Pin { run, pinned, reply } => {
+                changes.batch.pins.insert(run, pinned);
+                changes.replies.saved.push(reply);
+            }
+            Request::Delete { run, reply } if self.core.run_summary(run).is_some() || self.copies.reads_from(run) => {
+                reply.send(false).ok();
+            }
+            Request::Delete { run, reply } => {
+                changes.batch.deleted.push(run);
+                changes.replies.deletions.push(reply);
+            }
+            Request::RemoveSnapshots { snapshots, reply } => {
+                self.apply(&Input::RemoveSnapshots { snapshots }, changes);
+                changes.replies.saved.push(reply);
             }
         }
         Ok(())

@@ -1,9 +1,11 @@
 //! The one writer: passes each input of a batch to the core and saves what follows in one transaction (P3).
 //!
 //! * [`commands`], [`messages`], [`output`] and [`reports`] turn inputs into inputs of the core;
+//! * [`cache`] answers what the core wants to know of cache records;
 //! * [`changes`] collects what the core decides: journal entries, changed views, messages to publish;
 //! * [`save`] writes them in one transaction, then publishes, replies and acks.
 
+mod cache;
 mod changes;
 mod commands;
 mod gauges;
@@ -24,6 +26,7 @@ use super::Shared;
 use super::inputs::Arrival;
 use super::job_queues::broker_queue;
 use super::lease_clock::ReturnedTicks;
+use super::log_copies::LogCopies;
 use super::open_steps::OpenSteps;
 use super::recover::{Outbox, Recovered};
 use super::tasks::TaskHandles;
@@ -42,6 +45,7 @@ pub(super) struct Writer {
     epoch: Epoch,
     core: Core,
     logs: OpenLogs,
+    copies: LogCopies,
     counters: Counters,
     tasks: TaskHandles,
     outbox: Outbox,
@@ -70,6 +74,7 @@ impl Writer {
             tasks,
             outbox,
             confirmed: Vec::new(),
+            copies: LogCopies::new(),
             early: BTreeSet::new(),
             ticks: ReturnedTicks::new(),
             open_steps,
@@ -89,7 +94,11 @@ impl Writer {
                 self.apply(&Input::Stored { claim, offsets }, &mut changes);
             }
         }
+        for (follower, log) in self.core.logs_to_copy() {
+            self.copies.add(follower, log, &self.tasks);
+        }
         self.apply(&Input::Lead { epoch: self.epoch }, &mut changes);
+        self.serve_cache(&mut changes).await?;
         changes.workers_changed = true;
         self.save(changes, 1).await
     }
@@ -109,6 +118,7 @@ impl Writer {
                 Arrival::Renew => renew = true,
             }
         }
+        self.serve_cache(&mut changes).await?;
         self.logs.write(&mut self.counters.change, &mut changes.batch);
         if changes.is_empty() && !renew {
             // For example a heartbeat without news, a repeated event or a confirm: there is nothing to save.
@@ -125,6 +135,9 @@ impl Writer {
 
     /// How long until the core wants to be woken.
     pub(super) fn time_to_wakeup(&mut self) -> Option<Duration> {
+        if self.core.cache_lookups().next().is_some() {
+            return Some(Duration::ZERO);
+        }
         let at = self.core.next_wakeup()?;
         Some(Duration::from_millis(at.saturating_sub(self.clock.now())))
     }
@@ -136,7 +149,7 @@ impl Writer {
 
     /// Passes an input to the core and collects what it decides.
     fn apply(&mut self, input: &Input, changes: &mut Changes) {
-        let Decision { entries, effects, runs, touched, fenced, repeats } = self.core.apply(input, self.now);
+        let Decision { entries, effects, cache, runs, touched, fenced, repeats } = self.core.apply(input, self.now);
         for kind in fenced {
             count_fenced(kind.word());
         }
@@ -150,6 +163,7 @@ impl Writer {
         for entry in entries {
             claimed.extend(self.append(entry, changes));
         }
+        changes.cache.extend(cache);
         changes.runs.extend(runs);
         changes.steps.extend(touched);
         // P12: output that came before its claim is requested again, now that the attempt has an owner.
@@ -168,6 +182,12 @@ impl Writer {
                 let claim = AttemptId { run: *run, execution: *execution, attempt: *attempt };
                 self.logs.close(&claim, *gap, &mut self.counters.change, &mut changes.batch);
                 self.shared.feed.hide(&claim);
+                self.copies.close(&claim);
+            }
+            Entry::Followed { run, execution, attempt, log, .. } => {
+                let claim = AttemptId { run: *run, execution: *execution, attempt: *attempt };
+                self.begin_log(&claim, changes);
+                self.copies.add(claim, log.clone(), &self.tasks);
             }
             Entry::Accepted { run, execution, attempt, .. } if self.early.remove(&(*run, *execution, *attempt)) => {
                 claimed = Some(AttemptId { run: *run, execution: *execution, attempt: *attempt });
@@ -190,6 +210,10 @@ impl Writer {
             | Entry::SnapshotDropped { .. }
             | Entry::Released { .. }
             | Entry::FilesLost { .. }
+            | Entry::Transferred { .. }
+            | Entry::ImageResolved { .. }
+            | Entry::Reused { .. }
+            | Entry::Detached { .. }
             | Entry::RebuildStarted { .. } => {}
         }
         changes.drop_superseded(&entry);
@@ -198,22 +222,25 @@ impl Writer {
         claimed
     }
 
+    fn begin_log(&mut self, claim: &AttemptId, changes: &mut Changes) {
+        self.logs.begin(claim);
+        // P20: a rebuild's log has a name of its own, while its command sees the step's name.
+        let step = self.core.log_name(claim).expect("the core has just begun this attempt");
+        changes.batch.logs.push(NewLog { claim: claim.clone(), step });
+    }
+
     /// Puts an effect's message into the outbox.
     fn queue_message(&mut self, effect: Effect, changes: &mut Changes) {
-        let topology = &self.shared.topology;
         let (about, to, body) = match effect {
             Effect::Dispatch { queue, job } => {
                 let claim = AttemptId { run: job.run, execution: job.execution, attempt: job.attempt };
-                self.logs.begin(&claim);
-                // P20: a rebuild's log has a name of its own, while its command sees the step's name.
-                let step = self.core.log_name(&claim).unwrap_or_else(|| job.step.clone());
-                changes.batch.logs.push(NewLog { claim: claim.clone(), step });
-                let to = broker_queue(topology, &queue).address();
+                self.begin_log(&claim, changes);
+                let to = broker_queue(&self.shared.topology, &queue).address();
                 self.outbox.jobs.dispatched(queue.clone());
                 (OutboxAbout::Job { queue, claim }, to, wire::encode(&*job))
             }
             Effect::Tell { worker, incarnation, control } => {
-                let to = topology.control(&worker).address();
+                let to = self.shared.topology.control(&worker).address();
                 // P22: every control message names the epoch and its receiver.
                 let message = ControlMessage { epoch: self.epoch, worker, incarnation, control };
                 (OutboxAbout::Control, to, wire::encode(&message))

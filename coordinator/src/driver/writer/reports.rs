@@ -4,7 +4,7 @@ use longshore_protocol::event::AttemptId;
 
 use super::{Changes, Writer};
 use crate::core::journal::Input;
-use crate::driver::inputs::TaskResult;
+use crate::driver::inputs::{LogPiece, TaskResult};
 use crate::logs::chunks::{ChunkError, Sealed};
 use crate::store::batch::{ChunkRow, OutboxAbout};
 
@@ -25,6 +25,7 @@ impl Writer {
                     self.apply(&Input::QueueLength { queue, messages }, changes);
                 }
             }
+            TaskResult::Copied(piece) => self.copied(piece, changes),
             TaskResult::Sealed { claim, chunks } => self.sealed(&claim, chunks, changes),
         }
     }
@@ -46,6 +47,12 @@ impl Writer {
         metrics::counter!("longshore_returned_total", "kind" => kind).increment(1);
         if let OutboxAbout::Job { claim, .. } = about {
             self.apply(&Input::Unroutable { claim }, changes);
+        }
+    }
+
+    fn copied(&mut self, LogPiece { follower: claim, segments, whole, .. }: LogPiece, changes: &mut Changes) {
+        if let (Some(added), Some(whole)) = (self.logs.add(&claim, segments), whole) {
+            self.apply(&Input::LogCopied { claim, stored: added.stored, whole }, changes);
         }
     }
 

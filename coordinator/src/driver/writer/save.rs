@@ -27,6 +27,7 @@ impl Writer {
         self.tasks.renewed.send_replace(Some(begun));
         metrics::histogram!("longshore_store_commit_seconds").record(begun.elapsed());
         metrics::histogram!("longshore_store_batch_inputs").record(inputs as f64);
+        self.share_records(&mut changes).await;
         self.after_save(changes).await;
         Ok(())
     }
@@ -71,6 +72,7 @@ impl Writer {
             self.forget(*run);
         }
         self.seal_logs();
+        self.copies.start(&self.shared, &self.tasks);
         if changes.workers_changed {
             self.update_gauges();
         }

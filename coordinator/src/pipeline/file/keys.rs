@@ -132,7 +132,8 @@ pub(in crate::pipeline) struct RawStep {
     /// Retries after the command failed, 0 to 10; 0 by default. Failures of the fleet are retried anyway. Or a rule:
     /// how many retries, after which failures, and how long to wait.
     pub(in crate::pipeline) retry: Option<RawRetry>,
-    /// Keeps the step's files under a key. If they exist already, the step does not run.
+    /// `true`: the step does not run if an equal one has passed or is running. A mapping says what counts as equal, and
+    /// for how long.
     pub(in crate::pipeline) cache: Option<RawCache>,
     /// When the step's files are saved as a snapshot; `auto` by default.
     pub(in crate::pipeline) snapshot: Option<SnapshotRule>,
@@ -165,12 +166,36 @@ pub(in crate::pipeline) struct RawSource {
     pub(in crate::pipeline) target: String,
 }
 
-/// The key under which a step's files are kept.
+/// Whether a step is cached, or how.
+#[derive(Debug, Deserialize)]
+#[serde(untagged)]
+pub(in crate::pipeline) enum RawCache {
+    Enabled(bool),
+    Rule(RawCacheRule),
+}
+
+/// How a step is cached.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(in crate::pipeline) struct RawCache {
-    /// A text that changes whenever the step's result would change. Each step needs its own.
-    pub(in crate::pipeline) key: String,
+pub(in crate::pipeline) struct RawCacheRule {
+    /// A text that counts instead of the content of the step's sources. Each step needs its own.
+    pub(in crate::pipeline) key: Option<String>,
+    /// Patterns of files whose content counts instead of that of the step's sources, relative to the pipeline file.
+    pub(in crate::pipeline) files: Option<Vec<String>>,
+    /// How old a result may be; no limit by default.
+    pub(in crate::pipeline) ttl: Option<DurationText>,
+}
+
+impl JsonSchema for RawCache {
+    fn schema_name() -> Cow<'static, str> {
+        "Cache".into()
+    }
+
+    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+        let mut schema = RawCacheRule::json_schema(generator);
+        schema.insert("type".to_owned(), json!(["boolean", "object"]));
+        schema
+    }
 }
 
 /// Retries of a failed command: a number, or a rule.

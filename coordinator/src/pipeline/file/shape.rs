@@ -128,6 +128,7 @@ fn wrong_kind(node: &Node, schema: &Json, what: &str, diagnostics: &mut Diagnost
         ["number"] => "a number",
         ["string"] => "a string",
         ["integer", "object"] => "a whole number or a mapping",
+        ["boolean", "object"] => "true, false or a mapping",
         ["string", "object"] => "a string or a mapping",
         _ => "a string, a number or a boolean",
     };
@@ -167,10 +168,13 @@ fn hint(node: &Node, wanted: &str, what: &str) -> Option<String> {
             format!("put it in brackets: [{}]", Json::from(text))
         }
         ("a list", "a string" | "a number") => format!("put it in brackets: [{text}]"),
-        (_, "a boolean") if what == "`cache`" => "caching by content is not supported yet: set a `key`".to_owned(),
         ("a number" | "a whole number", "a string") => "write numbers without quotes and units".to_owned(),
-        ("true or false", _) if matches!(text, "yes" | "on") => "did you mean `true`?".to_owned(),
-        ("true or false", _) if matches!(text, "no" | "off") => "did you mean `false`?".to_owned(),
+        ("true or false" | "true, false or a mapping", _) if matches!(text, "yes" | "on") => {
+            "did you mean `true`?".to_owned()
+        }
+        ("true or false" | "true, false or a mapping", _) if matches!(text, "no" | "off") => {
+            "did you mean `false`?".to_owned()
+        }
         _ => return None,
     })
 }

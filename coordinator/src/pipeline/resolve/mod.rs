@@ -6,6 +6,7 @@
 //! 3. [`step`] resolves one step: its parent, [`spec`] what runs, [`waiting`] how it waits and is retried;
 //! 4. [`template`] renders `${{ … }}` in their texts.
 
+mod cache;
 mod matrix;
 mod names;
 mod spec;
@@ -55,7 +56,7 @@ pub(super) fn resolve(raw: &RawPipeline, root: &Node, text: &str, diagnostics: &
     let steps: Vec<PlannedStep> = order.into_iter().flat_map(|at| resolver.step(at, &nodes[at], &links[at])).collect();
     let timeout_ms = resolver.run_timeout();
     check_cache_keys(raw, &steps, nodes, resolver.diagnostics);
-    Some(Pipeline { name: raw.name.clone(), timeout_ms: timeout_ms?, steps })
+    Some(Pipeline { name: raw.name.clone(), timeout_ms: timeout_ms?, no_cache: false, steps })
 }
 
 /// The instances of every step; none for a step with an invalid matrix. `None` if there are too many.

@@ -54,7 +54,7 @@ impl Resolver<'_> {
         let retry = self.retry(step, node);
         let queue_timeout_ms = self.queue_timeout(step, node);
         let concurrency = self.concurrency(step, node, values);
-        let cache_key = self.cache_key(step, node, values)?;
+        let (cache_key, cache) = self.cache(step, node, values)?;
         let (spec, sources) = (spec?, sources?);
         self.check(limits::total(&spec), node.get("name"))?;
         Some(PlannedStep {
@@ -65,6 +65,7 @@ impl Resolver<'_> {
             sources,
             retry: retry?,
             cache_key,
+            cache,
             snapshot: step.snapshot.unwrap_or_default(),
             keep_going: step.keep_going.or(self.raw.defaults.keep_going).unwrap_or_default(),
             priority: step.priority.or(self.raw.priority).unwrap_or_default(),
@@ -150,12 +151,6 @@ impl Resolver<'_> {
             }
         }
         needs
-    }
-
-    #[expect(clippy::option_option, reason = "the outer one is `None` after an error, the inner one without a key")]
-    fn cache_key(&mut self, step: &RawStep, node: &Node, values: &Values) -> Option<Option<String>> {
-        let place = node.get("cache").and_then(|cache| cache.get("key"));
-        self.optional(step.cache.as_ref().map(|cache| &cache.key), place, values, limits::cache_key)
     }
 
     /// Renders and checks a value that may be missing.

@@ -1,5 +1,6 @@
 //! What readers get of logs.
 
+use longshore_protocol::event::AttemptId;
 use longshore_protocol::{Attempt, ExecutionId, StepName};
 
 use super::SqlStore;
@@ -37,6 +38,12 @@ impl SqlStore {
             _ => query,
         };
         query.fetch_all(&self.readers).await?.into_iter().map(stored_row).collect()
+    }
+
+    pub(super) async fn is_log_open(&self, claim: &AttemptId) -> Result<bool, StoreError> {
+        let query = sqlx::query("SELECT 1 FROM logs WHERE execution = $1 AND attempt = $2 AND NOT closed");
+        let query = query.bind(claim.execution.to_string()).bind(i64::from(claim.attempt.0));
+        Ok(query.fetch_optional(&self.readers).await?.is_some())
     }
 
     pub(super) async fn row_of_line(

@@ -6,9 +6,11 @@
 //! `$1`, `ON CONFLICT` and 64-bit numbers. Generic code would need a page of bounds on each function
 //! (`docs/decisions/store.md`).
 
+mod cache;
 mod epoch;
 mod log_rows;
 mod recover;
+mod retention;
 mod runs;
 mod write;
 
@@ -19,7 +21,7 @@ use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, StepName};
 use sqlx::{Database, Pool, Transaction};
 
 use super::{BEGIN_READING, Db, READ_MAX, WRITE_MAX};
-use crate::core::journal::{Entry, Millis};
+use crate::core::journal::{CacheKey, CacheRecord, Entry, Millis};
 use crate::core::view::{RunSummary, StepView};
 use crate::store::batch::{Batch, OutboxRow};
 use crate::store::log_rows::{RowPlace, Selection, StoredRow};
@@ -160,6 +162,26 @@ impl Store for SqlStore {
 
     fn entries_of(&self, run: RunId) -> Answer<'_, Vec<Entry>> {
         within(READ_MAX, self.entries_of(run))
+    }
+
+    fn cache_records<'a>(&'a self, keys: &'a [CacheKey]) -> Answer<'a, Vec<CacheRecord>> {
+        within(WRITE_MAX, self.cache_records(keys))
+    }
+
+    fn pushed_records(&self) -> Answer<'_, Vec<CacheRecord>> {
+        within(READ_MAX, self.pushed_records())
+    }
+
+    fn is_log_open<'a>(&'a self, claim: &'a AttemptId) -> Answer<'a, bool> {
+        within(READ_MAX, self.is_log_open(claim))
+    }
+
+    fn pinned(&self) -> Answer<'_, Vec<RunId>> {
+        within(READ_MAX, self.pinned())
+    }
+
+    fn run_bytes(&self, run: RunId) -> Answer<'_, u64> {
+        within(READ_MAX, self.run_bytes(run))
     }
 
     fn outbox_rows(&self) -> Answer<'_, u64> {

@@ -13,7 +13,7 @@ use crate::store::batch::{Batch, ChunkRow, RowContent};
 use crate::store::{StoreError, sql, to_json};
 
 /// Rows in one statement. SQLite allows 32,766 bound values in one, Postgres 65,535. The widest row has 8.
-const ROWS: usize = 500;
+pub(super) const ROWS: usize = 500;
 
 /// Statements with at most so many rows, as for a single event, are kept prepared. Nine kinds with up to eight rows
 /// each are fewer than the hundred that a connection keeps.
@@ -65,7 +65,23 @@ async fn write(batch: &Batch, epoch: Epoch, to: &mut Connection) -> Result<(), S
     delete_older_heard(batch, to).await?;
     write_views(batch, to).await?;
     write_outbox(batch, to).await?;
-    write_logs(batch, to).await
+    write_logs(batch, to).await?;
+    write_cache(batch, to).await?;
+    super::retention::write(batch, to).await
+}
+
+async fn write_cache(batch: &Batch, to: &mut Connection) -> Result<(), StoreError> {
+    insert(
+        to,
+        "INSERT INTO cache (key, run, pushed, record) ",
+        " ON CONFLICT (key) DO UPDATE SET run = excluded.run, pushed = excluded.pushed, record = excluded.record",
+        &batch.cache.values().collect::<Vec<_>>(),
+        |mut values, record| {
+            values.push_bind(record.key.to_string()).push_bind(record.log.run.to_string());
+            values.push_bind(record.pushed.is_some()).push_bind(to_json(record));
+        },
+    )
+    .await
 }
 
 async fn write_views(batch: &Batch, to: &mut Connection) -> Result<(), StoreError> {

@@ -2,6 +2,7 @@
 
 mod decisions;
 mod messages;
+mod sharing;
 mod simulated_fleet;
 mod steps;
 mod test_core;
@@ -12,9 +13,10 @@ pub(crate) use self::messages::{
     FAILED, claim, engine_failure, files_of, finished, finished_record, finished_with_output, hello, own_queue,
     pool_queue, preparing, rebuild, running, snapshot, worker_id,
 };
+pub(crate) use self::sharing::{image, location, orders};
 pub(crate) use self::simulated_fleet::{SimulatedFleet, jain_index};
 pub(crate) use self::steps::{
-    after, child, child_after, grouped, keep_going, pipeline, step, with_cache_key, with_retries,
+    after, cached, child, child_after, grouped, keep_going, pipeline, step, with_cache_key, with_retries,
 };
 pub(crate) use self::test_core::{EPOCH, TestCore};
 pub(crate) use self::workers::FIRST_START;

@@ -1,11 +1,11 @@
 //! The steps and pipelines that tests submit.
 
-use longshore_coordinator::pipeline::{Concurrency, Parent, Pipeline, PlannedStep, Retry, SnapshotRule};
+use longshore_coordinator::pipeline::{CacheRule, Concurrency, Parent, Pipeline, PlannedStep, Retry, SnapshotRule};
 use longshore_protocol::PoolName;
 use longshore_protocol::job::{Command, Network, Resources, StepSpec};
 
 pub(crate) fn pipeline(steps: Vec<PlannedStep>) -> Pipeline {
-    Pipeline { name: "p".to_owned(), timeout_ms: None, steps }
+    Pipeline { name: "p".to_owned(), timeout_ms: None, no_cache: false, steps }
 }
 
 /// A step that starts from an image and waits for no other.
@@ -31,6 +31,7 @@ pub(crate) fn step(name: &str) -> PlannedStep {
         sources: Vec::new(),
         retry: Retry::default(),
         cache_key: None,
+        cache: None,
         snapshot: SnapshotRule::Auto,
         keep_going: false,
         priority: 0,
@@ -70,4 +71,9 @@ pub(crate) fn with_cache_key(step: PlannedStep) -> PlannedStep {
 /// In concurrency group `g`, of which at most `max` steps run at a time.
 pub(crate) fn grouped(max: u32, step: PlannedStep) -> PlannedStep {
     PlannedStep { concurrency: Some(Concurrency { group: "g".to_owned(), max }), ..step }
+}
+
+/// With `cache: true`.
+pub(crate) fn cached(step: PlannedStep) -> PlannedStep {
+    PlannedStep { cache: Some(CacheRule::default()), ..step }
 }

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::ops::Deref;
 
-use longshore_coordinator::core::journal::{Entry, Input, Millis, NotPassed, RetryCause, RunOutcome};
+use longshore_coordinator::core::journal::{
+    CacheKey, CacheRecord, Entry, Input, Millis, NotPassed, RetryCause, RunOutcome,
+};
 use longshore_coordinator::core::view::StepView;
 use longshore_coordinator::core::{Core, CoreConfig, Decision};
 use longshore_coordinator::pipeline::{Pipeline, PlannedStep};
@@ -26,6 +28,8 @@ pub(crate) struct TestCore {
     pub(crate) journal: Vec<(Entry, Millis)>,
     pub(super) senders: BTreeMap<&'static str, Sender>,
     checks_replay: bool,
+    /// What the store would hold.
+    pub(crate) records: BTreeMap<CacheKey, CacheRecord>,
 }
 
 impl Deref for TestCore {
@@ -53,16 +57,27 @@ impl TestCore {
 
     fn with_journal(journal: Vec<(Entry, Millis)>, checks_replay: bool) -> Self {
         let core = Core::new(CoreConfig::default());
-        let mut core = Self { core, now: 1_000, journal, senders: BTreeMap::new(), checks_replay };
+        let mut core =
+            Self { core, now: 1_000, journal, senders: BTreeMap::new(), checks_replay, records: BTreeMap::new() };
         core.restart();
         core
     }
 
+    /// Answers lookups of cache records too, as the driver does.
     pub(crate) fn input(&mut self, input: &Input) -> Decision {
-        let decision = self.core.apply(input, self.now);
+        let mut decision = self.core.apply(input, self.now);
         self.journal.extend(decision.entries.iter().map(|entry| (entry.clone(), self.now)));
         if self.checks_replay {
             assert_eq!(self.replayed().state(), self.core.state());
+        }
+        for (key, change) in decision.cache.clone() {
+            self.records.extend(change.apply(self.records.get(&key).cloned()).map(|record| (key, record)));
+        }
+        let wanted = self.core.cache_lookups().next().cloned();
+        if let Some(key) = wanted {
+            let more = self.input(&Input::LookedUp { record: self.records.get(&key).cloned().map(Box::new), key });
+            decision.entries.extend(more.entries);
+            decision.effects.extend(more.effects);
         }
         decision
     }

@@ -39,6 +39,13 @@ impl TestCore {
         self.event(worker, Event::Hello(hello(engine, slots, Vec::new())))
     }
 
+    /// A worker that can push, fetch and resolve joins, on an Engine of the same name.
+    pub(crate) fn join_host(&mut self, worker: &'static str, slots: u32, pool: &str) -> Decision {
+        self.senders.insert(worker, Sender::new(worker, slots, FIRST_START));
+        let hello = Hello { pool: pool.parse().unwrap(), transfers: true, ..hello(worker, slots, Vec::new()) };
+        self.event(worker, Event::Hello(hello))
+    }
+
     /// A worker with one slot joins another pool.
     pub(crate) fn join_pool(&mut self, worker: &'static str, engine: &'static str, pool: &str) -> Decision {
         self.senders.insert(worker, Sender::new(engine, 1, FIRST_START));
@@ -103,6 +110,9 @@ impl TestCore {
             full: Vec::new(),
             last_event: sender.number,
             disk_free_bytes: None,
+            disk_full: false,
+            evictable: Vec::new(),
+            transfers: false,
         }
     }
 

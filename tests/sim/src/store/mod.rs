@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use longshore_coordinator::core::journal::{Entry, Millis};
+use longshore_coordinator::core::journal::{CacheKey, CacheRecord, Entry, Millis};
 use longshore_coordinator::core::view::{RunSummary, StepView};
 use longshore_coordinator::store::batch::{Batch, OutboxAbout, OutboxRow};
 use longshore_coordinator::store::epoch::LAPSE_MS;
@@ -270,6 +270,26 @@ impl Store for SimStore {
             let of_run = tables.journal.values().filter(|row| row.entry.run() == Some(run));
             Ok(of_run.map(|row| row.entry.clone()).collect())
         })
+    }
+
+    fn cache_records<'a>(&'a self, keys: &'a [CacheKey]) -> Answer<'a, Vec<CacheRecord>> {
+        self.read(move |tables| Ok(keys.iter().filter_map(|key| tables.cache.get(key).cloned()).collect()))
+    }
+
+    fn pushed_records(&self) -> Answer<'_, Vec<CacheRecord>> {
+        self.read(move |tables| Ok(tables.cache.values().filter(|record| record.pushed.is_some()).cloned().collect()))
+    }
+
+    fn is_log_open<'a>(&'a self, claim: &'a AttemptId) -> Answer<'a, bool> {
+        self.read(move |tables| Ok(tables.is_log_open(claim)))
+    }
+
+    fn pinned(&self) -> Answer<'_, Vec<RunId>> {
+        self.read(move |tables| Ok(tables.pins.iter().copied().collect()))
+    }
+
+    fn run_bytes(&self, run: RunId) -> Answer<'_, u64> {
+        self.read(move |tables| Ok(tables.run_bytes(run)))
     }
 
     fn outbox_rows(&self) -> Answer<'_, u64> {

@@ -1,8 +1,8 @@
 //! The database's tables as maps, and its queries.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use longshore_coordinator::core::journal::{Entry, LogGap, Millis};
+use longshore_coordinator::core::journal::{CacheKey, CacheRecord, Entry, LogGap, Millis};
 use longshore_coordinator::core::view::{RunSummary, RunView, StepView};
 use longshore_coordinator::store::StoreError;
 use longshore_coordinator::store::batch::{Batch, OutboxRow, RowContent};
@@ -71,6 +71,8 @@ pub struct Tables {
     logs: BTreeMap<LogKey, LogRow>,
     rows: BTreeMap<u64, LinesRow>,
     chunks: BTreeMap<LogKey, BTreeMap<u64, u64>>,
+    pub cache: BTreeMap<CacheKey, CacheRecord>,
+    pub pins: BTreeSet<RunId>,
 }
 
 impl Tables {
@@ -138,7 +140,31 @@ impl Tables {
             self.outbox.remove(id);
         }
         self.write_logs(batch);
+        self.cache.extend(batch.cache.clone());
+        self.pins.extend(batch.pins.keys());
+        self.pins.retain(|run| batch.pins.get(run) != Some(&false));
+        batch.deleted.iter().for_each(|run| self.delete(*run));
         Ok(())
+    }
+
+    fn delete(&mut self, run: RunId) {
+        self.journal.retain(|_, row| row.entry.run() != Some(run));
+        self.runs.remove(&run);
+        self.steps.retain(|(of, _), _| *of != run);
+        self.logs.retain(|_, log| log.run != run);
+        self.rows.retain(|_, row| row.run != run);
+        self.chunks.retain(|log, _| self.logs.contains_key(log));
+        self.cache.retain(|_, record| record.log.run != run);
+        self.pins.remove(&run);
+    }
+
+    pub fn is_log_open(&self, claim: &AttemptId) -> bool {
+        self.logs.get(&key(claim)).is_some_and(|log| !log.closed)
+    }
+
+    pub fn run_bytes(&self, run: RunId) -> u64 {
+        let entries = self.journal.values().filter(|row| row.entry.run() == Some(run)).count() * size_of::<Entry>();
+        entries as u64 + self.logs.values().filter(|log| log.run == run).map(|log| log.stored.total()).sum::<u64>()
     }
 
     fn write_logs(&mut self, batch: &Batch) {

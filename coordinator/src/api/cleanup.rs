@@ -1,0 +1,80 @@
+//! What the fleet keeps (P27): list snapshots, pin runs, clean up.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
+use axum::http::StatusCode;
+use axum::{Extension, Json};
+use longshore_protocol::RunId;
+use serde::Deserialize;
+
+use super::auth::Caller;
+use super::types::{ListedSnapshot, SnapshotList};
+use super::{ApiError, ApiState};
+use crate::driver::request::Request;
+use crate::retention::{CleanupError, Collector, Garbage};
+
+/// The snapshots on all hosts. Run and step are named only for the caller's own.
+pub(super) async fn snapshots(
+    State(state): State<Arc<ApiState>>,
+    Extension(caller): Extension<Caller>,
+) -> Result<Json<SnapshotList>, ApiError> {
+    let views = state.command(|reply| Request::Snapshots { reply }).await?;
+    let oldest_first = collector(&state)?.runs().await?.into_iter().rev().filter(|run| caller.sees(&run.summary));
+    let mut kept: BTreeMap<_, _> = oldest_first.flat_map(|run| run.snapshots).collect();
+    let snapshots =
+        views.into_iter().map(|view| ListedSnapshot { kept_by: kept.remove(&view.snapshot), view }).collect();
+    Ok(Json(SnapshotList { snapshots }))
+}
+
+/// A misspelt `dry_run` must not delete anything.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Options {
+    #[serde(default)]
+    dry_run: bool,
+}
+
+/// Does now what the coordinator would do by itself within minutes, so every token may ask for it.
+pub(super) async fn gc(
+    State(state): State<Arc<ApiState>>,
+    Extension(caller): Extension<Caller>,
+    options: Result<Query<Options>, QueryRejection>,
+) -> Result<Json<Garbage>, ApiError> {
+    let (dry_run, collector) = (options?.dry_run, Arc::clone(collector(&state)?));
+    // A task of its own, so that it ends its work when the client goes away.
+    let cleanup = longshore_protocol::process::spawn(async move { collector.collect(dry_run).await });
+    let mut garbage = cleanup.await.map_err(|error| ApiError::Internal(error.to_string()))??;
+    garbage.runs.retain(|run| caller.sees(run));
+    garbage.pinned.retain(|run| caller.sees(run));
+    let own: BTreeSet<RunId> = garbage.runs.iter().map(|run| run.run).collect();
+    garbage.snapshots.retain(|_, kept| own.contains(&kept.run));
+    Ok(Json(garbage))
+}
+
+/// 204, also if nothing changed.
+pub(super) async fn pin<const PINNED: bool>(
+    State(state): State<Arc<ApiState>>,
+    Extension(caller): Extension<Caller>,
+    run: Result<Path<RunId>, PathRejection>,
+) -> Result<StatusCode, ApiError> {
+    let Path(run) = run?;
+    state.run_of(&caller, run).await?;
+    collector(&state)?.pin(run, PINNED).await?.then_some(StatusCode::NO_CONTENT).ok_or(ApiError::NotFound("run"))
+}
+
+fn collector(state: &ApiState) -> Result<&Arc<Collector>, ApiError> {
+    state.live.as_ref().and_then(|live| live.collector.as_ref()).ok_or(ApiError::ReadOnly)
+}
+
+impl From<CleanupError> for ApiError {
+    fn from(error: CleanupError) -> Self {
+        match error {
+            CleanupError::NotLeading => Self::NotLeading,
+            CleanupError::Store(error) => error.into(),
+            CleanupError::Blobs(error) => error.into(),
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! A bucket of S3, or of a server like it, with the same names as the blob directory.
+
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fmt, io};
+
+use bytes::Bytes;
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use longshore_protocol::BlobHash;
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::buffered::BufWriter;
+use object_store::path::Path;
+use object_store::prefix::PrefixStore;
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _, PutPayload, RetryConfig};
+use tokio::io::{AsyncBufRead, AsyncWriteExt as _};
+
+use super::bucket_http::Connector;
+use super::dir::unless_missing;
+use super::listed::{Listed, name};
+
+/// The time of an object cannot be set. So an empty one with this ending says when a blob was renewed.
+const RENEWED: &str = ".renewed";
+
+/// Less than the minute for which workers and clients wait for an answer.
+const RETRY_FOR: Duration = Duration::from_secs(20);
+
+/// Parts of one upload that are in memory, 10 MiB each.
+const PARTS_MAX: usize = 4;
+
+/// Where blobs and sealed logs are kept instead of a directory.
+#[derive(Clone)]
+pub struct Bucket {
+    url: String,
+    store: Arc<dyn ObjectStore>,
+}
+
+impl fmt::Debug for Bucket {
+    /// Without the credentials (promise 8).
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.url)
+    }
+}
+
+impl Bucket {
+    /// The bucket `s3://BUCKET/PREFIX`, with endpoint, region and credentials from the `AWS_*` variables. Sends nothing
+    /// yet. The error is for people.
+    pub fn from_url(url: &str) -> Result<Self, String> {
+        let url = url.trim_end_matches('/');
+        let rest = url.strip_prefix("s3://").filter(|rest| !rest.contains(['@', '?', ':']));
+        let rest = rest.ok_or("use s3://BUCKET or s3://BUCKET/PREFIX; server and keys go into AWS_* variables")?;
+        let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+        let builder = AmazonS3Builder::from_env().with_bucket_name(bucket);
+        let is_plain = builder
+            .get_config_value(&AmazonS3ConfigKey::Endpoint)
+            .is_some_and(|endpoint| endpoint.starts_with("http://"));
+        let builder = builder
+            .with_allow_http(is_plain)
+            .with_retry(RetryConfig { retry_timeout: RETRY_FOR, ..RetryConfig::default() })
+            .with_http_connector(Connector::new(!is_plain).map_err(|error| error.to_string())?);
+        let store = builder.build().map_err(|error| error.to_string())?;
+        Ok(Self { url: url.to_owned(), store: Arc::new(PrefixStore::new(store, prefix)) })
+    }
+
+    pub(crate) fn url(&self) -> &str {
+        &self.url
+    }
+
+    /// Fails if nothing can be written. A missing bucket would otherwise look like missing blobs.
+    pub(super) async fn check(&self) -> io::Result<()> {
+        let written = self.store.put(&Path::from("used-by-longshore"), PutPayload::new()).await;
+        written.map(drop).map_err(|error| io::Error::other(format!("{}: {error}", self.url)))
+    }
+
+    /// An object's bytes and size.
+    pub(crate) async fn read(&self, name: &str) -> io::Result<Option<(BoxStream<'static, io::Result<Bytes>>, u64)>> {
+        let Some(found) = unless_missing(self.store.get(&name.into()).await.map_err(io::Error::from))? else {
+            return Ok(None);
+        };
+        let bytes = found.meta.size;
+        Ok(Some((found.into_stream().map_err(io::Error::from).boxed(), bytes)))
+    }
+
+    /// Nobody sees the object before it is whole.
+    pub(crate) async fn write(&self, name: &str, bytes: &mut (dyn AsyncBufRead + Send + Unpin)) -> io::Result<()> {
+        let mut object = BufWriter::new(Arc::clone(&self.store), name.into()).with_max_concurrency(PARTS_MAX);
+        if let Err(error) = tokio::io::copy_buf(bytes, &mut object).await {
+            drop(object.abort().await);
+            return Err(error);
+        }
+        object.shutdown().await
+    }
+
+    pub(crate) async fn remove_folder(&self, folder: &str) -> io::Result<()> {
+        let names = self.store.list(Some(&folder.into())).map_ok(|object| object.location).boxed();
+        Ok(self.store.delete_stream(names).map_ok(drop).try_collect().await?)
+    }
+
+    async fn head(&self, name: &str) -> io::Result<Option<Listed>> {
+        unless_missing(self.store.head(&name.into()).await.map(|object| listed(&object)).map_err(io::Error::from))
+    }
+
+    /// Marks a blob as uploaded now, and returns its size.
+    pub(super) async fn renew(&self, hash: &BlobHash) -> io::Result<Option<u64>> {
+        let Some(found) = self.head(&name(hash)).await? else { return Ok(None) };
+        self.store.put(&(name(hash) + RENEWED).into(), PutPayload::new()).await?;
+        Ok(Some(found.bytes))
+    }
+
+    /// Every blob; one that was renewed comes twice. Logs are not listed.
+    pub(super) async fn list(&self) -> io::Result<Vec<(BlobHash, Listed)>> {
+        let mut blobs = Vec::new();
+        let folders = self.store.list_with_delimiter(None).await?.common_prefixes;
+        for folder in folders.iter().filter(|folder| folder.as_ref().len() == 2) {
+            for object in self.store.list_with_delimiter(Some(folder)).await?.objects {
+                let hash = object.location.filename().and_then(|name| name.trim_end_matches(RENEWED).parse().ok());
+                blobs.extend(hash.map(|hash| (hash, listed(&object))));
+            }
+        }
+        Ok(blobs)
+    }
+
+    /// Removes a blob unless it was renewed after this moment.
+    pub(super) async fn remove(&self, hash: &BlobHash, before_ms: u64) -> io::Result<()> {
+        for name in [name(hash) + RENEWED, name(hash)] {
+            match self.head(&name).await? {
+                Some(found) if found.uploaded_at_ms > before_ms => break,
+                Some(_) => self.store.delete(&name.into()).await?,
+                None => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+fn listed(object: &ObjectMeta) -> Listed {
+    Listed { bytes: object.size, uploaded_at_ms: u64::try_from(object.last_modified.timestamp_millis()).unwrap_or(0) }
+}

@@ -1,0 +1,49 @@
+//! Lets `object_store` send its requests with our HTTP client.
+
+use std::io;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use http_body_util::BodyExt as _;
+use longshore_protocol::http;
+use object_store::ClientOptions;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
+};
+
+/// As in `object_store`'s own client.
+const CONNECT_MAX: Duration = Duration::from_secs(5);
+/// A whole download has no limit, because a layer may have gigabytes.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Debug)]
+pub(super) struct Connector(reqwest::Client);
+
+impl Connector {
+    pub(super) fn new(tls: bool) -> io::Result<Self> {
+        let client = if tls { http::with_tls(&[])? } else { http::plain() };
+        client.connect_timeout(CONNECT_MAX).read_timeout(SILENCE_MAX).build().map(Self).map_err(io::Error::other)
+    }
+}
+
+impl HttpConnector for Connector {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+impl HttpService for Connector {
+    fn call<'a: 'call, 'call>(&'a self, request: HttpRequest) -> BoxFuture<'call, Result<HttpResponse, HttpError>> {
+        Box::pin(async move {
+            let request = request.map(reqwest::Body::wrap).try_into().map_err(classified)?;
+            let response = axum::http::Response::from(self.0.execute(request).await.map_err(classified)?);
+            Ok(response.map(|body| HttpResponseBody::new(body.map_err(classified))))
+        })
+    }
+}
+
+/// The kind decides whether `object_store` tries again. The URL may hold a token.
+fn classified(error: reqwest::Error) -> HttpError {
+    let kind = if error.is_connect() { HttpErrorKind::Connect } else { HttpErrorKind::Interrupted };
+    HttpError::new(kind, error.without_url())
+}

@@ -1,0 +1,91 @@
+//! Blobs in a directory. These functions block on the disk.
+
+use std::fs::{self, File, Metadata};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
+
+use longshore_protocol::BlobHash;
+
+use super::listed::{Listed, name};
+
+/// Second names of the sources that runs refer to. Nothing could rebuild a source that somebody deletes.
+const HELD: &str = "held";
+
+/// Opens a blob. One that was deleted while a run holds it gets its name back.
+pub(super) fn open(dir: &Path, hash: &BlobHash) -> io::Result<Option<File>> {
+    let file = dir.join(name(hash));
+    if let Some(open) = unless_missing(File::open(&file))? {
+        return Ok(Some(open));
+    }
+    let open = unless_missing(File::open(held(dir, hash)))?;
+    if open.is_some() {
+        tracing::warn!(blob = %hash, "restores a source that was deleted while a run needs it");
+        link(&held(dir, hash), &file);
+    }
+    Ok(open)
+}
+
+/// Marks a blob as uploaded now, and returns its size.
+pub(super) fn renew(dir: &Path, hash: &BlobHash, now_ms: u64) -> io::Result<Option<u64>> {
+    let Some(file) = open(dir, hash)? else { return Ok(None) };
+    // Only its owner may do that, and coordinators that share a directory may be different users.
+    if let Err(error) = file.set_modified(UNIX_EPOCH + Duration::from_millis(now_ms)) {
+        tracing::warn!(blob = %hash, %error, "cannot renew a blob");
+    }
+    Ok(Some(file.metadata()?.len()))
+}
+
+pub(super) fn hold(dir: &Path, hash: &BlobHash) {
+    link(&dir.join(name(hash)), &held(dir, hash));
+}
+
+/// Not every file system has hard links, and the name may exist.
+fn link(file: &Path, name: &Path) {
+    drop(fs::create_dir_all(name.parent().unwrap_or(name)).and_then(|()| fs::hard_link(file, name)));
+}
+
+fn held(dir: &Path, hash: &BlobHash) -> PathBuf {
+    dir.join(HELD).join(hash.as_str())
+}
+
+/// Every blob; one that is held comes twice.
+pub(super) fn list(dir: &Path) -> io::Result<Vec<(BlobHash, Listed)>> {
+    let mut blobs = Vec::new();
+    for folder in (0..=u8::MAX).map(|first| format!("{first:02x}")).chain([HELD.to_owned()]) {
+        for entry in unless_missing(fs::read_dir(dir.join(folder)))?.into_iter().flatten() {
+            let entry = entry?;
+            if let (Ok(hash), Some(metadata)) =
+                (entry.file_name().to_string_lossy().parse(), unless_missing(entry.metadata())?)
+            {
+                blobs.push((hash, Listed { bytes: metadata.len(), uploaded_at_ms: modified_ms(&metadata)? }));
+            }
+        }
+    }
+    Ok(blobs)
+}
+
+/// Removes a blob unless it was renewed after this moment.
+pub(super) fn remove(dir: &Path, hash: &BlobHash, before_ms: u64) -> io::Result<()> {
+    for file in [held(dir, hash), dir.join(name(hash))] {
+        if let Some(metadata) = unless_missing(fs::metadata(&file))?
+            && modified_ms(&metadata)? <= before_ms
+        {
+            unless_missing(fs::remove_file(file))?;
+        }
+    }
+    Ok(())
+}
+
+fn modified_ms(metadata: &Metadata) -> io::Result<u64> {
+    let since = metadata.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
+    Ok(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+}
+
+/// `None` for a file that does not exist.
+pub(crate) fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}

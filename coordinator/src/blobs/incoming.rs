@@ -1,0 +1,65 @@
+//! Files that are being written.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use tokio::fs::File;
+use tokio::io::AsyncWriteExt;
+
+/// An upload that was cut off may leave a file. No upload takes this long, so older files are abandoned. Younger ones
+/// may belong to another process, because processes share the directory.
+const ABANDONED: Duration = Duration::from_hours(24);
+
+/// The directory of unfinished uploads. It is inside the blob directory, because a rename must not cross file systems.
+const INCOMING: &str = "incoming";
+
+/// An unfinished file. It has a name of its own, so that nobody sees half of it under the final one. Dropping it before
+/// it is [placed](Self::place) removes it, for example when its request is cancelled.
+pub(crate) struct Incoming(PathBuf);
+
+impl Incoming {
+    /// Creates an empty file to write to.
+    pub(crate) async fn create(blob_dir: &Path) -> io::Result<(Self, File)> {
+        let dir = blob_dir.join(INCOMING);
+        tokio::fs::create_dir_all(&dir).await?;
+        let incoming = Self(dir.join(uuid::Uuid::new_v4().to_string()));
+        let file = File::create_new(&incoming.0).await?;
+        Ok((incoming, file))
+    }
+
+    /// Gives the file its final name. When this returns, the file, its name and its directory are on disk.
+    pub(crate) async fn place(self, mut file: File, place: &Path) -> io::Result<()> {
+        file.flush().await?;
+        file.sync_all().await?;
+        let parent = place.parent().unwrap_or(place);
+        tokio::fs::create_dir_all(parent).await?;
+        tokio::fs::rename(&self.0, place).await?;
+        File::open(parent).await?.sync_all().await?;
+        // The parent directory may be new too.
+        File::open(parent.parent().unwrap_or(parent)).await?.sync_all().await
+    }
+}
+
+impl Drop for Incoming {
+    fn drop(&mut self) {
+        // A placed file has another name by now. If removing fails, a later start does it.
+        drop(std::fs::remove_file(&self.0));
+    }
+}
+
+/// Creates the directory of unfinished uploads, and removes abandoned ones.
+pub(super) fn remove_abandoned(blob_dir: &Path) -> io::Result<()> {
+    let incoming = &blob_dir.join(INCOMING);
+    std::fs::create_dir_all(incoming)?;
+    for entry in std::fs::read_dir(incoming)? {
+        let entry = entry?;
+        // Errors are ignored: another process may remove the file at the same time.
+        let modified = entry.metadata().and_then(|metadata| metadata.modified());
+        let age = modified.ok().and_then(|at| SystemTime::now().duration_since(at).ok());
+        if age.is_some_and(|age| age > ABANDONED) {
+            drop(std::fs::remove_file(entry.path()));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,201 @@
+//! Blobs: packed source directories and the layers of snapshots, named by the blake3 hash of their bytes, `ab/abcdef…`.
+//!
+//! They are in a directory, or in a [`Bucket`]. With a bucket, the directory holds uploads until their hash is checked,
+//! and what was stored there before is still found. The worker of `longshore run` reads the directory itself. Others use
+//! HTTP.
+
+mod bucket;
+mod bucket_http;
+mod dir;
+mod incoming;
+mod listed;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::stream::BoxStream;
+use futures_util::{Stream, StreamExt};
+use longshore_protocol::BlobHash;
+use longshore_protocol::process::{blocking, wall_ms};
+use tokio::io::{AsyncSeekExt, AsyncWriteExt, BufReader};
+use tokio::sync::RwLock;
+use tokio_util::io::ReaderStream;
+
+pub use self::bucket::Bucket;
+pub(crate) use self::dir::unless_missing;
+pub(crate) use self::incoming::Incoming;
+pub use self::listed::Listed;
+use self::listed::name;
+
+/// Bytes read at a time. Each call hops to a thread that may wait for the disk, which costs more than a few
+/// bytes.
+const PIECE_BYTES: usize = 256 * 1024;
+
+/// Why a blob cannot be stored or read.
+#[derive(Debug, thiserror::Error)]
+pub enum BlobError {
+    /// The content does not have the hash in the blob's name.
+    #[error("the uploaded content has the hash {found}, not {wanted}")]
+    Mismatch {
+        /// The hash in the name.
+        wanted: BlobHash,
+        /// The hash of the content.
+        found: BlobHash,
+    },
+    /// The blob is too large.
+    #[error("the blob is larger than {bytes_max} bytes")]
+    TooLarge {
+        /// The limit.
+        bytes_max: u64,
+    },
+    /// The client went away.
+    #[error("the upload was cut off: {0}")]
+    CutOff(String),
+    /// The disk or the bucket failed.
+    #[error("cannot use the blob store: {0}")]
+    Io(#[from] io::Error),
+}
+
+/// The blob store.
+#[derive(Clone, Debug)]
+pub struct Blobs {
+    dir: PathBuf,
+    bucket: Option<Bucket>,
+    bytes_max: u64,
+    /// No blob is renewed between the look at its age and its removal.
+    removing: Arc<RwLock<()>>,
+}
+
+impl Blobs {
+    /// Creates the directory and removes abandoned uploads. A blob may have at most `bytes_max` bytes.
+    pub async fn open(dir: &Path, bucket: Option<Bucket>, bytes_max: u64) -> Result<Self, BlobError> {
+        let own = dir.to_owned();
+        blocking(move || incoming::remove_abandoned(&own)).await?;
+        if let Some(bucket) = &bucket {
+            bucket.check().await?;
+        }
+        Ok(Self { bucket, bytes_max, ..Self::without_uploads(dir) })
+    }
+
+    /// Opens a directory to read and remove blobs.
+    pub fn without_uploads(dir: &Path) -> Self {
+        Self { dir: dir.to_owned(), bucket: None, bytes_max: 0, removing: Arc::default() }
+    }
+
+    async fn in_dir<T: Send + 'static>(
+        &self,
+        hash: &BlobHash,
+        work: impl FnOnce(&Path, &BlobHash) -> T + Send + 'static,
+    ) -> T {
+        let (dir, hash) = (self.dir.clone(), hash.clone());
+        blocking(move || work(&dir, &hash)).await
+    }
+
+    /// Counts a blob as uploaded now (P27), and returns its size in bytes; `None` if it does not exist.
+    pub async fn renew(&self, hash: &BlobHash) -> Result<Option<u64>, BlobError> {
+        let _renewing = self.removing.read().await;
+        match &self.bucket {
+            // One that is only in the directory is uploaded again: other coordinators may not have it.
+            Some(bucket) => Ok(bucket.renew(hash).await?),
+            None => Ok(self.in_dir(hash, |dir, hash| dir::renew(dir, hash, wall_ms())).await?),
+        }
+    }
+
+    /// Protects a source in the directory from being deleted by hand.
+    pub async fn hold(&self, hash: &BlobHash) {
+        self.in_dir(hash, dir::hold).await;
+    }
+
+    /// A blob's bytes and size; `None` if it does not exist.
+    pub async fn read(
+        &self,
+        hash: &BlobHash,
+    ) -> Result<Option<(BoxStream<'static, io::Result<Bytes>>, u64)>, BlobError> {
+        match (self.in_dir(hash, dir::open).await?.map(tokio::fs::File::from_std), &self.bucket) {
+            (Some(file), _) => {
+                let bytes = file.metadata().await?.len();
+                Ok(Some((ReaderStream::with_capacity(file, PIECE_BYTES).boxed(), bytes)))
+            }
+            (None, Some(bucket)) => Ok(bucket.read(&name(hash)).await?),
+            (None, None) => Ok(None),
+        }
+    }
+
+    /// Stores a blob, in constant memory. It gets its name once it is complete, on disk and has the right hash. `false`
+    /// if it existed before.
+    pub async fn put<E: std::fmt::Display>(
+        &self,
+        hash: &BlobHash,
+        mut bytes: impl Stream<Item = Result<Bytes, E>> + Unpin,
+    ) -> Result<bool, BlobError> {
+        if self.renew(hash).await?.is_some() {
+            return Ok(false);
+        }
+        let (incoming, mut file) = Incoming::create(&self.dir).await?;
+        let mut hasher = blake3::Hasher::new();
+        let mut size = 0;
+        while let Some(chunk) = bytes.next().await {
+            let chunk = chunk.map_err(|error| BlobError::CutOff(error.to_string()))?;
+            size += chunk.len() as u64;
+            if size > self.bytes_max {
+                return Err(BlobError::TooLarge { bytes_max: self.bytes_max });
+            }
+            hasher.update(&chunk);
+            file.write_all(&chunk).await?;
+        }
+        let found = BlobHash::finish(&hasher);
+        if found != *hash {
+            return Err(BlobError::Mismatch { wanted: hash.clone(), found });
+        }
+        match &self.bucket {
+            Some(bucket) => {
+                file.flush().await?;
+                file.rewind().await?;
+                bucket.write(&name(hash), &mut BufReader::with_capacity(PIECE_BYTES, file)).await?;
+            }
+            None => incoming.place(file, &self.dir.join(name(hash))).await?,
+        }
+        Ok(true)
+    }
+
+    /// Removes a blob whose bytes no longer have its hash, so that the next upload replaces it.
+    pub async fn verify(&self, hash: &BlobHash) -> Result<(), BlobError> {
+        let Some((mut bytes, _)) = self.read(hash).await? else { return Ok(()) };
+        let mut hasher = blake3::Hasher::new();
+        while let Some(piece) = bytes.next().await {
+            hasher.update(&piece?);
+        }
+        if BlobHash::finish(&hasher) != *hash {
+            tracing::warn!(blob = %hash, "removes a damaged blob");
+            self.remove(hash, u64::MAX).await?;
+        }
+        Ok(())
+    }
+
+    /// Every blob.
+    pub async fn list(&self) -> Result<BTreeMap<BlobHash, Listed>, BlobError> {
+        let dir = self.dir.clone();
+        let mut found = blocking(move || dir::list(&dir)).await?;
+        if let Some(bucket) = &self.bucket {
+            found.extend(bucket.list().await?);
+        }
+        let mut blobs: BTreeMap<BlobHash, Listed> = BTreeMap::new();
+        for (hash, Listed { bytes, uploaded_at_ms }) in found {
+            let blob = blobs.entry(hash).or_default();
+            *blob = Listed { bytes: blob.bytes.max(bytes), uploaded_at_ms: blob.uploaded_at_ms.max(uploaded_at_ms) };
+        }
+        Ok(blobs)
+    }
+
+    /// Removes a blob, unless it was uploaded or renewed after this moment (ms since the Unix epoch).
+    pub async fn remove(&self, hash: &BlobHash, before_ms: u64) -> Result<(), BlobError> {
+        let _removing = self.removing.write().await;
+        if let Some(bucket) = &self.bucket {
+            bucket.remove(hash, before_ms).await?;
+        }
+        Ok(self.in_dir(hash, move |dir, hash| dir::remove(dir, hash, before_ms)).await?)
+    }
+}

@@ -1,0 +1,117 @@
+//! What equal steps share: the image that they start from (P24), and their results (P25, P26).
+
+use std::fmt;
+
+use longshore_protocol::cache::RecipeHash;
+use longshore_protocol::event::{AttemptId, AttemptResult};
+use longshore_protocol::transfer::Location;
+use longshore_protocol::{EngineId, ImageHash, PoolName, RunId, SnapshotId, StepName, WorkerId};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// An image as a pipeline names it. Pools may have different processors, so one name may be another image in each.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ImageName {
+    /// As the user wrote it.
+    pub reference: String,
+    /// The pool of the steps that start from it.
+    pub pool: PoolName,
+}
+
+/// What an [`ImageName`] stands for in one run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ResolvedImage {
+    /// Its content.
+    pub image: ImageHash,
+    /// An Engine that has it.
+    pub engine: EngineId,
+}
+
+/// Names everything that determines a step's result, the tenant included: hex digits and one `-`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct CacheKey(String);
+
+impl CacheKey {
+    /// The key of a recipe whose files start from this image.
+    pub fn new(recipe: &RecipeHash, image: ImageHash) -> Self {
+        Self(format!("{recipe}-{image}"))
+    }
+}
+
+impl fmt::Display for CacheKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// The step that ran the command for a shared result.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Origin {
+    /// Its run, which may be deleted by now.
+    pub run: RunId,
+    /// Its name.
+    pub step: StepName,
+    /// When it was dispatched, in milliseconds since the Unix epoch.
+    pub at_ms: u64,
+}
+
+/// A result for another step, and where its snapshot was committed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SharedResult {
+    /// Without what only the step that ran has: container, times, usage.
+    pub result: AttemptResult,
+    /// The Engine.
+    pub engine: EngineId,
+    /// The worker.
+    pub worker: WorkerId,
+}
+
+/// What a cache key leads to. It is deleted with the run that has its log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CacheRecord {
+    /// The key.
+    pub key: CacheKey,
+    /// Who ran the command.
+    pub origin: Origin,
+    /// When the record was made, in milliseconds since the Unix epoch.
+    pub made_at_ms: u64,
+    /// The result: always a pass.
+    pub shared: SharedResult,
+    /// The newest whole copy of the log. So a record that is in use outlives the run that made it.
+    pub log: AttemptId,
+    /// Where its snapshot was pushed, if another host has needed it.
+    pub pushed: Option<Location>,
+}
+
+/// What the core decided about the record of a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CacheChange {
+    /// A step passed, and its log is whole. Replaces an earlier record.
+    Made(Box<CacheRecord>),
+    /// A step that reused this result has its own copy of the log now.
+    Used(Origin, AttemptId),
+    /// The lost files of this result were rebuilt (P20).
+    Rebuilt(Origin, Box<SharedResult>),
+    /// This snapshot was pushed.
+    Pushed(SnapshotId, Location),
+}
+
+impl CacheChange {
+    /// The record after this change. `None`: it stays as it is, because it is missing or has another result by now.
+    pub fn apply(self, record: Option<CacheRecord>) -> Option<CacheRecord> {
+        match self {
+            Self::Made(record) => Some(*record),
+            Self::Used(origin, log) => Some(CacheRecord { log, ..record.filter(|record| record.origin == origin)? }),
+            Self::Rebuilt(origin, mut shared) => {
+                let record = record.filter(|record| record.origin == origin)?;
+                shared.result.output = record.shared.result.output;
+                Some(CacheRecord { shared: *shared, pushed: None, ..record })
+            }
+            Self::Pushed(snapshot, to) => {
+                let record = record.filter(|record| record.shared.result.snapshot.as_ref() == Some(&snapshot))?;
+                Some(CacheRecord { pushed: Some(to), ..record })
+            }
+        }
+    }
+}

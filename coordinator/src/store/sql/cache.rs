@@ -1,0 +1,37 @@
+//! Reads cache records (P25).
+
+use sqlx::QueryBuilder;
+
+use super::super::Db;
+use super::SqlStore;
+use super::write::ROWS;
+use crate::core::journal::{CacheKey, CacheRecord};
+use crate::store::{StoreError, from_json};
+
+impl SqlStore {
+    pub(super) async fn cache_records(&self, keys: &[CacheKey]) -> Result<Vec<CacheRecord>, StoreError> {
+        let mut rows = Vec::new();
+        for keys in keys.chunks(ROWS) {
+            let mut query = QueryBuilder::<Db>::new("SELECT record FROM cache WHERE key IN (");
+            let mut list = query.separated(", ");
+            for key in keys {
+                list.push_bind(key.to_string());
+            }
+            list.push_unseparated(")");
+            rows.extend(query.build_query_as().persistent(keys.len() == 1).fetch_all(&self.writer).await?);
+        }
+        Ok(readable(&rows))
+    }
+
+    pub(super) async fn pushed_records(&self) -> Result<Vec<CacheRecord>, StoreError> {
+        Ok(readable(&sqlx::query_as("SELECT record FROM cache WHERE pushed").fetch_all(&self.readers).await?))
+    }
+}
+
+/// A damaged record is a miss: its step runs and replaces it.
+fn readable(rows: &[(String,)]) -> Vec<CacheRecord> {
+    let records = rows.iter().map(|(record,)| from_json("a cache record", record));
+    records
+        .filter_map(|record| record.inspect_err(|error| tracing::warn!(%error, "ignores a cache record")).ok())
+        .collect()
+}

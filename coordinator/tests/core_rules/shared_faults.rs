@@ -1,0 +1,1 @@
+//! Transfers, cache records and followers under faults that the simulator has found.
