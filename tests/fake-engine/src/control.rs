@@ -7,10 +7,11 @@ use std::time::Duration;
 use longshore_protocol::job::Resources;
 use longshore_worker::engine::{ContainerName, EngineError};
 
-use crate::container::{Container, Image, Phase};
+use crate::container::{Container, Phase};
 use crate::engine::FakeEngine;
 use crate::faults::Gate;
 use crate::files::{Files, Node};
+use crate::image::Image;
 use crate::state::{State, gone};
 
 /// Makes the calls of one method wait until this is dropped.
@@ -171,13 +172,13 @@ impl FakeEngine {
     /// Adds an image with these files (path and content) and declared VOLUMEs. It need not be pulled.
     pub fn add_image(&self, reference: &str, files: &[(&str, &str)], volumes: &[&str]) {
         let mut state = self.lock();
-        let mut image = Image { files: State::root_files(), volumes: Vec::new() };
+        let mut all = State::root_files();
         for (path, content) in files {
             let path = Files::resolve("", path);
-            image.files.make_dirs(path.rsplit_once('/').map_or("", |(parent, _)| parent));
-            image.files.put(path, Node::File(content.to_string().into()));
+            all.make_dirs(path.rsplit_once('/').map_or("", |(parent, _)| parent));
+            all.put(path, Node::File(content.to_string().into()));
         }
-        image.volumes = volumes.iter().map(|path| Files::resolve("", path)).collect();
-        state.add_image(reference.to_owned(), image);
+        let volumes = volumes.iter().map(|path| Files::resolve("", path)).collect();
+        state.add_image(reference.to_owned(), Image::base(reference, all, volumes));
     }
 }

@@ -8,7 +8,7 @@
 //! works. So they survive a worker, which dies when its own runtime ends. Its containers are orphaned then (P17), and its
 //! next incarnation may adopt them (P10).
 //!
-//! 1. [`engine`] implements the trait on a [`state`];
+//! 1. [`engine`] and [`layers`] implement the traits on a [`state`], which holds each [`image`];
 //! 2. [`control`] lets tests inject [`faults`], kill containers, and let time pass;
 //! 3. [`machine`] runs commands, each a [`run`] with its output and exit;
 //! 4. a [`container`] has [`files`] and a [`process`], which [`parser`], [`shell`] and [`programs`] interpret.
@@ -18,6 +18,7 @@ mod control;
 mod engine;
 mod faults;
 mod files;
+mod image;
 mod layers;
 mod machine;
 mod parser;

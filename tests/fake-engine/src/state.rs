@@ -5,13 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use longshore_protocol::process::watch;
 use longshore_protocol::{SnapshotId, WorkerId};
 use longshore_worker::engine::{
-    ContainerName, EngineError, ExecMode, SNAPSHOT_CHANGES_MAX, SnapshotChange, SnapshotWatch, WorkerSetup,
+    self, ContainerName, EngineError, ExecMode, ImageId, SNAPSHOT_CHANGES_MAX, SnapshotChange, SnapshotWatch,
+    WorkerSetup,
 };
 use tokio::sync::mpsc;
 
-use crate::container::{Container, Image, Phase};
+use crate::container::{Container, Phase};
 use crate::faults::Faults;
 use crate::files::Files;
+use crate::image::Image;
 
 #[derive(Debug, Default)]
 pub(crate) struct State {
@@ -72,6 +74,11 @@ impl State {
     pub(crate) fn image(&self, reference: &str) -> Option<&Image> {
         let id = self.tags.get(reference).map_or(reference, |(id, _)| id);
         self.images.get(id)
+    }
+
+    /// The image of this id, which must be here.
+    pub(crate) fn described(&self, id: &str) -> engine::Image {
+        engine::Image { id: ImageId(id.to_owned()), hash: self.images[id].hash() }
     }
 
     pub(crate) fn next_id(&mut self) -> String {
