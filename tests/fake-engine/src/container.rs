@@ -5,17 +5,11 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use longshore_worker::engine::{ContainerSpec, EngineError};
 
 use crate::files::{Files, Node, lock};
+use crate::image::Image;
 use crate::run::Run;
 
 /// A container's own paths. They are in no commit, and the image's files there do not change.
 const OWN_PATHS: [&str; 5] = ["dev", "etc/hosts", "etc/hostname", "etc/resolv.conf", "sys"];
-
-#[derive(Clone, Debug)]
-pub(crate) struct Image {
-    pub(crate) files: Files,
-    /// Without a leading slash, as in [`Files`].
-    pub(crate) volumes: Vec<String>,
-}
 
 #[derive(Debug)]
 pub(crate) struct Container {

@@ -6,17 +6,18 @@ use std::time::Duration;
 
 use longshore_protocol::job::Resources;
 use longshore_protocol::output::Offsets;
-use longshore_protocol::{EngineId, ImageHash, SnapshotId, WorkerId};
+use longshore_protocol::{EngineId, SnapshotId, WorkerId};
 use longshore_worker::BootTime;
 use longshore_worker::engine::{
     Adopted, Cleaned, CommandSpec, Committed, ContainerName, ContainerSpec, Created, Engine, EngineError, EngineInfo,
-    ExecMode, ImageId, Running, SnapshotChange, SnapshotWatch, WorkerSetup,
+    ExecMode, Running, SnapshotChange, SnapshotWatch, WorkerSetup,
 };
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::runtime::Handle;
 
-use crate::container::{Container, Image, Phase};
+use crate::container::{Container, Phase};
 use crate::files::lock;
+use crate::image::Image;
 use crate::process::Process;
 use crate::run::Run;
 use crate::state::{OnDuty, State, conflict, gone};
@@ -52,7 +53,7 @@ impl FakeEngine {
     }
 
     /// Counts a call, and applies the faults that a test has asked for.
-    async fn enter(&self, operation: &'static str) -> Result<MutexGuard<'_, State>, EngineError> {
+    pub(crate) async fn enter(&self, operation: &'static str) -> Result<MutexGuard<'_, State>, EngineError> {
         #[cfg(feature = "simulated")]
         if let Some(process) = longshore_protocol::process::simulated::current() {
             process.point().await;
@@ -82,11 +83,6 @@ impl FakeEngine {
     pub(crate) fn running(&self, name: &ContainerName) -> Option<Arc<Run>> {
         self.lock().containers.get(name)?.running().cloned()
     }
-}
-
-/// No two images that were made here are alike.
-fn described(id: &str) -> longshore_worker::engine::Image {
-    longshore_worker::engine::Image { id: ImageId(id.to_owned()), hash: ImageHash::of(id.as_bytes()) }
 }
 
 impl Engine for FakeEngine {
@@ -147,20 +143,21 @@ impl Engine for FakeEngine {
             |reason: &str| EngineError::NoImage { reference: reference.to_owned(), reason: reason.to_owned() };
         if reference.starts_with("sha256:") {
             let here = state.images.contains_key(reference);
-            return here.then(|| described(reference)).ok_or_else(|| no_image("no image of this id is here"));
+            return here.then(|| state.described(reference)).ok_or_else(|| no_image("no image of this id is here"));
         }
         let tagged = reference.rfind('/').map_or(reference, |slash| &reference[slash..]).contains(':');
         let key = if tagged { reference.to_owned() } else { format!("{reference}:latest") };
         if let Some((id, _)) = state.tags.get(&key) {
-            return Ok(described(id));
+            return Ok(state.described(id));
         }
         let repository = key.rsplit_once(':').map_or("", |(repository, _)| repository);
         if repository.ends_with("missing") || repository.starts_with("longshore/") {
             return Err(no_image("manifest unknown"));
         }
         state.pulls += 1;
-        let image = Image { files: State::root_files(), volumes: Vec::new() };
-        Ok(described(&state.add_image(key, image)))
+        let image = Image::base(&key, State::root_files(), Vec::new());
+        let id = state.add_image(key, image);
+        Ok(state.described(&id))
     }
 
     async fn create(&self, spec: &ContainerSpec) -> Result<Created, EngineError> {
@@ -308,7 +305,7 @@ impl Engine for FakeEngine {
             return Err(EngineError::ReservedNames { files: reserved.join(", ") });
         }
         let bytes = files.bytes_beyond(&container.base.files);
-        let image = Image { files, volumes: container.base.volumes.clone() };
+        let image = container.base.child(files);
         state.add_image(snapshot.as_str().to_owned(), image);
         Ok(Committed { bytes: Some(bytes), note: None })
     }

@@ -43,6 +43,11 @@ impl Files {
         if path.is_empty() { Some(&Node::Dir) } else { self.0.get(path) }
     }
 
+    /// Everything, each directory before what is in it.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (&String, &Node)> {
+        self.0.iter()
+    }
+
     pub(crate) fn is_dir(&self, path: &str) -> bool {
         self.get(path) == Some(&Node::Dir)
     }
