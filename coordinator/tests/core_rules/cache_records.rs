@@ -18,7 +18,6 @@ fn filled() -> (TestCore, RunId) {
     let second = core.pass_first("a", &first);
     assert_eq!(second.first_job().keep, Keep::Nothing, "nobody needs the files of the last step");
     core.pass_first("a", &second);
-    core.forget(run);
     (core, run)
 }
 

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
+use longshore_coordinator::pipeline::{duration_ms, size_bytes};
 use longshore_protocol::PoolName;
 use longshore_worker::config::{DRAIN, ORPHAN, PARKED_FOR};
 
@@ -89,7 +90,7 @@ pub(crate) struct CoordinatorArgs {
     pub(crate) state: Option<PathBuf>,
 
     /// Postgres for the journal, postgres://user:password@host/database; all its coordinators must share the directory
-    /// --state
+    /// --state, or --blobs
     #[arg(long, env = "LONGSHORE_DATABASE", hide_env_values = true, value_name = "URI")]
     pub(crate) database: Option<String>,
 
@@ -106,6 +107,27 @@ pub(crate) struct CoordinatorArgs {
     /// share of slot time while others wait
     #[arg(long, env = "LONGSHORE_TOKENS", value_name = "FILE")]
     pub(crate) tokens: Option<PathBuf>,
+
+    /// Keep blobs and logs in s3://BUCKET/PREFIX; AWS_ENDPOINT, AWS_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY say
+    /// where and as whom [default: in --state]
+    #[arg(long, env = "LONGSHORE_BLOBS", value_name = "URL")]
+    pub(crate) blobs: Option<String>,
+
+    /// Delete runs that settled this long ago, for example 30d [default: never]
+    #[arg(long, env = "LONGSHORE_KEEP", value_name = "DURATION", value_parser = duration_ms)]
+    pub(crate) keep: Option<u64>,
+
+    /// Delete the oldest runs beyond this size of journal, logs and blobs, for example 100GiB [default: no limit]
+    #[arg(long, env = "LONGSHORE_KEEP_BYTES", value_name = "SIZE", value_parser = size_bytes)]
+    pub(crate) keep_bytes: Option<u64>,
+
+    /// Delete blobs that nothing refers to this long after their last upload
+    #[arg(long, env = "LONGSHORE_KEEP_UPLOADS", value_name = "DURATION", default_value = "1d", value_parser = duration_ms)]
+    pub(crate) keep_uploads: u64,
+
+    /// Delete the queues of a worker that has been lost for this long
+    #[arg(long, env = "LONGSHORE_KEEP_QUEUES", value_name = "DURATION", default_value = "1d", value_parser = duration_ms)]
+    pub(crate) keep_queues: u64,
 }
 
 /// A petabyte: more is a typing error.
@@ -116,7 +138,7 @@ pub(crate) struct WorkerArgs {
     #[command(flatten)]
     pub(crate) fleet: FleetArgs,
 
-    /// Address of the coordinator, which serves the sources
+    /// Address of the coordinator, which serves sources and snapshots
     #[arg(
         long,
         env = "LONGSHORE_COORDINATOR",
@@ -158,6 +180,22 @@ pub(crate) struct WorkerArgs {
     /// MiB of disk for output that the coordinator has not stored yet [default: a quarter of the free space]
     #[arg(long, env = "LONGSHORE_SPOOL", value_name = "MIB", value_parser = clap::value_parser!(u64).range(1..=SPOOL_MIB_MAX))]
     pub(crate) spool: Option<u64>,
+
+    /// Move snapshots through this repository of an OCI registry, with Docker's credentials [default: through the coordinator]
+    #[arg(long, env = "LONGSHORE_REGISTRY", value_name = "HOST/REPOSITORY")]
+    pub(crate) registry: Option<String>,
+
+    /// Above this use of the Engine's disk, remove the snapshots that were used least recently
+    #[arg(long, env = "LONGSHORE_DISK_HIGH", value_name = "PERCENT", default_value_t = 90, value_parser = clap::value_parser!(u8).range(1..=100))]
+    pub(crate) disk_high: u8,
+
+    /// Stop removing snapshots below this use [default: 10 less than --disk-high]
+    #[arg(long, env = "LONGSHORE_DISK_LOW", value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(0..100))]
+    pub(crate) disk_low: Option<u8>,
+
+    /// Disk for the sources that the worker keeps for later steps
+    #[arg(long, env = "LONGSHORE_SOURCES", value_name = "SIZE", default_value = "2GiB", value_parser = size_bytes)]
+    pub(crate) sources: u64,
 
     /// Seconds that a container keeps running without its worker
     #[arg(long, env = "LONGSHORE_ORPHAN", value_name = "SECONDS", default_value_t = ORPHAN.as_secs(), value_parser = clap::value_parser!(u64).range(1..))]

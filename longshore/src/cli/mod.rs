@@ -3,6 +3,7 @@
 // A terminal shows these texts as they are: backticks and angle brackets would be noise.
 #![allow(clippy::doc_markdown)]
 
+mod cleanup;
 mod daemons;
 
 use std::path::PathBuf;
@@ -10,6 +11,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use longshore_protocol::RunId;
 
+pub(crate) use self::cleanup::{GcArgs, KeepArgs, PinArgs, SnapshotsArgs};
 use self::daemons::SLOTS_MAX;
 pub(crate) use self::daemons::{CoordinatorArgs, FleetArgs, LogFormat, WorkerArgs};
 
@@ -64,6 +66,14 @@ pub(crate) enum Command {
     Replay(ReplayArgs),
     /// List a fleet's workers
     Workers(WorkersArgs),
+    /// List the snapshots on the hosts, and the runs that keep them
+    Snapshots(SnapshotsArgs),
+    /// Delete old runs now, and the snapshots and blobs that nothing refers to
+    Gc(GcArgs),
+    /// Keep a run and its logs whatever its age
+    Pin(PinArgs),
+    /// Let a pinned run be deleted again
+    Unpin(PinArgs),
     /// Check what Longshore needs, and say how to fix problems
     Doctor(DoctorArgs),
     /// Start a fleet's coordinator
@@ -100,6 +110,13 @@ pub(crate) struct RunArgs {
     /// Name of the run [default: the pipeline's name]
     #[arg(long)]
     pub(crate) name: Option<String>,
+
+    /// Run cached steps too, and replace their results
+    #[arg(long)]
+    pub(crate) no_cache: bool,
+
+    #[command(flatten)]
+    pub(crate) keep: KeepArgs,
 }
 
 #[derive(Args, Debug)]
@@ -131,6 +148,10 @@ pub(crate) struct SubmitArgs {
     /// Id of the run; submitting twice with the same id starts one run [default: a new id]
     #[arg(long, value_name = "UUID")]
     pub(crate) run_id: Option<RunId>,
+
+    /// Run cached steps too, and replace their results
+    #[arg(long)]
+    pub(crate) no_cache: bool,
 
     /// Name of the run [default: the pipeline's name]
     #[arg(long)]

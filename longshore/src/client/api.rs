@@ -4,10 +4,13 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use longshore_coordinator::api::types::{RetryRequest, RunList, StepList, SubmitRequest, WorkerList};
+use longshore_coordinator::api::types::{
+    ListedSnapshot, RetryRequest, RunList, SnapshotList, StepList, SubmitRequest, WorkerList,
+};
 use longshore_coordinator::core::journal::NotPassed;
 use longshore_coordinator::core::view::{RunSummary, RunView, StepView, WorkerView};
 use longshore_coordinator::pipeline::Pipeline;
+use longshore_coordinator::retention::Garbage;
 use longshore_coordinator::why::Why;
 use longshore_protocol::{Attempt, BlobHash, RunId, StepName};
 use reqwest::{Method, StatusCode};
@@ -105,6 +108,22 @@ impl Client {
     pub(crate) async fn workers(&self) -> Result<Vec<WorkerView>, ClientError> {
         let WorkerList { workers } = self.get("/v1/workers".to_owned()).await?;
         Ok(workers)
+    }
+
+    /// The snapshots on the fleet's hosts.
+    pub(crate) async fn snapshots(&self) -> Result<Vec<ListedSnapshot>, ClientError> {
+        let SnapshotList { snapshots } = self.get("/v1/snapshots".to_owned()).await?;
+        Ok(snapshots)
+    }
+
+    /// Cleans up, or only asks what that would delete.
+    pub(crate) async fn gc(&self, dry_run: bool) -> Result<Garbage, ClientError> {
+        read(self.send(Request::new(Method::POST, format!("/v1/gc?dry_run={dry_run}"))).await?).await
+    }
+
+    pub(crate) async fn pin(&self, run: RunId, pinned: bool) -> Result<(), ClientError> {
+        let verb = if pinned { "pin" } else { "unpin" };
+        self.send(Request::new(Method::POST, format!("/v1/runs/{run}/{verb}"))).await.map(drop)
     }
 
     /// Fails with [`ClientError::NotReady`] if the coordinator cannot take runs.

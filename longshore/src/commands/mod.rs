@@ -3,15 +3,18 @@
 mod cancel;
 mod coordinator;
 mod doctor;
+mod gc;
 mod log_tail;
 mod logs;
 mod ls;
+mod pin;
 mod plan;
 mod replay;
 mod retry;
 mod run;
 mod schema;
 mod show;
+mod snapshots;
 mod step_name;
 mod submit;
 mod watch;
@@ -39,6 +42,10 @@ pub(crate) async fn run(cli: Cli) -> Result<u8, Failure> {
         Command::Cancel(args) => cancel::run(&args, output).await,
         Command::Replay(args) => replay::run(&args, output).await,
         Command::Workers(args) => workers::run(&args, output).await,
+        Command::Snapshots(args) => Box::pin(snapshots::run(&args, output)).await,
+        Command::Gc(args) => Box::pin(gc::run(&args, output)).await,
+        Command::Pin(args) => pin::run(&args, true, output).await,
+        Command::Unpin(args) => pin::run(&args, false, output).await,
         Command::Doctor(args) => Box::pin(doctor::run(&args, output)).await,
         Command::Coordinator(args) => Box::pin(coordinator::run(args)).await,
         Command::Worker(args) => Box::pin(worker::run(args)).await,

@@ -1,9 +1,10 @@
 //! `longshore run FILE`: runs a pipeline on this machine.
 
+use longshore_coordinator::pipeline::Pipeline;
 use longshore_protocol::RunId;
 
 use crate::cli::{Output, RunArgs};
-use crate::embedded::{Embedded, Session, default_slots, find_engine};
+use crate::embedded::{Embedded, Session, default_slots, find_engine, retention};
 use crate::failure::{EXIT_CANCELLED, Failure};
 use crate::follow::{Host, close, follow};
 use crate::pipeline_file::{self, Prepared};
@@ -12,7 +13,7 @@ use crate::signals::Interrupts;
 use crate::state_dir::StateDir;
 
 pub(super) async fn run(args: RunArgs, output: Output) -> Result<u8, Failure> {
-    let pipeline = pipeline_file::read(&args.file)?;
+    let pipeline = Pipeline { no_cache: args.no_cache, ..pipeline_file::read(&args.file)? };
     // Both may take a while, and neither leaves anything behind if the other one fails.
     let (found, prepared) =
         tokio::join!(find_engine(args.docker.as_deref()), pipeline_file::prepare(pipeline, &args.file, args.name));
@@ -22,9 +23,15 @@ pub(super) async fn run(args: RunArgs, output: Output) -> Result<u8, Failure> {
     let mut interrupts = Interrupts::catch()?;
     let slots = args.slots.unwrap_or_else(default_slots);
     let session = Session::first(&state, run, &prepared.pipeline, &found.info.id)?;
-    let mut embedded = Embedded::start(state, run, session, found, slots).await?;
+    let mut embedded = Embedded::start(state.clone(), run, session, found, slots).await?;
     let done = submit_and_follow(&mut embedded, run, prepared, output, &mut interrupts).await;
     close(embedded, &mut interrupts).await;
+    if !matches!(done, Ok(EXIT_CANCELLED)) {
+        tokio::select! {
+            () = retention::collect_if_due(&state, args.keep, args.docker.as_deref(), run) => {}
+            () = interrupts.next() => {}
+        }
+    }
     done
 }
 

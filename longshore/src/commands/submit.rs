@@ -1,5 +1,6 @@
 //! `longshore submit FILE`: submits a pipeline to a fleet.
 
+use longshore_coordinator::pipeline::Pipeline;
 use serde_json::json;
 
 use crate::cli::{Output, SubmitArgs};
@@ -10,7 +11,7 @@ use crate::signals::Interrupts;
 use crate::{pipeline_file, runs};
 
 pub(super) async fn run(args: SubmitArgs, output: Output) -> Result<u8, Failure> {
-    let pipeline = pipeline_file::read(&args.file)?;
+    let pipeline = Pipeline { no_cache: args.no_cache, ..pipeline_file::read(&args.file)? };
     let client = runs::fleet(&args.remote)?;
     let prepared = pipeline_file::prepare(pipeline, &args.file, args.name).await?;
     let pipeline = prepared.upload(&client).await?;

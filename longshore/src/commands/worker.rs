@@ -60,6 +60,14 @@ fn config(args: WorkerArgs, metrics: PrometheusHandle) -> Result<Config, Failure
         None => StateDir::path()?.join("worker"),
     };
     let lease = Duration::from_secs(args.fleet.lease.into());
+    let registry = args.registry.filter(|registry| !registry.is_empty());
+    if let Some(registry) = &registry {
+        longshore_worker::check_registry(registry).map_err(|reason| Failure::input(format!("--registry: {reason}")))?;
+    }
+    let (disk_high, disk_low) = (args.disk_high, args.disk_low.unwrap_or(args.disk_high.saturating_sub(10)));
+    if disk_low >= disk_high {
+        return Err(Failure::input(format!("--disk-low ({disk_low}) must be below --disk-high ({disk_high})")));
+    }
     let blobs = BlobSource::Http { coordinator: args.coordinator, token: args.token };
     Ok(Config {
         pool: args.pool,
@@ -72,6 +80,10 @@ fn config(args: WorkerArgs, metrics: PrometheusHandle) -> Result<Config, Failure
         spools_bytes_max: args.spool.map(|mib| mib * 1024 * 1024),
         orphan: Duration::from_secs(args.orphan),
         direct: args.direct,
+        registry,
+        disk_high,
+        disk_low,
+        sources_bytes_max: args.sources,
         metrics_listen: args.metrics,
         metrics_render: Some(metrics),
         ..Config::new(args.fleet.prefix, dir, blobs)

@@ -34,7 +34,9 @@ fn table(workers: &[WorkerView], style: Style) -> String {
         ("version", Align::Left),
     ]);
     for worker in workers {
-        let state = if worker.alive {
+        let state = if worker.alive && worker.disk_full {
+            style.paint(Colour::Yellow, "disk nearly full")
+        } else if worker.alive {
             style.paint(Colour::Green, "alive")
         } else {
             // A tick is a second (P8).

@@ -2,6 +2,7 @@
 
 mod cleanup;
 mod engine;
+pub(crate) mod retention;
 mod session;
 
 use std::num::NonZero;
@@ -134,7 +135,10 @@ impl Embedded {
 }
 
 fn coordinator_config(state: &StateDir, run: RunId) -> CoordinatorConfig {
-    CoordinatorConfig::new(PREFIX, StateLocation::Sqlite(state.store(run)), state.blobs())
+    CoordinatorConfig {
+        local_cache: Some(state.cache()),
+        ..CoordinatorConfig::new(PREFIX, StateLocation::Sqlite(state.store(run)), state.blobs())
+    }
 }
 
 fn worker_config(state: &StateDir, run: RunId, slots: u32, starts_before: u64) -> WorkerConfig {

@@ -35,7 +35,7 @@ pub(crate) fn steps_table(run: &RunView, style: Style) -> String {
             step.step.to_string(),
             outcome,
             step.attempts.len().to_string(),
-            worker.map(worker_name).unwrap_or_default().to_owned(),
+            origin(step).unwrap_or_else(|| worker.map(worker_name).unwrap_or_default().to_owned()),
             if has_ended { duration(last_attempt_ms(step)) } else { String::new() },
         ]);
     }
@@ -52,10 +52,17 @@ pub(super) fn settled_line(step: &StepView, outcome: &Outcome, style: Style) -> 
     if let Outcome::Infra { reason, .. } = outcome {
         let _ = write!(line, ": {reason}");
     }
-    if !step.attempts.is_empty() {
+    if let Some(origin) = origin(step) {
+        let _ = write!(line, "  {}", style.paint(Colour::Dim, &origin));
+    } else if !step.attempts.is_empty() {
         let _ = write!(line, "  {}", style.paint(Colour::Dim, &duration(last_attempt_ms(step))));
     }
     line
+}
+
+/// Which run executed the command, for a step that takes the result of an equal one.
+fn origin(step: &StepView) -> Option<String> {
+    Some(format!("from run {}", step.attempts.last()?.origin.as_ref()?.run))
 }
 
 /// `↻ test  attempt 2: failed{1}`: a new attempt, and how the one before ended.
@@ -64,6 +71,9 @@ pub(super) fn retried_line(step: &StepView, style: Style) -> String {
     let previous = attempt - 1;
     let reason = match &step.attempts[previous - 1].outcome {
         Some(outcome) => outcome.to_string(),
+        None if step.attempts[previous - 1].origin.is_some() => {
+            "the equal step that it followed gave no result".to_owned()
+        }
         None => format!("no worker took attempt {previous}"),
     };
     style.paint(Colour::Yellow, &format!("↻ {}  attempt {attempt}: {reason}", step.step))

@@ -3,6 +3,8 @@
 use std::io;
 use std::path::PathBuf;
 
+use longshore_protocol::StepName;
+
 use super::ignore_file::{IGNORE_FILE, IgnoreFileError, rule_for};
 use crate::failure::Failure;
 
@@ -16,6 +18,8 @@ pub(crate) enum SourceError {
     Unreadable { path: PathBuf, source_dir: PathBuf, error: io::Error },
     #[error("{} became shorter each time it was read", path.display())]
     Shrinking { path: PathBuf, source_dir: PathBuf },
+    #[error("step `{step}`: `{pattern}` in `cache.files`: {reason}")]
+    CacheFiles { step: StepName, pattern: String, reason: String },
     #[error(transparent)]
     IgnoreFile(#[from] IgnoreFileError),
     #[error("the pack cannot be written to {}: {error}", dir.display())]

@@ -1,6 +1,7 @@
 //! Directories of the submitter that go into steps: [packed](pack) once, named by their hash, and uploaded if the
 //! coordinator does not have them. [`ignore_file`] says what stays out.
 
+mod cache_files;
 mod error;
 mod ignore_file;
 mod pack;
@@ -27,6 +28,7 @@ impl Sources {
     /// Packs every source directory of the pipeline and fills in the blobs. Paths are relative to `base`. Blocks on the
     /// disk.
     pub(crate) fn pack(pipeline: &mut Pipeline, base: &Path) -> Result<Self, SourceError> {
+        cache_files::hash_all(pipeline, base)?;
         let mut packed: BTreeMap<PathBuf, Packed> = BTreeMap::new();
         for source in pipeline.steps.iter_mut().flat_map(|step| &mut step.sources) {
             let path = real_path(&base.join(&source.path))?;

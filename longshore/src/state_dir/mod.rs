@@ -4,6 +4,9 @@
 //! ```text
 //! id              16 hex digits, written once: part of every container's name
 //! runs/RUN.db     the store of one run
+//! runs/RUN.pin    exists while the run is pinned
+//! cache/KEY.json  cache records, shared by all runs
+//! cleaned         its time is that of the last cleanup
 //! blobs/          sources and logs, shared by all runs
 //! locks/RUN       the run's lock; holds the Engine's id
 //! workers/RUN/    what the run's worker keeps on disk
@@ -12,6 +15,7 @@
 //! Containers are cleaned up only if a [lock](RunLock) proves that their process is dead. Where no lock can be seen,
 //! they belong to another user or machine.
 
+mod kept;
 mod lock;
 
 use std::env;
@@ -20,6 +24,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use longshore_coordinator::store::local_cache::LocalCache;
 use longshore_protocol::{EngineId, RunId, WorkerId};
 
 pub(crate) use self::lock::{LockNote, RunLock};
@@ -87,7 +92,11 @@ impl StateDir {
 
     /// The store of one run.
     pub(crate) fn store(&self, run: RunId) -> PathBuf {
-        self.root.join("runs").join(format!("{run}.db"))
+        self.cache().store(run)
+    }
+
+    pub(crate) fn cache(&self) -> LocalCache {
+        LocalCache { records: self.root.join("cache"), stores: self.root.join("runs") }
     }
 
     /// What a run's worker keeps on disk.

@@ -7,7 +7,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use longshore_coordinator::blobs::Bucket;
 use longshore_coordinator::core::CoreConfig;
+use longshore_coordinator::retention::Retention;
 use longshore_coordinator::store::postgres::PostgresAddress;
 use longshore_coordinator::{Config, Coordinator, CoordinatorError, StateLocation};
 use longshore_protocol::Shard;
@@ -68,6 +70,8 @@ fn config(args: &CoordinatorArgs, metrics: PrometheusHandle) -> Result<Config, F
         Some(uri) => StateLocation::Postgres(postgres_address(uri)?),
         None => StateLocation::Sqlite(dir.join("coordinator.db")),
     };
+    let bucket = args.blobs.as_deref().filter(|url| !url.is_empty()).map(Bucket::from_url).transpose();
+    let bucket = bucket.map_err(|reason| Failure::input(format!("--blobs: {reason}")))?;
     create_private_dir(&dir).map_err(|error| unusable(&dir, &error))?;
     Ok(Config {
         listen: Some(args.listen),
@@ -76,6 +80,13 @@ fn config(args: &CoordinatorArgs, metrics: PrometheusHandle) -> Result<Config, F
         // A tick is a second (P8).
         core: CoreConfig { lease_ticks: args.fleet.lease, weights, ..CoreConfig::default() },
         metrics: Some(metrics),
+        bucket,
+        retention: Some(Retention {
+            keep_ms: args.keep,
+            keep_bytes: args.keep_bytes,
+            uploads_ms: args.keep_uploads,
+            queues_ms: args.keep_queues,
+        }),
         ..Config::new(args.fleet.prefix.clone(), store, dir.join("blobs"))
     })
 }
@@ -122,6 +133,7 @@ fn coordinator_failure(error: &CoordinatorError) -> Failure {
     match error {
         CoordinatorError::OpenToAnybody { .. }
         | CoordinatorError::Listen { .. }
+        | CoordinatorError::OtherBucket { .. }
         | CoordinatorError::OtherDirectory { .. } => Failure::input(error.to_string()),
         _ => Failure::infra(error.to_string()),
     }

@@ -1,0 +1,50 @@
+//! The flags of the commands that show and free what is kept.
+
+use clap::Args;
+use longshore_coordinator::pipeline::{duration_ms, size_bytes};
+
+use super::Remote;
+
+/// How much the state directory of runs on this machine keeps.
+#[derive(Args, Clone, Copy, Debug)]
+pub(crate) struct KeepArgs {
+    /// On this machine: delete runs that ended this long ago [default: 30d]
+    #[arg(long, env = "LONGSHORE_KEEP", value_name = "DURATION", value_parser = duration_ms)]
+    pub(crate) keep: Option<u64>,
+
+    /// On this machine: delete the oldest runs beyond this size of journals, logs and sources [default: 10GiB]
+    #[arg(long, env = "LONGSHORE_KEEP_BYTES", value_name = "SIZE", value_parser = size_bytes)]
+    pub(crate) keep_bytes: Option<u64>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct SnapshotsArgs {
+    /// On this machine: address of the Docker Engine [default: the one that the docker command uses]
+    #[arg(long, env = "LONGSHORE_DOCKER", value_name = "ADDRESS")]
+    pub(crate) docker: Option<String>,
+
+    #[command(flatten)]
+    pub(crate) remote: Remote,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct GcArgs {
+    /// Only say what would be deleted
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+
+    #[command(flatten)]
+    pub(crate) keep: KeepArgs,
+
+    #[command(flatten)]
+    pub(crate) of: SnapshotsArgs,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct PinArgs {
+    /// Id of the run, a unique prefix of it, or last
+    pub(crate) run: String,
+
+    #[command(flatten)]
+    pub(crate) remote: Remote,
+}

@@ -1,0 +1,63 @@
+//! `longshore gc`: deletes old runs, and what nothing refers to any more.
+
+use longshore_coordinator::retention::Garbage;
+
+use crate::cli::{GcArgs, Output};
+use crate::embedded::retention;
+use crate::failure::Failure;
+use crate::render::format::{bytes, counted, local_time};
+use crate::render::table::{Align, Table};
+use crate::render::{json, screen};
+use crate::runs::Runs;
+
+pub(super) async fn run(args: &GcArgs, output: Output) -> Result<u8, Failure> {
+    let garbage = match Runs::open(&args.of.remote)? {
+        Runs::OnFleet(client) => {
+            if args.keep.keep.or(args.keep.keep_bytes).is_some() {
+                screen::note("longshore: on a fleet, only the coordinator's own --keep and --keep-bytes count");
+            }
+            client.gc(args.dry_run).await?
+        }
+        Runs::OnThisMachine(state) => {
+            retention::collect(&state, args.keep, args.of.docker.as_deref(), None, args.dry_run).await?
+        }
+    };
+    let text = match output {
+        Output::Json => json::line_with("gc", &garbage, "dry_run", args.dry_run),
+        Output::Text => text(&garbage, if args.dry_run { "would delete" } else { "deleted" }),
+    };
+    screen::print(text.as_bytes())?;
+    Ok(0)
+}
+
+fn text(garbage: &Garbage, verb: &str) -> String {
+    let mut table =
+        Table::new([("run", Align::Left), ("name", Align::Left), ("submitted", Align::Left), ("cleanup", Align::Left)]);
+    let runs: Vec<_> =
+        garbage.runs.iter().map(|run| (run, verb)).chain(garbage.pinned.iter().map(|run| (run, "pinned"))).collect();
+    for (run, what) in &runs {
+        table.row([run.run.to_string(), run.name.clone(), local_time(run.submitted_at_ms), (*what).to_owned()]);
+    }
+    let table = if runs.is_empty() { String::new() } else { table.render() + "\n" };
+    let mut parts = Vec::new();
+    if garbage.bytes > 0 {
+        parts.push(format!(
+            "{} and {} ({})",
+            counted(garbage.runs.len() as u64, "run"),
+            counted(garbage.blobs, "blob"),
+            bytes(garbage.bytes)
+        ));
+    }
+    if !garbage.snapshots.is_empty() {
+        let size = bytes(garbage.snapshots.values().filter_map(|snapshot| snapshot.bytes).sum());
+        parts.push(format!("{} ({size})", counted(garbage.snapshots.len() as u64, "snapshot")));
+    }
+    if !garbage.workers.is_empty() {
+        parts.push(format!("the queues of {}", counted(garbage.workers.len() as u64, "lost worker")));
+    }
+    if parts.is_empty() {
+        format!("{table}nothing to delete\n")
+    } else {
+        format!("{table}{verb} {}\n", parts.join(", "))
+    }
+}

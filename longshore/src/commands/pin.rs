@@ -1,0 +1,24 @@
+//! `longshore pin RUN`, `longshore unpin RUN`: keeps a run from being deleted, or no longer.
+
+use serde_json::json;
+
+use crate::cli::{Output, PinArgs};
+use crate::failure::Failure;
+use crate::render::{json, screen};
+use crate::runs::Runs;
+use crate::state_dir::unusable;
+
+pub(super) async fn run(args: &PinArgs, pinned: bool, output: Output) -> Result<u8, Failure> {
+    let runs = Runs::open(&args.remote)?;
+    let run = runs.find(&args.run).await?;
+    let client = runs.client(run)?;
+    match &runs {
+        Runs::OnFleet(_) => client.pin(run, pinned).await?,
+        Runs::OnThisMachine(state) => state.pin(run, pinned).map_err(|error| unusable(state.root(), &error))?,
+    }
+    match output {
+        Output::Text => screen::print(format!("run {run} is {}pinned\n", if pinned { "" } else { "not " }).as_bytes())?,
+        Output::Json => json::print("pin", &json!({ "run": run, "pinned": pinned }))?,
+    }
+    Ok(0)
+}

@@ -1,0 +1,61 @@
+//! `longshore snapshots`: lists the snapshots on a fleet's hosts, or on this machine.
+
+use std::cmp::Reverse;
+
+use longshore_coordinator::api::types::ListedSnapshot;
+
+use crate::cli::{Output, SnapshotsArgs};
+use crate::embedded::retention;
+use crate::failure::Failure;
+use crate::render::format::{bytes, counted};
+use crate::render::table::{Align, Table};
+use crate::render::{json, screen};
+use crate::runs::Runs;
+
+pub(super) async fn run(args: &SnapshotsArgs, output: Output) -> Result<u8, Failure> {
+    let mut snapshots = match Runs::open(&args.remote)? {
+        Runs::OnFleet(client) => client.snapshots().await?,
+        Runs::OnThisMachine(state) => retention::snapshots(&state, args.docker.as_deref()).await?,
+    };
+    snapshots.sort_by_key(|snapshot| Reverse(snapshot.kept_by.as_ref().map(|kept| kept.run)));
+    let text = match output {
+        Output::Json => snapshots.iter().map(|snapshot| json::line("snapshot", snapshot)).collect(),
+        Output::Text if snapshots.is_empty() => "no snapshots\n".to_owned(),
+        Output::Text => table(&snapshots),
+    };
+    screen::print(text.as_bytes())?;
+    Ok(0)
+}
+
+fn table(snapshots: &[ListedSnapshot]) -> String {
+    let mut table = Table::new([
+        ("last run", Align::Left),
+        ("step", Align::Left),
+        ("size", Align::Right),
+        ("state", Align::Left),
+        ("on", Align::Left),
+        ("image", Align::Left),
+    ]);
+    for ListedSnapshot { view, kept_by } in snapshots {
+        let kept = kept_by.as_ref();
+        let state = match (view.needed, view.snapshot.is_cached()) {
+            (true, _) => "in use",
+            (false, true) => "cached",
+            (false, false) => "kept",
+        };
+        let on = match &view.workers[..] {
+            [] => "this machine".to_owned(),
+            [worker] => worker.to_string(),
+            workers => counted(workers.len() as u64, "worker"),
+        };
+        table.row([
+            kept.map(|kept| kept.run.to_string()).unwrap_or_default(),
+            kept.map(|kept| kept.step.to_string()).unwrap_or_default(),
+            kept.and_then(|kept| kept.bytes).map(bytes).unwrap_or_default(),
+            state.to_owned(),
+            on,
+            view.snapshot.to_string(),
+        ]);
+    }
+    table.render()
+}

@@ -1,0 +1,127 @@
+//! Hashes the files that steps name in `cache.files`.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+use globset::GlobBuilder;
+use longshore_coordinator::pipeline::Pipeline;
+use longshore_protocol::BlobHash;
+use walkdir::WalkDir;
+
+use super::error::SourceError;
+
+/// Fills in the hash of each step's files. Patterns are relative to `base`, and each is read once. Blocks on the disk.
+pub(super) fn hash_all(pipeline: &mut Pipeline, base: &Path) -> Result<(), SourceError> {
+    let mut known: BTreeMap<String, BlobHash> = BTreeMap::new();
+    for step in &mut pipeline.steps {
+        let Some(cache) = step.cache.as_mut().filter(|cache| !cache.files.is_empty()) else { continue };
+        let mut hasher = blake3::Hasher::new();
+        for pattern in &cache.files {
+            if !known.contains_key(pattern) {
+                let failed =
+                    |reason| SourceError::CacheFiles { step: step.name.clone(), pattern: pattern.clone(), reason };
+                known.insert(pattern.clone(), hash(pattern, base).map_err(failed)?);
+            }
+            hasher.update(known[pattern].as_str().as_bytes());
+        }
+        cache.files_hash = Some(BlobHash::finish(&hasher));
+    }
+    Ok(())
+}
+
+/// The hash of the files that match, and of those in directories that match. None is an error: after a typing error the
+/// step would never run again.
+fn hash(pattern: &str, base: &Path) -> Result<BlobHash, String> {
+    // Only the directory before the first wildcard is walked.
+    let wildcard = pattern.find(['*', '?', '[', '{']);
+    let (fixed, rest) =
+        pattern.split_at(wildcard.map_or(pattern.len(), |at| pattern[..at].rfind('/').map_or(0, |slash| slash + 1)));
+    let rest = rest.trim_end_matches('/');
+    let glob = GlobBuilder::new(rest)
+        .literal_separator(true)
+        .build()
+        .map_err(|error| error.kind().to_string())?
+        .compile_matcher();
+    let depth = if rest.contains("**") { usize::MAX } else { rest.split('/').count() };
+    let root = base.join(".").join(fixed);
+    let below = |path: &Path| path.strip_prefix(&root).unwrap_or(path).to_owned();
+    let matches = |path: &Path| {
+        rest.is_empty() || below(path).ancestors().any(|path| path != Path::new("") && glob.is_match(path))
+    };
+    let is_wanted = |entry: &walkdir::DirEntry| {
+        entry.depth() == 0 || (entry.file_name() != ".git" && (entry.depth() < depth || matches(entry.path())))
+    };
+
+    let mut hasher = blake3::Hasher::new();
+    for entry in WalkDir::new(&root).sort_by_file_name().into_iter().filter_entry(is_wanted) {
+        let file = match entry {
+            Err(error) if error.io_error().is_some_and(|error| error.kind() == io::ErrorKind::NotFound) => continue,
+            entry => entry.map_err(|error| error.to_string())?.into_path(),
+        };
+        if matches(&file) && file.is_file() {
+            hasher.update(fixed.as_bytes()).update(below(&file).as_os_str().as_bytes()).update(&[0]);
+            add_content(&file, &mut hasher).map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
+        }
+    }
+    match (hasher.count(), pattern.contains('\\')) {
+        (0, true) => Err("no file matches; write `/` between directories".to_owned()),
+        (0, false) => Err("no file matches; patterns are relative to the pipeline file".to_owned()),
+        _ => Ok(BlobHash::finish(&hasher)),
+    }
+}
+
+fn add_content(file: &Path, hasher: &mut blake3::Hasher) -> io::Result<()> {
+    let file = File::open(file)?;
+    let is_executable = file.metadata()?.permissions().mode() & 0o100 != 0;
+    hasher.update(&[u8::from(is_executable)]).update(blake3::Hasher::new().update_reader(file)?.finalize().as_bytes());
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::hash;
+
+    const FILES: [&str; 5] = ["a.lock", "b.txt", "sub/c.lock", "sub/deep/d.lock", ".git/e.lock"];
+
+    /// The files whose change gives the pattern another hash.
+    fn counted(pattern: &str) -> Vec<&'static str> {
+        let dir = tempfile::tempdir().unwrap();
+        for file in FILES.map(|file| dir.path().join(file)) {
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, "old").unwrap();
+        }
+        let changes = |file: &&str| {
+            let before = hash(pattern, dir.path()).unwrap();
+            fs::write(dir.path().join(file), "new").unwrap();
+            before != hash(pattern, dir.path()).unwrap()
+        };
+        FILES.into_iter().filter(changes).collect()
+    }
+
+    #[test]
+    fn exactly_the_files_that_match_count() {
+        for pattern in ["a.lock", "./a.lock", "*.lock", "sub/../*.lock"] {
+            assert_eq!(counted(pattern), ["a.lock"], "{pattern}");
+        }
+        for pattern in ["sub", "sub/", "s*/", "sub/**"] {
+            assert_eq!(counted(pattern), ["sub/c.lock", "sub/deep/d.lock"], "{pattern}");
+        }
+        assert_eq!(counted("*/*.lock"), ["sub/c.lock"]);
+        assert_eq!(counted("**/*.lock"), ["a.lock", "sub/c.lock", "sub/deep/d.lock"]);
+        assert_eq!(counted("*.{lock,txt}"), ["a.lock", "b.txt"]);
+    }
+
+    #[test]
+    fn a_pattern_that_matches_nothing_is_an_error() {
+        let dir = tempfile::tempdir().unwrap();
+        for (pattern, reason) in [("a.lock", "no file matches"), ("sub\\a", "write `/`"), ("[a", "unclosed")] {
+            assert!(hash(pattern, dir.path()).unwrap_err().contains(reason), "{pattern}");
+        }
+    }
+}
