@@ -45,6 +45,9 @@ coordinator:
   # requires `database`.
   replicas: 1
   port: 8080
+  # Deletes runs after this time (30d), and the oldest beyond this size (15GiB). Empty: never.
+  keep: ""
+  keepBytes: ""
   persistence:
     size: 20Gi
     # With `database`, all coordinators share one volume (ReadWriteMany: NFS, CephFS …) for uploaded sources and logs.
@@ -72,6 +75,9 @@ worker:
   docker:
     # The Engine's socket on the node. Write access to it means root on the node, so use dedicated nodes.
     socket: /var/run/docker.sock
+    # The Engine's data directory, mounted read-only. Empty: workers do not see how full the disk is, pack layers with
+    # `docker save`, and give every sibling a new container.
+    dataRoot: /var/lib/docker
   # Lets the worker see all processes of its node, and signal them as root. Access to the Engine's socket already allows
   # as much. Workers identify supervisors by their process ids. Without this they use none: no container is parked, no
   # step survives a restart of its worker, and `exclusive` steps are refused.

@@ -80,6 +80,14 @@ spec:
           command: [longshore, coordinator]
           args: ["--listen", "0.0.0.0:{{ .Values.coordinator.port }}", "--state", /var/lib/longshore]
           env: {{- include "longshore.env" . | nindent 12 }}
+            {{- with .Values.coordinator.keep }}
+            - name: LONGSHORE_KEEP
+              value: {{ quote . }}
+            {{- end }}
+            {{- with .Values.coordinator.keepBytes }}
+            - name: LONGSHORE_KEEP_BYTES
+              value: {{ quote . }}
+            {{- end }}
             {{- if $database }}
             - name: LONGSHORE_DATABASE
               valueFrom:

@@ -70,6 +70,11 @@ spec:
               mountPath: {{ $.Values.worker.stateHostPath }}
             - name: tmp
               mountPath: /tmp
+            {{- with $.Values.worker.docker.dataRoot }}
+            - name: data-root
+              mountPath: {{ . }}
+              readOnly: true
+            {{- end }}
       volumes:
         - name: docker
           hostPath: {path: {{ $.Values.worker.docker.socket }}, type: Socket}
@@ -77,6 +82,10 @@ spec:
           hostPath: {path: {{ $.Values.worker.stateHostPath }}, type: DirectoryOrCreate}
         - name: tmp
           emptyDir: {}
+        {{- with $.Values.worker.docker.dataRoot }}
+        - name: data-root
+          hostPath: {path: {{ . }}, type: DirectoryOrCreate}
+        {{- end }}
       {{- with $pool.nodeSelector }}
       nodeSelector: {{- toYaml . | nindent 8 }}
       {{- end }}
