@@ -19,8 +19,13 @@ pub(crate) fn open_dir(at: impl AsFd, name: impl rustix::path::Arg) -> Result<Ow
 
 /// Opens the directory of a file. No link is followed.
 pub(crate) fn open_parent(root: impl AsFd, path: &Path) -> Result<OwnedFd, Errno> {
+    open_below(root, path.parent().unwrap_or(Path::new("")))
+}
+
+/// Opens a directory by its path. No link is followed.
+pub(crate) fn open_below(root: impl AsFd, path: &Path) -> Result<OwnedFd, Errno> {
     let mut directory = open_dir(root, ".")?;
-    for component in path.parent().into_iter().flat_map(Path::components) {
+    for component in path.components() {
         match component {
             Component::Normal(name) => directory = open_dir(&directory, name)?,
             Component::RootDir | Component::CurDir => {}

@@ -1,12 +1,14 @@
 //! What the worker shares with the supervisor of its containers.
 //!
 //! - [`wire`]: the messages between them;
-//! - [`injection`]: which files may be injected into a container.
+//! - [`injection`]: which files may be injected into a container;
+//! - [`attributes`]: how both read extended attributes.
 //!
 //! The supervisor itself is this crate's binary (`src/main.rs`): process 1 of a container, a static program that starts
 //! commands, ends them, and keeps the output that the worker has not acknowledged.
 
 #![forbid(unsafe_code)]
 
+pub mod attributes;
 pub mod injection;
 pub mod wire;

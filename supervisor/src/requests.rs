@@ -1,8 +1,8 @@
 //! What the worker asks of the supervisor: to start, extend and stop commands, to unpack tars, and to clean up.
 
 use longshore_supervisor::wire::{
-    CannotStart, Clean, Cleaned, Contents, Fault, FromSupervisor, Inject, InjectFailed, StartCommand, Started,
-    ToSupervisor, VERSION,
+    CannotStart, Clean, Cleaned, Contents, Fault, FileTime, FromSupervisor, Inject, InjectFailed, StartCommand,
+    Started, ToSupervisor, VERSION,
 };
 
 use crate::clock;
@@ -96,7 +96,8 @@ impl Supervisor {
                 let mut contents = None;
                 let mut unfit = self.clean_up(&clean, &mut contents).err();
                 unfit.iter_mut().for_each(shorten);
-                self.link.send(&FromSupervisor::Cleaned(Cleaned { unfit, contents }));
+                let root_changed = std::fs::metadata("/").ok().map(|root| FileTime::changed(&root));
+                self.link.send(&FromSupervisor::Cleaned(Cleaned { unfit, contents, root_changed }));
             }
             ToSupervisor::End => self.end = Some(End::Requested),
         }

@@ -6,6 +6,7 @@ mod etc;
 mod ipc;
 mod scratch;
 mod sockets;
+mod undo;
 
 use longshore_supervisor::wire::{Clean, Contents};
 
@@ -66,6 +67,7 @@ impl Baseline {
             .and(ipc::remove_all())
             .and(self.etc.restore())
             .and(sockets::remove(clean, self.began, contents))
+            .and(undo::apply(&clean.undo))
     }
 }
 

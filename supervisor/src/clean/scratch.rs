@@ -3,6 +3,7 @@
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
+use longshore_supervisor::attributes::{self, Attributes};
 use rustix::fs::{Mode, OFlags, Stat};
 use rustix::process::{Gid, Uid};
 
@@ -23,6 +24,7 @@ struct ScratchDir {
     /// Opened once: a command may change the links on the way to it, but not the mount.
     directory: OwnedFd,
     stat: Stat,
+    attributes: Option<Attributes>,
     /// Why an empty directory is not what a new container would have there.
     not_restorable: Option<&'static str>,
 }
@@ -36,7 +38,7 @@ impl ScratchDirs {
         Self(paths.into_iter().filter_map(|path| ScratchDir::take(path, mounts)).collect())
     }
 
-    /// Empties each directory, and restores its mode and owner.
+    /// Empties each directory, and restores its mode, owner and modification time.
     pub(super) fn restore(&self, volumes: &[String]) -> Result<(), String> {
         let mut result = Ok(());
         for place in &self.0 {
@@ -70,7 +72,8 @@ impl ScratchDir {
         } else {
             None
         };
-        Some(Self { path, directory, stat, not_restorable })
+        let attributes = attributes::read(&directory).ok();
+        Some(Self { path, directory, stat, attributes, not_restorable })
     }
 
     fn restore(&self) -> Result<(), String> {
@@ -86,6 +89,14 @@ impl ScratchDir {
         }
         if now.st_mode != self.stat.st_mode {
             rustix::fs::fchmod(&self.directory, Mode::from_raw_mode(self.stat.st_mode & 0o7777)).map_err(explain)?;
+        }
+        if (now.st_mtime, now.st_mtime_nsec) != (self.stat.st_mtime, self.stat.st_mtime_nsec) {
+            let nanos = i64::try_from(self.stat.st_mtime_nsec).unwrap_or(0);
+            files::set_mtime(&self.directory, self.stat.st_mtime, nanos).map_err(explain)?;
+        }
+        // A default ACL, for instance, would change the modes of the next command's files.
+        if attributes::read(&self.directory).ok() != self.attributes {
+            return Err("its extended attributes were changed".to_owned());
         }
         Ok(())
     }

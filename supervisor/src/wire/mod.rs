@@ -27,6 +27,7 @@
 
 mod codec;
 mod contents;
+mod undo;
 
 use serde::{Deserialize, Serialize};
 
@@ -34,6 +35,7 @@ pub use codec::{
     Decoded, Decoder, FRAME_BYTES_MAX, Message, OUTPUT_BYTES_MAX, WireError, encode, encode_inject_data, encode_output,
 };
 pub use contents::{Contents, SparseFile};
+pub use undo::{FileTime, Undo};
 
 /// Both hellos carry this. A supervisor closes the connection of a worker that has another version; a worker gives up a
 /// container whose supervisor has another version.
@@ -193,7 +195,7 @@ pub struct Inject {
 }
 
 /// [`ToSupervisor::Clean`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Clean {
     /// The image's declared VOLUMEs, as in [`StartCommand`].
     pub volumes: Vec<String>,
@@ -201,6 +203,9 @@ pub struct Clean {
     /// supervisor searches the root file system for them.
     #[serde(default)]
     pub sockets: Option<Vec<String>>,
+    /// Changes of files that are undone too.
+    #[serde(default, skip_serializing_if = "Undo::is_empty")]
+    pub undo: Undo,
 }
 
 /// [`FromSupervisor::Hello`].
@@ -408,4 +413,8 @@ pub struct Cleaned {
     /// What a commit would run into, if the root file system was searched ([`Clean::sockets`]).
     #[serde(default)]
     pub contents: Option<Contents>,
+    /// The change time of `/`, by which the worker recognises the container's upper directory. `None` from supervisors that
+    /// ignore [`Clean::undo`].
+    #[serde(default)]
+    pub root_changed: Option<FileTime>,
 }

@@ -173,7 +173,7 @@ fn a_search_of_all_files_finds_what_a_commit_would_run_into() {
     let sandbox = Sandbox::start();
     let (mut worker, _) = sandbox.accept();
     mess(&mut worker, "mkdir /tmp/a; touch /tmp/a/b /tmp/a/.wh.b; truncate -s 100M /tmp/a/disk; echo own >/tmp/own");
-    let cleaned = worker.clean_with(Clean { volumes: vec!["/volume".to_owned()], sockets: None });
+    let cleaned = worker.clean_with(Clean { volumes: vec!["/volume".to_owned()], ..Clean::default() });
     assert_eq!(cleaned.unfit, None);
     let contents = cleaned.contents.expect("it searched them");
     assert_eq!(contents.reserved, ["/tmp/a/.wh.b"]);
@@ -195,7 +195,8 @@ fn only_listed_sockets_are_removed_and_no_link_is_followed() {
     let listed =
         ["/tmp/a/listed", "/tmp/link/other", "/tmp/to", "/tmp/a/file", "/no/such", "/", "/tmp/a/../a/unlisted"];
     let sockets = Some(listed.map(str::to_owned).to_vec());
-    let Cleaned { unfit, contents } = worker.clean_with(Clean { volumes: vec!["/volume".to_owned()], sockets });
+    let Cleaned { unfit, contents, .. } =
+        worker.clean_with(Clean { volumes: vec!["/volume".to_owned()], sockets, ..Clean::default() });
     assert_eq!(contents, None, "the worker has looked itself");
     assert!(unfit.is_some_and(|unfit| unfit.contains("..")), "a path with '..' is refused");
     assert!(!is_there(&sandbox, "/tmp/a/listed"));

@@ -9,6 +9,7 @@ mod injecting;
 mod output;
 mod sandbox;
 mod starting;
+mod undoing;
 mod wire;
 
 /// Built by Cargo for these tests.

@@ -247,7 +247,7 @@ impl Worker {
 
     /// Cleans a container, which has one volume. Returns why it is unfit.
     pub(crate) fn clean(&mut self) -> Option<String> {
-        self.clean_with(Clean { volumes: vec!["/volume".to_owned()], sockets: None }).unfit
+        self.clean_with(Clean { volumes: vec!["/volume".to_owned()], ..Clean::default() }).unfit
     }
 
     pub(crate) fn clean_with(&mut self, clean: Clean) -> Cleaned {

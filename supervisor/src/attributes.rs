@@ -1,0 +1,28 @@
+//! Reads extended attributes, which include ACLs.
+
+use std::collections::BTreeMap;
+use std::os::fd::AsFd;
+
+use rustix::fs::{fgetxattr, flistxattr};
+use rustix::io::Errno;
+
+/// Values by name.
+pub type Attributes = BTreeMap<Vec<u8>, Vec<u8>>;
+
+/// For all names, and for each value: as much as ext4 holds for one file.
+const BYTES_MAX: usize = 4096;
+
+/// The attributes of an open file that this process may see. Very large ones are an error.
+pub fn read(file: impl AsFd) -> Result<Attributes, Errno> {
+    let (mut names, mut value) = ([0; BYTES_MAX], [0; BYTES_MAX]);
+    let length = match flistxattr(&file, &mut names) {
+        Err(Errno::NOTSUP) => 0,
+        length => length?,
+    };
+    let mut attributes = Attributes::new();
+    for name in names[..length].split(|byte| *byte == 0).filter(|name| !name.is_empty()) {
+        let length = fgetxattr(&file, name, &mut value)?;
+        attributes.insert(name.to_vec(), value[..length].to_vec());
+    }
+    Ok(attributes)
+}

@@ -1,0 +1,58 @@
+//! A clean that also removes what a step added.
+
+use std::fs;
+
+use longshore_supervisor::wire::{Clean, Cleaned, FileTime, Undo};
+use rustix::fs::XattrFlags;
+
+use crate::sandbox::{Sandbox, Worker};
+
+const TIME: FileTime = FileTime { secs: 1_234_567_890, nanos: 987_654_321 };
+
+fn undo(worker: &mut Worker, added: &[&[u8]], directories: &[&str]) -> Cleaned {
+    let added = added.iter().map(|path| path.to_vec()).collect();
+    let times = directories.iter().map(|path| (path.as_bytes().to_vec(), TIME)).collect();
+    worker.clean_with(Clean { undo: Undo { added, times }, ..Clean::default() })
+}
+
+#[test]
+fn added_files_go_and_directories_get_their_times_also_twice() {
+    let sandbox = Sandbox::start();
+    let (mut worker, _) = sandbox.accept();
+    worker.script(r#"mkdir -p /w/tree/a/b; cd /w; touch kept "$(printf '\377\nx')"; ln -s /w link; chmod 0 tree/a"#);
+    for _ in 0..2 {
+        let cleaned = undo(&mut worker, &[b"w/tree", b"w/\xff\nx", b"w/link"], &["", "w"]);
+        let [root, w] = ["/", "/w"].map(|path| fs::metadata(sandbox.path(path)).unwrap());
+        assert_eq!((cleaned.unfit, cleaned.root_changed), (None, Some(FileTime::changed(&root))));
+        assert_eq!((FileTime::modified(&root), FileTime::modified(&w)), (TIME, TIME));
+    }
+    assert_eq!(worker.script("ls -A /w"), "kept\n");
+}
+
+#[test]
+fn paths_through_links_or_upwards_are_refused() {
+    let sandbox = Sandbox::start();
+    let (mut worker, _) = sandbox.accept();
+    worker.script("mkdir /w; touch /w/kept; ln -s /w /link");
+    for path in ["link/kept", "tmp/../w/kept", "w/kept\0"] {
+        assert!(undo(&mut worker, &[path.as_bytes()], &[]).unfit.is_some(), "{path}");
+    }
+    assert!(undo(&mut worker, &[], &["link"]).unfit.is_some());
+    assert!(sandbox.path("/w/kept").exists());
+}
+
+#[test]
+fn a_volume_gets_its_time_back_and_must_keep_its_attributes() {
+    let sandbox = Sandbox::start();
+    let (mut worker, _) = sandbox.accept();
+    let before = worker.script("stat -c %y /volume; touch -d @1 /volume");
+    assert_eq!(worker.script("stat -c %y /volume"), before);
+    rustix::fs::setxattr(sandbox.path("/volume"), "user.left", b"x", XattrFlags::empty()).unwrap();
+    assert_eq!(worker.clean().unwrap(), "/volume: its extended attributes were changed");
+}
+
+#[test]
+fn the_answer_of_an_earlier_release_shows_that_it_undoes_nothing() {
+    let cleaned: Cleaned = serde_json::from_str(r#"{"unfit":null,"contents":null}"#).unwrap();
+    assert_eq!(cleaned.root_changed, None);
+}
