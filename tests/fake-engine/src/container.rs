@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use longshore_worker::engine::{ContainerSpec, EngineError};
+use longshore_worker::engine::{Cleaned, ContainerSpec, EngineError};
 
 use crate::files::{Files, Node, lock};
 use crate::image::Image;
@@ -19,6 +19,8 @@ pub(crate) struct Container {
     pub(crate) files: Arc<Mutex<Files>>,
     /// The files before the first command. [`Container::clean`] restores its own paths from them.
     at_start: Files,
+    /// The files that [`Container::reset`] returns to.
+    pub(crate) baseline: Option<Files>,
     pub(crate) direct: bool,
     pub(crate) phase: Phase,
     /// The incarnation of its worker that created or adopted it.
@@ -50,7 +52,7 @@ impl Container {
         }
         let at_start = files.clone();
         let files = Arc::new(Mutex::new(files));
-        let container = Self { spec, base, files, at_start, direct, phase: Phase::Idle, incarnation };
+        let container = Self { spec, base, files, at_start, baseline: None, direct, phase: Phase::Idle, incarnation };
         container.show_limits();
         container
     }
@@ -84,6 +86,28 @@ impl Container {
         for path in self.own_paths().filter(|path| *path != "sys") {
             files.restore(path, &self.at_start);
         }
+    }
+
+    /// Notes its files. Returns whether it can be reset to them.
+    pub(crate) fn set_baseline(&mut self) -> bool {
+        let mut files = self.files().clone();
+        files.remove("sys"); // its limits may change
+        self.baseline = self.filled_volume().is_none().then_some(files);
+        self.baseline.is_some()
+    }
+
+    /// Returns to the baseline, if files were only added.
+    pub(crate) fn reset(&mut self) -> Cleaned {
+        self.clean();
+        self.phase = Phase::Unfit;
+        let Some(baseline) = &self.baseline else { return Cleaned::Unfit { because: "it has no baseline".to_owned() } };
+        if let Some(path) = self.files().first_change(baseline) {
+            return Cleaned::Unfit { because: format!("/{path} was changed or removed") };
+        }
+        self.files().clone_from(baseline);
+        self.show_limits();
+        self.phase = Phase::Idle;
+        Cleaned::Ready
     }
 
     fn own_paths(&self) -> impl Iterator<Item = &str> {

@@ -263,6 +263,23 @@ impl Engine for FakeEngine {
         Ok(Cleaned::Ready)
     }
 
+    async fn set_baseline(&self, name: &ContainerName) -> Result<bool, EngineError> {
+        Ok(self.enter("set_baseline").await?.supervised(name, "set_baseline")?.set_baseline())
+    }
+
+    async fn reset(&self, name: &ContainerName) -> Result<Cleaned, EngineError> {
+        let mut state = self.enter("reset").await?;
+        let container = state.supervised(name, "reset")?;
+        if container.running().is_some() {
+            return Err(conflict("reset", format!("a command runs in {name}")));
+        }
+        Ok(container.reset())
+    }
+
+    async fn ping(&self, name: &ContainerName) -> Result<(), EngineError> {
+        self.enter("ping").await?.supervised(name, "ping").map(drop)
+    }
+
     async fn set_limits(&self, name: &ContainerName, resources: &Resources) -> Result<(), EngineError> {
         let mut state = self.enter("fit").await?;
         let container = state.supervised(name, "fit")?;
@@ -289,6 +306,7 @@ impl Engine for FakeEngine {
             Phase::Dead => return Err(gone(name)),
         };
         container.incarnation = incarnation;
+        container.baseline = None;
         Ok(adopted)
     }
 

@@ -102,6 +102,11 @@ impl Files {
         self.0.extend(below);
     }
 
+    /// A path of `base` that is missing or different here.
+    pub(crate) fn first_change<'a>(&self, base: &'a Self) -> Option<&'a String> {
+        base.0.iter().find(|(path, node)| self.0.get(*path) != Some(*node)).map(|(path, _)| path)
+    }
+
     /// The size of all files that `base` does not have, or that differ there.
     pub(crate) fn bytes_beyond(&self, base: &Self) -> u64 {
         let changed = self.0.iter().filter(|(path, node)| base.0.get(*path) != Some(*node));

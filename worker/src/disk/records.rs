@@ -111,7 +111,7 @@ pub(crate) struct ParkedContainer {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Unfinished {
     pub(crate) job: Job,
-    /// P19: its parent's container, if it took that.
+    /// P19: its parent's container or a spare one, if it took that.
     pub(crate) taken: Option<ParkedContainer>,
     /// Its command was started. If this is false, the command may have been started all the same.
     pub(crate) running: bool,

@@ -58,7 +58,8 @@ pub trait Engine: layers::Layers + Clone + Send + Sync + 'static {
     fn ensure_image(&self, reference: &str) -> impl Future<Output = Result<Image, EngineError>> + Send;
 
     /// Creates a container, ready to start a command. After an error there is no container of that name, except with
-    /// [`EngineError::Exists`]: then there was one already, so the fence was used twice.
+    /// [`EngineError::Exists`]: then there was one already, so the fence was used twice. An image that has lost a layer is
+    /// [`EngineError::NoImage`].
     fn create(&self, spec: &ContainerSpec) -> impl Future<Output = Result<Created, EngineError>> + Send;
 
     /// Unpacks a tar (uncompressed) in a container in which no command runs, in constant memory. `target` is absolute.
@@ -96,7 +97,20 @@ pub trait Engine: layers::Layers + Clone + Send + Sync + 'static {
     /// may run in the container. After an error, or [`Cleaned::Unfit`], none may.
     fn clean(&self, container: &ContainerName) -> impl Future<Output = Result<Cleaned, EngineError>> + Send;
 
-    /// Supervised: changes the limits of a clean container, if they differ.
+    /// Supervised: notes the files of a new or clean container, before anything is injected. Returns whether
+    /// [`reset`](Self::reset) can return to them. A command may start in either case. Adoption loses the baseline.
+    fn set_baseline(&self, container: &ContainerName) -> impl Future<Output = Result<bool, EngineError>> + Send;
+
+    /// Supervised: [`clean`](Self::clean)s a container and removes the files that were added since its baseline.
+    /// [`Cleaned::Ready`]: it has exactly the baseline's files. Otherwise, as after any other change of files, it may only
+    /// be destroyed.
+    fn reset(&self, container: &ContainerName) -> impl Future<Output = Result<Cleaned, EngineError>> + Send;
+
+    /// Supervised: checks that a container still runs. Only for one that was not used since its reset.
+    fn ping(&self, container: &ContainerName) -> impl Future<Output = Result<(), EngineError>> + Send;
+
+    /// Supervised: changes the limits of a clean container, if they differ. Every reuse begins with this, so it also
+    /// refuses a container that is seen to have lost a layer.
     fn set_limits(
         &self,
         container: &ContainerName,
@@ -123,7 +137,7 @@ pub trait Engine: layers::Layers + Clone + Send + Sync + 'static {
         snapshot: &SnapshotId,
     ) -> impl Future<Output = Result<Committed, EngineError>> + Send;
 
-    /// Whether a snapshot is here.
+    /// Whether a snapshot is here, even a damaged one.
     fn snapshot_exists(&self, snapshot: &SnapshotId) -> impl Future<Output = Result<bool, EngineError>> + Send;
 
     /// All snapshots that are here, of every worker, newest first.

@@ -1,5 +1,7 @@
 //! The table of parked containers (P19): which exist, who has the lock of each, and which must go next.
 
+pub(crate) mod spare;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,6 +12,7 @@ use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, OwnedMutexGuard};
 use tokio::time::Instant;
 
+use self::spare::Spares;
 use crate::clock::now_ms;
 use crate::disk::log::{Durable, RecordLog};
 use crate::disk::records::{AttemptKey, Entry, ParkedContainer};
@@ -54,6 +57,8 @@ struct Table {
 
 /// All parked containers.
 pub(crate) struct ParkedContainers {
+    /// Containers that wait for a sibling. The coordinator does not know them.
+    pub(crate) spares: Spares,
     log: RecordLog,
     table: Mutex<Table>,
     /// Wakes when the table gets a row or loses one.
@@ -62,7 +67,7 @@ pub(crate) struct ParkedContainers {
 
 impl ParkedContainers {
     pub(crate) fn new(log: RecordLog) -> Self {
-        Self { log, table: Mutex::default(), changed: Notify::new() }
+        Self { spares: Spares::default(), log, table: Mutex::default(), changed: Notify::new() }
     }
 
     /// Parks a container; the caller writes the record. Nobody can take it before the returned lock is dropped.

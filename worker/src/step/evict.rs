@@ -146,7 +146,7 @@ pub(crate) async fn evict_all<E: Engine>(context: &Context<E>, time: Duration) {
     futures_util::future::join_all(evictions).await;
 }
 
-/// Nobody needs an attempt's files any more: removes its container, if it is still parked, and its own snapshot.
+/// Nobody needs an attempt's files any more: removes its parked and spare containers, and its own snapshot.
 pub(crate) async fn release<E: Engine>(context: &Context<E>, claim: &AttemptId) {
     if let Some(row) = context.parked.get(AttemptKey::of(claim)) {
         let mut state = row.lock().await;
@@ -154,6 +154,7 @@ pub(crate) async fn release<E: Engine>(context: &Context<E>, claim: &AttemptId) 
             unpark(context, &parked).await;
         }
     }
+    context.parked.spares.discard(|fork| fork.parent == AttemptKey::of(claim)).await;
     let own = SnapshotId::ephemeral(&context.fence(claim));
     if context.snapshots.has(&own) {
         snapshot::remove(context, &own).await;

@@ -1,4 +1,4 @@
-//! Reports how an attempt ended, once nothing of it runs any more (P11), then parks or removes its container.
+//! Reports how an attempt ended, once nothing of it runs any more (P11), then parks, resets or removes its container.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use longshore_protocol::output::Offsets;
 use longshore_protocol::{Fence, InfraStage, Outcome, SnapshotId};
 
 use super::task::{End, Task};
-use super::{evict, exclusive, park, remove, snapshot};
+use super::{evict, exclusive, park, remove, siblings, snapshot};
 use crate::clock::now_ms;
 use crate::disk::records::ParkedContainer;
 use crate::engine::Engine;
@@ -22,7 +22,7 @@ use crate::state::parked::ParkedLock;
 /// comes back, the fence makes the old command harmless and the sweep removes it.
 const ENGINE_RETURN_MAX: Duration = Duration::from_secs(10);
 
-/// Reports the end of an attempt, and parks or removes its container.
+/// Reports the end of an attempt, and parks, resets or removes its container.
 pub(super) async fn finish<E: Engine>(context: &Arc<Context<E>>, mut task: Task, mut end: End) {
     let output = finish_spool(&mut task, &mut end).await;
     let stop = task.attempt.stop.reason();
@@ -49,6 +49,8 @@ pub(super) async fn finish<E: Engine>(context: &Arc<Context<E>>, mut task: Task,
     // Children start when `finished` arrives, so the container is cleaned afterwards (P11). A child that comes earlier
     // waits for this lock.
     let lock = parked.clone().map(|parked| context.parked.park(parked));
+    // Likewise before `finished`, so that the next sibling waits for the reset.
+    let spare = siblings::offer(context, &mut task, &end);
     let (removed, snapshot) = (end.may_still_run, end.snapshot.clone());
     let reported = report(context, &task.attempt, finished(&task, end, output), parked.as_ref()).await;
     match lock {
@@ -58,8 +60,10 @@ pub(super) async fn finish<E: Engine>(context: &Arc<Context<E>>, mut task: Task,
             evict::release(context, &task.attempt.claim).await;
         }
         None => {
-            // There may be no container: the step was cached, or could not be prepared.
-            if !removed && context.containers.has(&task.container) {
+            if let Some(id) = spare {
+                siblings::reset_later(context, id, task.container);
+            } else if !removed && context.containers.has(&task.container) {
+                // Otherwise there is none: the step was cached, or could not be prepared.
                 remove::remove_later(context, task.container).await;
             }
             if !reported {

@@ -1,5 +1,5 @@
 //! Prepares a step's container: creates it from an image or a snapshot, or takes the parked container of the parent
-//! (P19), and puts the sources into it.
+//! (P19) or a spare one of a sibling, and puts the sources into it.
 
 use std::future::Future;
 
@@ -10,12 +10,13 @@ use tokio::time::Instant;
 
 use super::park::{self, Taken};
 use super::task::{End, Task, record_phase};
-use super::{exclusive, image};
+use super::{exclusive, image, siblings, snapshot};
 use crate::disk::records::AttemptKey;
 use crate::engine::{ContainerName, ContainerSpec, Created, Engine, EngineError, Image};
 use crate::metrics::PARENTS;
 use crate::state::context::Context;
 use crate::state::handle::{Stop, StopReason};
+use crate::state::parked::spare::Fork;
 
 /// The buffer between a source and the Engine: one read.
 const PIPE_BYTES: usize = 64 * 1024;
@@ -32,8 +33,10 @@ pub(super) enum Prepared {
 enum Files {
     /// The step took this container.
     Taken,
-    /// A new container is created from this image or snapshot, which the Engine has.
+    /// A new container is created from this image, which the Engine has.
     Image(String),
+    /// A new container is created from the parent's snapshot, which the Engine has.
+    Snapshot(Fork),
 }
 
 /// Prepares the container, or returns how the attempt ended without one.
@@ -83,9 +86,13 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
             find_parents_files(context, task, &parent, snapshot).await?
         }
     };
-    if let Files::Image(image) = files {
-        check_stop(&stop)?;
-        create_container(context, task, image).await?;
+    match files {
+        Files::Taken => {}
+        Files::Image(image) => create_container(context, task, image).await?,
+        Files::Snapshot(fork) => {
+            create_container(context, task, fork.snapshot.to_string()).await?;
+            siblings::set_baseline(context, task, fork).await;
+        }
     }
     note_excess_cpus(context, task).await;
     inject_sources(context, task).await?;
@@ -102,7 +109,7 @@ async fn snapshot_exists<E: Engine>(context: &Context<E>, id: &SnapshotId) -> Re
     context.retrying("snapshot_exists", || context.engine.snapshot_exists(id)).await.map_err(infra)
 }
 
-/// Finds the parent's files: its parked container, else a snapshot under any name that it may have.
+/// Finds the parent's files: its parked container, else a spare container or a snapshot, under any name that it may have.
 async fn find_parents_files<E: Engine>(
     context: &Context<E>,
     task: &mut Task,
@@ -115,6 +122,10 @@ async fn find_parents_files<E: Engine>(
         Taken::Container(parked) => {
             metrics::counter!(PARENTS, "found" => "parked").increment(1);
             task.take(&parked);
+            if let Some(id) = parked.committed {
+                let fork = siblings::fork_of(&task.job, key, id);
+                siblings::set_baseline(context, task, fork).await;
+            }
             return Ok(Files::Taken);
         }
         Taken::Snapshot(id) => Some(id),
@@ -127,9 +138,15 @@ async fn find_parents_files<E: Engine>(
     };
     // The worker may have committed the parent's container after the parent finished.
     for id in committed.into_iter().chain(snapshot).chain([SnapshotId::ephemeral(parent)]) {
+        let fork = siblings::fork_of(&task.job, key, id.clone());
+        let spare = siblings::take(context, task, &fork).await;
+        if spare.map_err(|error| End::infra(InfraStage::Prepare, format!("the worker's disk: {error}")))? {
+            metrics::counter!(PARENTS, "found" => "spare").increment(1);
+            return Ok(Files::Taken);
+        }
         if snapshot_exists(context, &id).await? {
             metrics::counter!(PARENTS, "found" => "snapshot").increment(1);
-            return Ok(Files::Image(id.as_str().to_owned()));
+            return Ok(Files::Snapshot(fork));
         }
         context.snapshots.remove(&id);
     }
@@ -138,6 +155,7 @@ async fn find_parents_files<E: Engine>(
 }
 
 async fn create_container<E: Engine>(context: &Context<E>, task: &mut Task, image: String) -> Result<(), End> {
+    check_stop(&task.attempt.stop)?;
     let spec = ContainerSpec {
         name: task.container.clone(),
         image,
@@ -146,7 +164,12 @@ async fn create_container<E: Engine>(context: &Context<E>, task: &mut Task, imag
         network: task.job.spec.network,
         tenant: task.job.tenant.clone(),
     };
-    let Created { volumes } = create(context, &spec).await?;
+    let Created { volumes } = match create(context, &spec).await {
+        Ok(created) => created,
+        Err(error @ EngineError::NoImage { .. }) => return Err(image_lost(context, task, spec.image, error).await),
+        // The container may exist although no answer came.
+        Err(error) => return Err(End { may_still_run: true, ..infra(error) }),
+    };
     // Only in the log of the step that starts from the image, and only if a child may miss these files.
     let has_children = task.job.keep != Keep::Nothing && matches!(task.job.base, Base::Image { .. });
     if has_children && !volumes.is_empty() {
@@ -157,7 +180,7 @@ async fn create_container<E: Engine>(context: &Context<E>, task: &mut Task, imag
 }
 
 /// Never dropped half-way: the Engine could create the container after it was removed.
-async fn create<E: Engine>(context: &Context<E>, spec: &ContainerSpec) -> Result<Created, End> {
+async fn create<E: Engine>(context: &Context<E>, spec: &ContainerSpec) -> Result<Created, EngineError> {
     context.containers.add(&spec.name);
     let call = || async {
         let _permit = context.call_limits.start.acquire().await;
@@ -171,13 +194,21 @@ async fn create<E: Engine>(context: &Context<E>, spec: &ContainerSpec) -> Result
             answer => answer,
         }
     };
-    context.retrying("create", call).await.map_err(|error| match error {
-        EngineError::NoImage { .. } if spec.image.starts_with("longshore/") => {
-            End::infra(InfraStage::Prepare, InfraCause::SnapshotLost)
-        }
-        // The container may exist although no answer came.
-        error => End { may_still_run: true, ..infra(error) },
-    })
+    context.retrying("create", call).await
+}
+
+/// The step's image or snapshot is gone or damaged. Removes what is left of it under a name of Longshore's, so that it is
+/// fetched or rebuilt.
+async fn image_lost<E: Engine>(context: &Context<E>, task: &mut Task, image: String, error: EngineError) -> End {
+    if matches!(task.job.base, Base::Parent { .. }) {
+        task.note(&error.to_string()).await;
+        snapshot::remove(context, &SnapshotId(image)).await;
+        return End::infra(InfraStage::Prepare, InfraCause::SnapshotLost);
+    }
+    if let Some(hash) = task.image {
+        snapshot::remove(context, &SnapshotId::of_image(hash)).await;
+    }
+    End::infra(InfraStage::Prepare, InfraCause::ImageMissing.with(error))
 }
 
 /// A CPU limit above what the host has is no error, but explains to people why the step is slow.

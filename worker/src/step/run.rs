@@ -50,6 +50,7 @@ pub(crate) async fn run<E: Engine>(
                 supervised: !matches!(state, FoundState::Nothing) || context.supervised().await,
                 in_doubt: matches!(state, FoundState::Result(_)),
                 cleaned: None,
+                spare: None,
                 spool,
                 phases: Phases::default(),
                 delivered,

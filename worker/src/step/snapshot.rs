@@ -147,8 +147,9 @@ pub(super) async fn commit<E: Engine>(
     Ok(Committed { bytes: committed.bytes, note: committed.note, in_doubt })
 }
 
-/// Removes a snapshot that nobody needs. If that fails, it stays in the heartbeats.
+/// Removes a snapshot that nobody needs, and its spare containers. If that fails, it stays in the heartbeats.
 pub(crate) async fn remove<E: Engine>(context: &Context<E>, id: &SnapshotId) {
+    context.parked.spares.discard(|fork| fork.snapshot == *id).await;
     match context.retrying("remove_snapshot", || context.engine.remove_snapshot(id)).await {
         Ok(()) => context.snapshots.remove(id),
         Err(error) => tracing::warn!(snapshot = %id, %error, "cannot remove a snapshot"),

@@ -17,6 +17,7 @@ use crate::keep::Chain;
 use crate::metrics::PHASE_SECONDS;
 use crate::output::writer::SpoolWriter;
 use crate::state::handle::{AttemptHandle, StopReason};
+use crate::state::parked::spare::Spare;
 
 /// P17: how much longer a supervisor lets a command run than its timeout and its grace. The worker, if it lives, ends
 /// the command first.
@@ -27,7 +28,7 @@ pub(crate) struct Task {
     pub(crate) job: Job,
     pub(crate) attempt: AttemptHandle,
     pub(crate) fence: Fence,
-    /// Where its command runs: its own container, or the one that it took from its parent (P19).
+    /// Where its command runs: its own container, or the one that it took from its parent or a sibling (P19).
     pub(crate) container: ContainerName,
     /// The image that its files come from. `None` while that is not known, and if no worker knows it any more.
     pub(crate) image: Option<ImageHash>,
@@ -39,6 +40,8 @@ pub(crate) struct Task {
     pub(crate) in_doubt: bool,
     /// The result of cleaning the container after the command, if that was done.
     pub(crate) cleaned: Option<Cleaned>,
+    /// Set if the container can be reset for a sibling afterwards.
+    pub(crate) spare: Option<Spare>,
     pub(crate) spool: SpoolWriter,
     pub(crate) phases: Phases,
     pub(crate) delivered: Instant,

@@ -1,5 +1,8 @@
 //! What needs a supervisor: several commands in one container.
 
+#[path = "resets.rs"]
+mod resets;
+
 use std::io::Cursor;
 use std::time::Duration;
 

@@ -1,1 +1,189 @@
-//! Siblings take turns in one container.
+//! The children of one parent use one container after each other.
+
+use std::time::Duration;
+
+use longshore_protocol::Outcome;
+use longshore_protocol::control::Control;
+use longshore_protocol::event::Finished;
+use longshore_protocol::job::{Job, Keep, Network};
+use longshore_worker::engine::EngineError;
+
+use crate::adoption::the_container;
+use crate::fleet::{Fleet, claim};
+use crate::parking::{live, parked_parent};
+use crate::process::Process;
+
+/// Passes only on the parent's files, and adds one.
+const ADDS: &str = "grep parent /f > /dev/null; [ ! -e /added ]; echo x > /added";
+
+/// A parent and its first child have run in one container.
+async fn forked(fleet: &mut Fleet) -> (Process, Finished) {
+    let (worker, _) = fleet.started().await;
+    let parent = parked_parent(fleet, Keep::Snapshot).await;
+    assert!(child_reuses(fleet, "first", ADDS, &parent).await);
+    (worker, parent)
+}
+
+/// Runs a job that must pass. Returns whether it got the last step's container.
+async fn reuses(fleet: &mut Fleet, job: &Job) -> bool {
+    let before = fleet.container.clone();
+    fleet.dispatch(job).await;
+    assert_eq!(fleet.finished_of(&claim(job)).await.result.outcome, Outcome::Passed, "{}", job.step);
+    fleet.container == before
+}
+
+async fn child_reuses(fleet: &mut Fleet, name: &str, script: &str, parent: &Finished) -> bool {
+    let job = fleet.child(name, script, parent);
+    reuses(fleet, &job).await
+}
+
+#[tokio::test]
+async fn siblings_that_add_files_wait_for_one_container_whether_they_pass_or_fail() {
+    let mut fleet = Fleet::new().await;
+    fleet.engine.takes("reset", Duration::from_millis(10));
+    let (worker, parent) = forked(&mut fleet).await;
+    let failed = fleet.run_job(&fleet.child("fails", &format!("{ADDS}; exit 3"), &parent)).await;
+    assert_eq!(failed.result.outcome, Outcome::Failed { exit: 3 });
+    let mut limited = fleet.child("limited", &format!("{ADDS}; grep 77 /sys/fs/cgroup/pids.max"), &parent);
+    limited.spec.resources.pids = Some(77);
+    assert!(reuses(&mut fleet, &limited).await);
+    assert_eq!(["create", "commit", "snapshot_exists"].map(|call| fleet.engine.calls(call)), [1, 1, 0]);
+    worker.stop().await;
+    assert_eq!(fleet.containers().await, [""; 0]);
+}
+
+#[tokio::test]
+async fn after_a_changed_file_the_next_siblings_share_a_new_container() {
+    let mut fleet = Fleet::new().await;
+    let (worker, parent) = forked(&mut fleet).await;
+    assert!(child_reuses(&mut fleet, "changes", "echo changed > /f", &parent).await);
+    assert!(!child_reuses(&mut fleet, "next", ADDS, &parent).await);
+    assert!(child_reuses(&mut fleet, "last", ADDS, &parent).await);
+    worker.stop().await;
+}
+
+#[tokio::test]
+async fn another_tenant_or_network_gets_another_container() {
+    let changes: [fn(&mut Job); 2] = [|job| job.tenant = "other".into(), |job| job.spec.network = Network::Bridge];
+    for change in changes {
+        let mut fleet = Fleet::new().await;
+        let (worker, parent) = forked(&mut fleet).await;
+        let mut job = fleet.child("other", ADDS, &parent);
+        change(&mut job);
+        assert!(!reuses(&mut fleet, &job).await);
+        assert!(!child_reuses(&mut fleet, "last", ADDS, &parent).await);
+        assert_eq!(fleet.engine.calls("create"), 3, "one slot keeps one spare container: the newest");
+        worker.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_sibling_whose_files_are_needed_keeps_the_container() {
+    let mut fleet = Fleet::new().await;
+    let (worker, parent) = forked(&mut fleet).await;
+    let keeps = fleet.run_job(&live(fleet.child("keeps", ADDS, &parent))).await;
+    assert!(!child_reuses(&mut fleet, "next", ADDS, &parent).await);
+    assert!(!child_reuses(&mut fleet, "grandchild", "cat /f /added", &keeps).await);
+    assert_eq!(fleet.engine.calls("create"), 2);
+    worker.stop().await;
+}
+
+#[tokio::test]
+async fn a_slow_reset_does_not_hold_up_the_next_sibling() {
+    let mut fleet = Fleet::new().await;
+    let resetting = fleet.engine.hold("reset");
+    let (worker, parent) = forked(&mut fleet).await;
+    assert!(!child_reuses(&mut fleet, "next", ADDS, &parent).await);
+    worker.shut_down();
+    drop(resetting);
+    worker.stop().await;
+    assert_eq!(fleet.containers().await, [""; 0]);
+}
+
+#[tokio::test]
+async fn a_container_that_fails_costs_no_attempt() {
+    for call in ["set_baseline", "reset", "ping"] {
+        let mut fleet = Fleet::new().await;
+        fleet.engine.fail_next(call, EngineError::Gone { name: "it".to_owned() });
+        let (worker, parent) = forked(&mut fleet).await;
+        assert!(!child_reuses(&mut fleet, "next", ADDS, &parent).await, "{call}");
+        worker.stop().await;
+        assert_eq!(fleet.containers().await, [""; 0], "{call}");
+    }
+}
+
+#[tokio::test]
+async fn a_spare_container_goes_before_its_snapshot() {
+    for release in [true, false] {
+        let mut fleet = Fleet::new().await;
+        let (worker, Finished { claim, result }) = forked(&mut fleet).await;
+        let snapshot = result.snapshot.unwrap();
+        let order = if release { Control::Release { claim } } else { Control::RemoveSnapshot { snapshot } };
+        fleet.control(&worker, order).await;
+        fleet.heartbeat_where(|heartbeat| heartbeat.snapshots.is_empty()).await;
+        assert_eq!(fleet.containers().await, [""; 0]);
+        worker.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn an_idle_container_goes_and_its_snapshot_stays() {
+    let mut fleet = Fleet::new().await;
+    let (worker, parent) = forked(&mut fleet).await;
+    fleet.wait_for_containers(0).await;
+    assert!(!child_reuses(&mut fleet, "late", ADDS, &parent).await);
+    worker.stop().await;
+}
+
+#[tokio::test]
+async fn a_worker_that_parks_nothing_resets_nothing() {
+    let mut fleet = Fleet::new().await;
+    fleet.parked_max = Some(0);
+    let (worker, _) = fleet.started().await;
+    let parent = fleet.run_job(&Job { keep: Keep::Snapshot, ..fleet.job("parent", "echo parent > /f") }).await;
+    for name in ["first", "second"] {
+        assert!(!child_reuses(&mut fleet, name, ADDS, &parent).await);
+    }
+    assert_eq!(fleet.engine.calls("set_baseline"), 0);
+    worker.stop().await;
+}
+
+#[tokio::test]
+async fn p10_a_restart_removes_a_container_that_was_being_reset() {
+    let mut fleet = Fleet::new().await;
+    let resetting = fleet.engine.hold("reset");
+    let (worker, parent) = forked(&mut fleet).await;
+    resetting.reached().await;
+    worker.crash().await;
+    drop(resetting);
+    let (worker, _) = fleet.started().await;
+    assert_eq!(fleet.containers().await, [""; 0]);
+    assert!(!child_reuses(&mut fleet, "next", ADDS, &parent).await);
+    worker.stop().await;
+}
+
+#[tokio::test]
+async fn p10_a_sibling_survives_a_restart_before_and_after_it_took_the_container() {
+    for (killed_at, adopted) in [(Some("ping"), false), (Some("start"), true), (None, true)] {
+        let mut fleet = Fleet::new().await;
+        let (worker, parent) = forked(&mut fleet).await;
+        let container = the_container(&fleet);
+        let job = fleet.child("second", &format!("{ADDS}; await restarted"), &parent);
+        let hold = killed_at.map(|call| fleet.engine.hold(call));
+        if let Some(hold) = &hold {
+            fleet.dispatch(&job).await;
+            hold.reached().await;
+        } else {
+            fleet.start_job(&job).await;
+        }
+        worker.crash().await;
+        drop(hold);
+        let (worker, _) = fleet.started().await;
+        fleet.engine.raise("restarted");
+        assert_eq!(fleet.finished_of(&claim(&job)).await.result.outcome, Outcome::Passed, "{killed_at:?}");
+        assert_eq!(the_container(&fleet) == container, adopted, "{killed_at:?}");
+        assert_eq!(child_reuses(&mut fleet, "third", ADDS, &parent).await, !adopted, "adoption loses the baseline");
+        worker.stop().await;
+        assert_eq!(fleet.containers().await, [""; 0]);
+    }
+}

@@ -11,6 +11,23 @@ use super::{containers, direct};
 use crate::engine::{Cleaned, ContainerName, ContainerSpec, Created, EngineError, ExecMode};
 
 pub(super) async fn create(parts: &Parts, spec: &ContainerSpec) -> Result<Created, EngineError> {
+    create_container(parts, spec).await.map_err(|error| {
+        if lacks_layer(&error) {
+            EngineError::NoImage { reference: spec.image.clone(), reason: format!("a layer is missing: {error}") }
+        } else {
+            error
+        }
+    })
+}
+
+/// Whether an image's layer is gone from the Engine's disk. The Engine has no status for that, but names the mount or a
+/// path of its storage driver.
+pub(super) fn lacks_layer(error: &EngineError) -> bool {
+    matches!(error, EngineError::Refused { operation: "inspect image" | "create", status: 500, reason }
+        if reason.contains("overlay") && reason.contains("no such file or directory"))
+}
+
+async fn create_container(parts: &Parts, spec: &ContainerSpec) -> Result<Created, EngineError> {
     if spec.command.argv.is_empty() {
         return Err(EngineError::CannotStart { reason: "an empty command".to_owned(), exit: None });
     }

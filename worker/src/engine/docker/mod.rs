@@ -165,6 +165,18 @@ impl Engine for DockerEngine {
         self.parts.supervisors.clean(container).await
     }
 
+    async fn set_baseline(&self, container: &ContainerName) -> Result<bool, EngineError> {
+        self.parts.supervisors.set_baseline(container).await
+    }
+
+    async fn reset(&self, container: &ContainerName) -> Result<Cleaned, EngineError> {
+        self.parts.supervisors.reset(container).await
+    }
+
+    async fn ping(&self, container: &ContainerName) -> Result<(), EngineError> {
+        self.parts.supervisors.ping(container).await
+    }
+
     async fn set_limits(&self, container: &ContainerName, resources: &Resources) -> Result<(), EngineError> {
         self.parts.supervisors.set_limits(container, resources).await
     }
@@ -178,7 +190,10 @@ impl Engine for DockerEngine {
     }
 
     async fn snapshot_exists(&self, snapshot: &SnapshotId) -> Result<bool, EngineError> {
-        Ok(self.parts.api.inspect_image(snapshot.as_str()).await?.is_some())
+        match self.parts.api.inspect_image(snapshot.as_str()).await {
+            Err(error) if lifecycle::lacks_layer(&error) => Ok(true),
+            found => Ok(found?.is_some()),
+        }
     }
 
     async fn snapshots(&self) -> Result<Vec<SnapshotId>, EngineError> {

@@ -3,6 +3,7 @@
 mod create;
 mod ipv6;
 mod layer;
+mod overlay;
 mod stop;
 
 pub(crate) use self::create::{
@@ -10,4 +11,5 @@ pub(crate) use self::create::{
 };
 pub(crate) use self::ipv6::Ipv6;
 pub(crate) use self::layer::{layer_of, walk};
+pub(crate) use self::overlay::{Baseline, Overlay};
 pub(crate) use self::stop::{list, names_of, remove, stop};

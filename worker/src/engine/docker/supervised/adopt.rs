@@ -1,10 +1,8 @@
 //! P10: takes over containers of an earlier incarnation of the worker.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use bollard::models::MountPoint;
-use longshore_protocol::job::Resources;
 use longshore_protocol::output::Offsets;
 use tokio::sync::oneshot;
 
@@ -12,7 +10,7 @@ use super::create::{MOUNTED_AT, OOM_SCORE_ADJ};
 use super::errors::broken;
 use super::files::Files;
 use super::limits::limits_of;
-use super::link::{Link, Opening};
+use super::link::Opening;
 use super::supervisors::{Begun, ImageDefaults, Supervised, Supervisors};
 use crate::engine::{Adopted, ContainerName, EngineError};
 
@@ -34,9 +32,9 @@ impl Supervisors {
         let image = self.api.inspect_image(&inspected.image.unwrap_or_default()).await?;
         let image = image.ok_or_else(|| broken(name, "the image that it was created from is gone"))?;
         let resources = limits_of(&inspected.host_config.unwrap_or_default());
-        let (link, layer, adopted) = self.take_over(begun, name, have).await?;
+        let (connected, adopted) = self.take_over(begun, name, have).await?;
         let image = Arc::new(ImageDefaults::of(image.config.as_ref()));
-        let supervised = Supervised { link, image, layer, resources, contents: None };
+        let supervised = Supervised { image, resources, ..connected };
         self.containers().insert(name.to_owned(), supervised);
         Ok(adopted)
     }
@@ -44,7 +42,7 @@ impl Supervisors {
     /// Takes over a container of Longshore's own, in which no command ever runs.
     pub(crate) async fn resume(&self, name: &str) -> Result<(), EngineError> {
         let begun = self.begun()?;
-        let (link, layer, adopted) = self.take_over(begun, name, Offsets::default()).await?;
+        let (supervised, adopted) = self.take_over(begun, name, Offsets::default()).await?;
         if !matches!(adopted, Adopted::Idle) {
             return Err(broken(name, "a command was started in it"));
         }
@@ -53,25 +51,18 @@ impl Supervisors {
         if host.oom_score_adj != Some(OOM_SCORE_ADJ) {
             self.leave_oom_score();
         }
-        let resources = Resources::default();
-        let supervised = Supervised { link, image: Arc::default(), layer, resources, contents: None };
         self.containers().insert(name.to_owned(), supervised);
         Ok(())
     }
 
-    async fn take_over(
-        &self,
-        begun: &Begun,
-        name: &str,
-        have: Offsets,
-    ) -> Result<(Link, Option<PathBuf>, Adopted), EngineError> {
+    async fn take_over(&self, begun: &Begun, name: &str, have: Offsets) -> Result<(Supervised, Adopted), EngineError> {
         // Closes an earlier connection of this process.
         self.containers().remove(name);
         let listener = begun.listen(name, Files::listen).await?;
         let (answer, adopted) = oneshot::channel();
-        let (link, layer) = self.connect(begun, name, listener, Opening::Adopt(have, answer)).await?;
-        let adopted = link.answer(adopted).await?;
-        Ok((link, layer, adopted))
+        let connected = self.connect(begun, name, listener, Opening::Adopt(have, answer)).await?;
+        let adopted = connected.link.answer(adopted).await?;
+        Ok((connected, adopted))
     }
 }
 

@@ -6,11 +6,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use longshore_protocol::process::blocking;
-use longshore_supervisor::wire::Clean;
+use longshore_supervisor::wire::{self, Clean, Undo};
 use tokio::time::timeout;
 
 use super::link::Request;
-use super::supervisors::Supervisors;
+use super::supervisors::{Supervised, Supervisors};
 use crate::engine::docker::containers::walk;
 use crate::engine::{Cleaned, ContainerName, EngineError};
 
@@ -28,12 +28,19 @@ impl Supervisors {
             Some(layer) => blocking(move || sockets(&layer).ok()).await,
             None => None,
         };
-        let clean = Clean { volumes: supervised.image.volumes.clone(), sockets };
-        let call = supervised.link.call(|answer| Request::Clean(clean, answer));
-        let slow = EngineError::Slow { operation: "clean", limit: CLEAN };
-        let cleaned = timeout(CLEAN, call).await.unwrap_or(Err(slow))?;
+        let cleaned = supervised.clean(sockets, Undo::default()).await?;
         self.note_contents(container.as_str(), cleaned.contents);
         Ok(cleaned.unfit.map_or(Cleaned::Ready, |because| Cleaned::Unfit { because }))
+    }
+}
+
+impl Supervised {
+    /// Sends a [`Clean`], and waits for its answer.
+    pub(super) async fn clean(&self, sockets: Option<Vec<String>>, undo: Undo) -> Result<wire::Cleaned, EngineError> {
+        let clean = Clean { volumes: self.image.volumes.clone(), sockets, undo };
+        let call = self.link.call(|answer| Request::Clean(clean, answer));
+        let slow = EngineError::Slow { operation: "clean", limit: CLEAN };
+        timeout(CLEAN, call).await.unwrap_or(Err(slow))
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::io;
 use std::os::unix::net::UnixListener as StdUnixListener;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,10 +14,10 @@ use tokio::sync::oneshot;
 
 use super::errors::{broken, disk};
 use super::files::Files;
-use super::link::{self, Identity, Link, Opening};
+use super::link::{self, Identity, Opening};
 use super::supervisors::{Begun, ImageDefaults, Supervised, Supervisors};
 use crate::engine::EngineError;
-use crate::engine::docker::containers::{self, layer_of};
+use crate::engine::docker::containers::{self, Overlay, layer_of};
 
 /// Where a container sees its directory. It is under `/dev`, the container's own tmpfs: a mount point there is in no
 /// commit.
@@ -71,8 +70,8 @@ impl Supervisors {
         containers::create(&self.api, name, body).await?;
 
         match self.start_supervisor(begun, name).await {
-            Ok((link, layer)) => {
-                let supervised = Supervised { link, image: Arc::new(image), layer, resources, contents: None };
+            Ok(connected) => {
+                let supervised = Supervised { image: Arc::new(image), resources, ..connected };
                 self.containers().insert(name.to_owned(), supervised);
                 Ok(())
             }
@@ -87,7 +86,7 @@ impl Supervisors {
     }
 
     /// Starts a created container, and waits until its supervisor has connected.
-    async fn start_supervisor(&self, begun: &Begun, name: &str) -> Result<(Link, Option<PathBuf>), EngineError> {
+    async fn start_supervisor(&self, begun: &Begun, name: &str) -> Result<Supervised, EngineError> {
         let listener = begun.listen(name, Files::install).await?;
         let call = self.api.client().start_container(name, None);
         self.api.limited("start", START, call).await.map_err(|error| match error {
@@ -98,20 +97,20 @@ impl Supervisors {
             error => error,
         })?;
         let (answer, opened) = oneshot::channel();
-        let (link, layer) = self.connect(begun, name, listener, Opening::New(answer)).await?;
-        link.answer(opened).await?;
-        Ok((link, layer))
+        let connected = self.connect(begun, name, listener, Opening::New(answer)).await?;
+        connected.link.answer(opened).await?;
+        Ok(connected)
     }
 
-    /// Begins to talk to the supervisor of a running container. `opening` gets its first answer. Also returns the
-    /// container's own layer.
+    /// Begins to talk to the supervisor of a running container. `opening` gets its first answer. The caller fills in
+    /// the image and the limits.
     pub(super) async fn connect(
         &self,
         begun: &Begun,
         name: &str,
         listener: UnixListener,
         opening: Opening,
-    ) -> Result<(Link, Option<PathBuf>), EngineError> {
+    ) -> Result<Supervised, EngineError> {
         let inspected = self.api.inspect(name).await?;
         let layer = layer_of(&inspected);
         let state = inspected.state.unwrap_or_default();
@@ -123,7 +122,13 @@ impl Supervisors {
         };
         let client = Docker::clone(self.api.client());
         let identity = Identity { container: name.to_owned(), pid, client, orphan: begun.duty.orphan };
-        Ok((link::open(identity, listener, opening, self.api.life().clone()), layer))
+        let link = link::open(identity, listener, opening, self.api.life().clone());
+        let upper = layer.clone();
+        let overlay = blocking(move || Overlay::of(pid, upper.as_deref())).await;
+        let unseen = |error: &io::Error| tracing::debug!(container = name, %error, "cannot see a container's layers");
+        let overlay = overlay.inspect_err(unseen).ok().map(Arc::new);
+        let (image, resources) = (Arc::default(), Resources::default());
+        Ok(Supervised { link, pid, image, layer, overlay, resources, contents: None, baseline: None })
     }
 }
 

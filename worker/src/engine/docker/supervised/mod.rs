@@ -3,7 +3,7 @@
 //! 1. [`files`] has its binary, and a directory for each container;
 //! 2. [`create`] makes a container and waits for its supervisor;
 //! 3. [`command`] runs commands in it, [`inject`] streams files to it, [`clean`] prepares it for the next command,
-//!    [`limits`] changes its limits, and [`adopt`] takes it over after a restart of the worker;
+//!    [`reset`] for a sibling, [`limits`] changes its limits, and [`adopt`] takes it over after a restart of the worker;
 //! 4. [`supervisors`] knows all of these containers;
 //! 5. [`link`] talks to one supervisor.
 
@@ -16,6 +16,7 @@ mod files;
 mod inject;
 mod limits;
 mod link;
+mod reset;
 mod supervisors;
 
 pub(crate) use self::supervisors::{Supervisors, volumes_of};

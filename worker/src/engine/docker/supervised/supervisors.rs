@@ -15,7 +15,7 @@ use super::errors::broken;
 use super::files::Files;
 use super::link::{Link, Request};
 use crate::engine::docker::api::{Api, ProxyEnvironment};
-use crate::engine::docker::containers::Ipv6;
+use crate::engine::docker::containers::{Baseline, Ipv6, Overlay};
 use crate::engine::{ContainerName, EngineError, ExecMode, WorkerSetup};
 
 /// A supervisor that is told to end does so at once; on a host that swaps, soon. Otherwise the Engine kills it.
@@ -46,13 +46,19 @@ pub(super) struct Begun {
 #[derive(Clone)]
 pub(super) struct Supervised {
     pub(super) link: Link,
+    /// The supervisor's process id on the host.
+    pub(super) pid: i32,
     pub(super) image: Arc<ImageDefaults>,
     /// Its own layer on the Engine's disk, if the Engine names it.
     pub(super) layer: Option<PathBuf>,
+    /// The directories of its root, if the worker sees them.
+    pub(super) overlay: Option<Arc<Overlay>>,
     /// Its limits, as they were set last.
     pub(super) resources: Resources,
     /// What the supervisor found when it searched the container's files. `None` once another command was started.
     pub(super) contents: Option<Contents>,
+    /// The files that a reset returns to.
+    pub(super) baseline: Option<Arc<Baseline>>,
 }
 
 /// What an image sets for commands.
