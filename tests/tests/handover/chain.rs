@@ -78,7 +78,7 @@ impl Chain {
 }
 
 /// Settings of one step: some that its child must not inherit, some that change the parked container.
-fn settings(n: usize, rng: &mut Rng) -> Map<String, Value> {
+pub(crate) fn settings(n: usize, rng: &mut Rng) -> Map<String, Value> {
     let mut settings = Map::new();
     let mut set = |key: &str, value: Value| settings.insert(key.to_owned(), value);
     if rng.percent(30) {
@@ -123,7 +123,7 @@ const MODES: [&str; 8] = ["644", "600", "755", "4755", "2755", "1777", "0", "700
 /// Times that no container's clock reaches. None before 1970, which Docker changes to 1970.
 const TIMES: [&str; 5] = ["0", "1", "1000000000", "1234567890", "4102444800"];
 
-fn path(rng: &mut Rng) -> String {
+pub(crate) fn path(rng: &mut Rng) -> String {
     format!("'{}'", rng.pick(&PATHS))
 }
 
@@ -132,7 +132,7 @@ fn link(rng: &mut Rng) -> &'static str {
 }
 
 /// Everything that could stay of a step. Interesting actions are here twice.
-const ACTIONS: &[fn(&mut Rng) -> String] = &[
+pub(crate) const ACTIONS: &[fn(&mut Rng) -> String] = &[
     // Files of every kind, each replacing another.
     |rng| format!("actor write {} text-{} {}", path(rng), rng.below(9), rng.pick(&MODES)),
     |rng| format!("actor write {} text-{} {}", path(rng), rng.below(9), rng.pick(&MODES)),

@@ -2,6 +2,8 @@
 //! restored from a snapshot (`docs/containers.md`). These tests run both and compare them.
 
 mod chain;
+mod damage;
+mod fork;
 
 use std::collections::BTreeSet;
 

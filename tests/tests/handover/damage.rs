@@ -1,0 +1,43 @@
+//! A snapshot whose layer is deleted from the Engine's disk while its children run.
+
+use std::path::Path;
+
+use longshore_coordinator::core::view::RunOutcome;
+use longshore_tests::Fleet;
+use longshore_tests::engine::docker;
+
+/// `changes` spoils the parent's own container, so `waits` gets one from the snapshot and offers it to `last`.
+const PIPELINE: &str = r#"
+name: damage
+steps:
+  - {name: parent, image: "longshore-test/busybox:latest", run: "echo parent > /f; head -c 16 /dev/urandom > /unique"}
+  - {name: changes, from: parent, run: "rm /f"}
+  - {name: waits, from: parent, needs: [changes], run: "mkfifo /dev/shm/go; echo waiting; cat /dev/shm/go"}
+  - {name: last, from: parent, needs: [waits], run: "cat /f"}
+"#;
+
+#[tokio::test]
+async fn a_snapshot_that_lost_its_layer_is_rebuilt_and_its_container_is_not_reused() {
+    let fleet = Fleet::new().worker("one", 1).start().await;
+    let engine = fleet.engine_of("one");
+    if docker(engine, &["info", "--format", "{{.Driver}}"]).trim() != "overlay2" {
+        // No other store names a layer's directory.
+        return fleet.check_and_stop().await;
+    }
+    // The layer's files, then its whole directory: the Engine reports each in another way.
+    for levels_up in [0, 1] {
+        let run = fleet.submit(PIPELINE).await;
+        run.prints("waits", "waiting").await;
+        let snapshot = run.step("parent").await.attempts[0].snapshot.clone().expect("a fork's parent is committed");
+        let files = docker(engine, &["inspect", "--format", "{{.GraphDriver.Data.UpperDir}}", snapshot.as_str()]);
+        let files = Path::new(files.trim());
+        assert!(files.join("unique").exists(), "{}", files.display());
+        std::fs::remove_dir_all(files.ancestors().nth(levels_up).expect("it has a parent")).expect("removable");
+        docker(engine, &["exec", "--detach", &run.container("waits").await, "sh", "-c", "echo > /dev/shm/go"]);
+
+        run.settles(RunOutcome::Passed).await;
+        assert_eq!(run.log("last").await, "parent\n");
+        assert_eq!(run.step("parent").await.rebuilds.len(), 1);
+    }
+    fleet.check_and_stop().await;
+}
