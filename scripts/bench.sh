@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Compares Longshore with what people use today, on this machine, in one run. Starts RabbitMQ, a Docker Engine, Celery
-# and the Docker SDK for this run. Writes target/bench/report.json, a table, and docs/benchmarks.md. Takes some 40
+# Compares Longshore with what people use today, on this machine, in one run. Starts RabbitMQ, two Docker Engines, Celery
+# and the Docker SDK for this run. Writes target/bench/report.json, a table, and docs/benchmarks.md. Takes some 50
 # minutes. Other work on the machine changes the results.
 #
 #   bench.sh [--rows NAME,...] [--runs N]
@@ -61,8 +61,8 @@ at_exit stop
 
 build "$@"
 make_venv
-say "starting RabbitMQ and a Docker Engine in $services"
-"$root/scripts/services.sh" up "$services" --only rabbitmq,docker-1 --while $$ 8>&-
+say "starting RabbitMQ and two Docker Engines in $services"
+"$root/scripts/services.sh" up "$services" --only rabbitmq,docker-1,docker-2 --while $$ 8>&-
 load_env "$services/env"
 DOCKER_HOST=$LONGSHORE_TEST_DOCKER_1 "$root/scripts/base-image.sh" test
 

@@ -18,6 +18,7 @@ mod options;
 mod probe;
 mod proc;
 mod profile;
+mod registry;
 mod report;
 mod rows;
 mod testbed;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use longshore_tests::{Fleet, services};
+use longshore_tests::{Fleet, FleetBuilder, services};
 use tokio::process::Command;
 
 use crate::failure::{Failure, Result};
@@ -34,14 +34,12 @@ pub(crate) struct Testbed {
 
 impl Testbed {
     pub(crate) async fn find() -> Result<Self> {
-        let env =
-            |name: &str| std::env::var(name).map_err(|_| Failure::new(format!("{name} is not set: use `make bench`")));
         let dir = services::target_dir().join("bench");
         std::fs::create_dir_all(dir.join("work"))?;
-        let pid = env("LONGSHORE_TEST_DOCKER_1_PID")?;
+        let (engine, engine_pid) = find_engine(1)?;
         let testbed = Self {
-            engine: env("LONGSHORE_TEST_DOCKER_1")?,
-            engine_pid: pid.parse().map_err(|_| Failure::new(format!("{pid} is not a process id")))?,
+            engine,
+            engine_pid,
             amqp: env("LONGSHORE_TEST_AMQP")?,
             docker: env("LONGSHORE_BENCH_DOCKER")?,
             venv: PathBuf::from(env("LONGSHORE_BENCH_VENV")?),
@@ -49,6 +47,16 @@ impl Testbed {
         };
         testbed.make_image().await?;
         Ok(testbed)
+    }
+
+    /// The same with the second Engine, which gets the same image.
+    pub(crate) async fn second(&self) -> Result<Self> {
+        let (engine, engine_pid) = find_engine(2)?;
+        let second = Self { engine, engine_pid, ..self.clone() };
+        let archive = self.work_dir("second")?.join("image.tar");
+        self.docker_output(&["save", "--output", path_str(&archive)?, IMAGE]).await?;
+        second.docker_output(&["load", "--input", path_str(&archive)?]).await?;
+        Ok(second)
     }
 
     /// An empty directory for a row.
@@ -73,7 +81,12 @@ impl Testbed {
 
     /// Starts a coordinator and a worker beside the Engine.
     pub(crate) async fn start_fleet(&self, slots: u32) -> Fleet {
-        Fleet::new().worker_at("one", &self.engine, slots).amqp(&self.amqp).lease_secs(LEASE_SECS).start().await
+        self.fleet(slots).start().await
+    }
+
+    /// That fleet, for rows that add workers.
+    pub(crate) fn fleet(&self, slots: u32) -> FleetBuilder {
+        Fleet::new().worker_at("one", &self.engine, slots).amqp(&self.amqp).lease_secs(LEASE_SECS)
     }
 
     /// Starts a coordinator without a worker.
@@ -142,6 +155,17 @@ impl Testbed {
         std::fs::write(dir.join("Dockerfile"), dockerfile)?;
         self.docker_output(&["build", "--quiet", "--tag", IMAGE, path_str(&dir)?]).await.map(drop)
     }
+}
+
+fn env(name: &str) -> Result<String> {
+    std::env::var(name).map_err(|_| Failure::new(format!("{name} is not set: use `make bench`")))
+}
+
+/// The address of Engine 1 or 2, and the process id of its daemon.
+fn find_engine(number: u8) -> Result<(String, u32)> {
+    let pid = env(&format!("LONGSHORE_TEST_DOCKER_{number}_PID"))?;
+    let pid = pid.parse().map_err(|_| Failure::new(format!("{pid} is not a process id")))?;
+    Ok((env(&format!("LONGSHORE_TEST_DOCKER_{number}"))?, pid))
 }
 
 /// Stops a fleet. The worker goes first and removes its containers.

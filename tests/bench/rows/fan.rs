@@ -54,11 +54,8 @@ impl Row for Fan {
         title: "64 children of one snapshot, finished per second",
         unit: "steps/s",
         baseline: "docker run --rm --network none under xargs",
-        goal: Goal::RatioAtLeast(1.6),
-        limit: Some(
-            "On the reference machine the Engine starts at most 15 containers a second in existing network namespaces, \
-             and 8 in new ones (docs/decisions/engine.md). The rest is runc, containerd and the Engine's locks",
-        ),
+        goal: Goal::RatioAtLeast(6.0),
+        limit: None,
     }];
 
     async fn set_up(testbed: &Testbed) -> Result<Self> {

@@ -8,9 +8,11 @@ mod handover;
 mod idle;
 mod inject;
 mod logs;
+mod moves;
 mod noisy;
 pub(crate) mod noop;
 mod output;
+mod rerun;
 pub(crate) mod scale;
 mod start;
 
@@ -27,6 +29,9 @@ pub(crate) enum Name {
     Handover,
     Start,
     Fan64,
+    Move300,
+    Move1,
+    Rerun,
     Commits,
     Noop,
     Output,
@@ -41,12 +46,15 @@ pub(crate) enum Name {
 
 impl Name {
     /// All rows, in the table's order.
-    pub(crate) const ALL: [Self; 15] = [
+    pub(crate) const ALL: [Self; 18] = [
         Self::Chain10,
         Self::Chain10Keys,
         Self::Handover,
         Self::Start,
         Self::Fan64,
+        Self::Move300,
+        Self::Move1,
+        Self::Rerun,
         Self::Commits,
         Self::Noop,
         Self::Output,
@@ -66,6 +74,9 @@ impl Name {
             Self::Handover => "handover",
             Self::Start => "start",
             Self::Fan64 => "fan64",
+            Self::Move300 => "move300",
+            Self::Move1 => "move1",
+            Self::Rerun => "rerun",
             Self::Commits => "commits",
             Self::Noop => "noop",
             Self::Output => "output",
@@ -91,6 +102,9 @@ impl Name {
             Self::Handover => handover::Handover::FIGURES,
             Self::Start => start::Start::FIGURES,
             Self::Fan64 => fan::Fan::FIGURES,
+            Self::Move300 => moves::Move::<300>::FIGURES,
+            Self::Move1 => moves::Move::<1>::FIGURES,
+            Self::Rerun => rerun::Rerun::FIGURES,
             Self::Commits => commits::Commits::FIGURES,
             Self::Noop => noop::Noop::FIGURES,
             Self::Output => output::Output::FIGURES,
@@ -111,6 +125,9 @@ impl Name {
             Self::Handover => measure::<handover::Handover>(testbed, runs).await,
             Self::Start => measure::<start::Start>(testbed, runs).await,
             Self::Fan64 => measure::<fan::Fan>(testbed, runs).await,
+            Self::Move300 => measure::<moves::Move<300>>(testbed, runs).await,
+            Self::Move1 => measure::<moves::Move<1>>(testbed, runs).await,
+            Self::Rerun => measure::<rerun::Rerun>(testbed, runs).await,
             Self::Commits => measure::<commits::Commits>(testbed, runs).await,
             Self::Noop => measure::<noop::Noop>(testbed, runs).await,
             Self::Output => measure::<output::Output>(testbed, runs).await,
