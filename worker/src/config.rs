@@ -35,6 +35,15 @@ pub const LEAVING: Duration = Duration::from_secs(5);
 /// the time that orchestrators allow by default.
 pub const DRAIN: Duration = Duration::from_secs(10);
 
+/// P27: the default of [`Config::disk_high`]. The rest is for what steps write until snapshots are evicted.
+pub const DISK_HIGH: u8 = 90;
+
+/// P27: the default of [`Config::disk_low`]. The gap keeps eviction from starting again with each commit.
+pub const DISK_LOW: u8 = 80;
+
+/// The default of [`Config::sources_bytes_max`]: some versions of a large repository.
+pub const SOURCES_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
+
 /// A worker's configuration.
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -51,8 +60,16 @@ pub struct Config {
     pub heartbeat: Duration,
     /// The coordinator's lease. Heartbeats expire in their queue after this time.
     pub lease: Duration,
-    /// Where the worker reads the sources of steps.
+    /// The blob store: it has the sources of steps, and pushed snapshots unless there is a registry.
     pub blobs: BlobSource,
+    /// How many bytes of downloaded sources stay in the state directory. The least recently used go first.
+    pub sources_bytes_max: u64,
+    /// P23: where snapshots are pushed, `host[:port]/repository`. By https, except on loopback or after `http://`.
+    pub registry: Option<String>,
+    /// P27: eviction begins when so many percent of the Engine's disk are used.
+    pub disk_high: u8,
+    /// P27: eviction ends below so many percent, or below `disk_high` if that is less.
+    pub disk_low: u8,
     /// Where `/metrics`, `/healthz` and `/readyz` are served, if anywhere.
     pub metrics_listen: Option<SocketAddr>,
     /// Renders `/metrics`. The process installs its one recorder, the worker only reads it.
@@ -101,6 +118,10 @@ impl Config {
             heartbeat: HEARTBEAT,
             lease: LEASE,
             blobs,
+            sources_bytes_max: SOURCES_BYTES_MAX,
+            registry: None,
+            disk_high: DISK_HIGH,
+            disk_low: DISK_LOW,
             metrics_listen: None,
             metrics_render: None,
             starts_before: 0,
@@ -123,12 +144,12 @@ impl Config {
     }
 }
 
-/// Where the worker reads the sources of steps.
+/// How the worker reaches the coordinator's blob store.
 #[derive(Clone, PartialEq, Eq)]
 pub enum BlobSource {
     /// Files named by their hash, in directories named by its first two digits: `DIR/ab/abcdef…`.
     Dir(PathBuf),
-    /// `GET {coordinator}/v1/blobs/{hash}`.
+    /// `{coordinator}/v1/blobs/{hash}`.
     Http {
         /// The base URL, `http://host:port`.
         coordinator: String,

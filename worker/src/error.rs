@@ -15,6 +15,12 @@ pub enum WorkerError {
     /// A worker without slots would only wait.
     #[error("a worker needs at least one slot")]
     NoSlots,
+    /// The registry's address is wrong.
+    #[error("the registry's address: {reason}")]
+    Registry {
+        /// What is wrong, with a hint.
+        reason: String,
+    },
     /// Another process uses the state directory.
     #[error(
         "{} is in use by another worker: stop that one, or give this one a state directory of its own",

@@ -16,13 +16,14 @@
 //! | module | what it does |
 //! |---|---|
 //! | [`process`] | starts and stops the worker, adopts, sweeps, obeys control messages |
-//! | [`step`] | runs one attempt |
+//! | [`step`], `transfer` | run one attempt; move snapshots between hosts |
 //! | [`output`], [`report`] | send output, events and heartbeats |
 //! | [`state`] | what all tasks share: attempts, leases, parked containers |
 //! | [`disk`] | what survives a crash |
 //! | [`call_limits`], [`metrics`], [`blobs`] | limits for Engine calls, figures, sources |
+//! | `remote` | clients of the blob store and of registries |
 //! | [`engine`] | Docker, or a fake |
-//! | [`config`], [`error`], [`keep`] | plain data and rules |
+//! | [`config`], [`error`], [`keep`], `locks`, `scratch` | plain data and rules, small tools |
 
 pub mod blobs;
 pub mod call_limits;
@@ -32,15 +33,20 @@ pub mod disk;
 pub mod engine;
 pub mod error;
 pub mod keep;
+mod locks;
 pub mod metrics;
 pub mod output;
 pub mod process;
+mod remote;
 pub mod report;
+mod scratch;
 pub mod state;
 pub mod step;
+mod transfer;
 
 pub use clock::BootTime;
 pub use config::{BlobSource, Config};
 pub use error::WorkerError;
 pub use metrics::{BUCKETS, METRICS};
 pub use process::worker::Worker;
+pub use remote::registry::check_registry;

@@ -30,13 +30,22 @@ pub(crate) const ADOPTED: &str = "longshore_worker_adopted_total";
 pub(crate) const CLEANUPS: &str = "longshore_worker_tidying";
 pub(crate) const BROKER_CONNECTED: &str = "longshore_worker_broker_connected";
 pub(crate) const ENGINE_REACHABLE: &str = "longshore_worker_engine_reachable";
+pub(crate) const TRANSFERS: &str = "longshore_worker_transfers_total";
+pub(crate) const TRANSFER_SECONDS: &str = "longshore_worker_transfer_seconds";
+pub(crate) const TRANSFER_BYTES: &str = "longshore_worker_transfer_bytes_total";
+pub(crate) const TRANSFER_RETRIES: &str = "longshore_worker_transfer_retries_total";
+pub(crate) const EVICTIONS: &str = "longshore_worker_evictions_total";
+pub(crate) const DISK_FULL: &str = "longshore_worker_disk_full";
+pub(crate) const SOURCES: &str = "longshore_worker_source_cache_total";
+pub(crate) const SOURCE_BYTES: &str = "longshore_worker_source_cache_bytes";
 
 /// The Engine calls that are retried: the values of `operation`.
-pub(crate) const OPERATIONS: [&str; 11] = [
+pub(crate) const OPERATIONS: [&str; 12] = [
     "begin",
     "adopt",
     "fit",
     "ensure_image",
+    "find_image",
     "snapshot_exists",
     "create",
     "inject",
@@ -84,7 +93,7 @@ pub const METRICS: &[MetricDoc] = &[
     MetricDoc {
         name: SLOTS_FREE,
         kind: MetricKind::Gauge,
-        help: "Free slots; 0 while the Engine does not answer.",
+        help: "Free slots; 0 while the Engine does not answer or its disk is nearly full.",
         labels: &[],
     },
     MetricDoc {
@@ -145,7 +154,7 @@ pub const METRICS: &[MetricDoc] = &[
         name: PARENTS,
         kind: MetricKind::Counter,
         help: "Steps that start on their parent's files, by where those were found.",
-        labels: &[("found", &["parked", "snapshot", "lost"])],
+        labels: &[("found", &["parked", "spare", "snapshot", "lost"])],
     },
     MetricDoc {
         name: COMMITS,
@@ -178,6 +187,54 @@ pub const METRICS: &[MetricDoc] = &[
         labels: &[],
     },
     MetricDoc { name: ENGINE_REACHABLE, kind: MetricKind::Gauge, help: "1 while the Engine answers.", labels: &[] },
+    MetricDoc {
+        name: TRANSFERS,
+        kind: MetricKind::Counter,
+        help: "Pushes and fetches of snapshots, by result.",
+        labels: &[("direction", &["push", "fetch"]), ("result", &["ok", "failed"])],
+    },
+    MetricDoc {
+        name: TRANSFER_SECONDS,
+        kind: MetricKind::Histogram,
+        help: "Time of a successful push or fetch, with its retries.",
+        labels: &[("direction", &["push", "fetch"])],
+    },
+    MetricDoc {
+        name: TRANSFER_BYTES,
+        kind: MetricKind::Counter,
+        help: "Bytes of layers that were moved, before compression.",
+        labels: &[("direction", &["push", "fetch"])],
+    },
+    MetricDoc {
+        name: TRANSFER_RETRIES,
+        kind: MetricKind::Counter,
+        help: "Errors after which a push or fetch tried again.",
+        labels: &[],
+    },
+    MetricDoc {
+        name: EVICTIONS,
+        kind: MetricKind::Counter,
+        help: "Snapshots removed because the Engine's disk had passed its high mark.",
+        labels: &[],
+    },
+    MetricDoc {
+        name: DISK_FULL,
+        kind: MetricKind::Gauge,
+        help: "1 while the Engine's disk is nearly full, so that the worker takes no jobs.",
+        labels: &[],
+    },
+    MetricDoc {
+        name: SOURCES,
+        kind: MetricKind::Counter,
+        help: "Sources that steps needed: found on the worker's disk, downloaded and kept, or not kept.",
+        labels: &[("result", &["hit", "miss", "bypass"])],
+    },
+    MetricDoc {
+        name: SOURCE_BYTES,
+        kind: MetricKind::Gauge,
+        help: "Bytes of sources that are kept on the worker's disk.",
+        labels: &[],
+    },
     call_limits::LIMIT_METRIC,
     call_limits::WAIT_METRIC,
     NAMESPACE_METRICS[0],
@@ -196,6 +253,8 @@ pub const BUCKETS: &[(&str, &[f64])] = &[
         PHASE_SECONDS,
         &[0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 300.0, 900.0, 3600.0, 14400.0],
     ),
+    // From a layer of a megabyte to gigabytes over a slow network.
+    (TRANSFER_SECONDS, &[0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 180.0, 600.0]),
     call_limits::WAIT_BUCKETS,
     // From a free slot and an image that is there (0.3 s) to an hour in a pool's queue.
     (QUEUE_TO_START_SECONDS, &[0.1, 0.2, 0.3, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 300.0, 900.0, 3600.0]),

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use longshore_protocol::job::Resources;
+use longshore_worker::engine::layers::Login;
 use longshore_worker::engine::{ContainerName, EngineError};
 
 use crate::container::{Container, Phase};
@@ -12,7 +13,7 @@ use crate::engine::FakeEngine;
 use crate::faults::Gate;
 use crate::files::{Files, Node};
 use crate::image::Image;
-use crate::state::{State, gone};
+use crate::state::{Disk, State, gone};
 
 /// Makes the calls of one method wait until this is dropped.
 #[derive(Debug)]
@@ -77,6 +78,7 @@ impl FakeEngine {
         let faults = &mut self.lock().faults;
         faults.errors.clear();
         faults.unfit.clear();
+        faults.damaged_reads = 0;
     }
 
     /// From now on each call of this method takes this long, in tokio's time.
@@ -141,6 +143,22 @@ impl FakeEngine {
     /// From now on supervisors do not work here.
     pub fn refuse_supervisors(&self, because: impl Into<String>) {
         self.lock().no_supervisors = Some(because.into());
+    }
+
+    /// The next [`read_layers`](longshore_worker::engine::layers::Layers::read_layers) gives damaged layers.
+    pub fn damage_next_read(&self) {
+        self.lock().faults.damaged_reads += 1;
+    }
+
+    /// From now on the disk has `total` bytes. Of these, `used` are in use, and `per_snapshot` more for each snapshot.
+    /// Only the reported usage changes: no call fails because of it.
+    pub fn set_disk(&self, total: u64, used: u64, per_snapshot: u64) {
+        self.lock().disk = Disk { total, used, per_snapshot };
+    }
+
+    /// As `docker login`, for every registry.
+    pub fn log_in(&self, login: Login) {
+        self.lock().login = Some(login);
     }
 
     /// How many images were pulled.

@@ -11,6 +11,8 @@ use longshore_worker::engine::EngineError;
 pub(crate) struct Faults {
     pub(crate) errors: HashMap<&'static str, VecDeque<EngineError>>,
     pub(crate) unfit: VecDeque<String>,
+    /// How many more calls of `read_layers` give damaged layers.
+    pub(crate) damaged_reads: u32,
     pub(crate) calls: HashMap<&'static str, u64>,
     pub(crate) holds: HashMap<&'static str, Gate>,
     pub(crate) durations: HashMap<&'static str, Duration>,

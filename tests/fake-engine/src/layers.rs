@@ -1,7 +1,107 @@
-//! The layers of fake images.
+//! The trait [`Layers`], on a [`State`]. Faults go by the names of its methods.
 
-use longshore_worker::engine::layers::Layers;
+use std::io::Cursor;
+use std::path::Path;
+
+use bytes::Bytes;
+use longshore_protocol::SnapshotId;
+use longshore_worker::engine::EngineError;
+use longshore_worker::engine::layers::{
+    Digest, DiskUsage, LayerPiece, LayerReader, Layered, Layers, Load, Present, RegistryAccess, Route, SnapshotInfo,
+};
+use serde_json::{Map, Value, json};
+use tokio::sync::mpsc;
 
 use crate::FakeEngine;
+use crate::image::Image;
+use crate::state::{Disk, State};
 
-impl Layers for FakeEngine {}
+impl Layers for FakeEngine {
+    async fn find_image(&self, reference: &str) -> Result<Option<Layered>, EngineError> {
+        let state = self.enter("find_image").await?;
+        Ok(state.id_of(reference).map(|id| {
+            let image = &state.images[id];
+            let layers = diff_ids(&image.layers);
+            let volumes: Map<_, _> = image.volumes.iter().map(|path| (path.clone(), json!({}))).collect();
+            let config = json!({"config": {"Volumes": volumes}, "rootfs": {"type": "layers", "diff_ids": layers}});
+            Layered { image: state.described(id), layers, config: config.to_string().into() }
+        }))
+    }
+
+    async fn read_layers(&self, image: &Layered, _: Route, _: &Path) -> Result<Vec<LayerReader>, EngineError> {
+        let mut state = self.enter("read_layers").await?;
+        let gone = || EngineError::Refused { operation: "save", status: 404, reason: "no such image".to_owned() };
+        let mut layers = state.image(&image.image.id.0).ok_or_else(gone)?.layers.clone();
+        if state.faults.damaged_reads > 0 {
+            state.faults.damaged_reads -= 1;
+            layers.fill(Bytes::from_static(b"damaged"));
+        }
+        Ok(layers.into_iter().map(|layer| -> LayerReader { Box::new(Cursor::new(layer)) }).collect())
+    }
+
+    async fn layers_present(&self, layers: &[Digest], _: &[String], _: Route) -> Result<Present, EngineError> {
+        let state = self.enter("layers_present").await?;
+        Ok(Present { count: longest_chain(&state, layers).len(), copy_from: None })
+    }
+
+    async fn load(&self, load: Load<'_>, mut pieces: mpsc::Receiver<LayerPiece>) -> Result<(), EngineError> {
+        let refused = |status, reason: &str| EngineError::Refused { operation: "load", status, reason: reason.into() };
+        let mut sent: Vec<Vec<u8>> = Vec::new();
+        loop {
+            match (pieces.recv().await, sent.last_mut()) {
+                (Some(LayerPiece::Begin(_)), _) => sent.push(Vec::new()),
+                (Some(LayerPiece::Data(bytes)), Some(layer)) => layer.extend_from_slice(&bytes),
+                (Some(LayerPiece::End), _) => break,
+                (Some(LayerPiece::Data(_)) | None, _) => return Err(refused(400, "the layers broke off")),
+            }
+        }
+        let mut state = self.enter("load").await?;
+        let mut layers = longest_chain(&state, &load.layers[..load.present.count]).to_vec();
+        layers.extend(sent.into_iter().map(Bytes::from));
+        if diff_ids(&layers) != load.layers {
+            return Err(refused(500, "a layer is missing, or has another diff id"));
+        }
+        let config: Value = serde_json::from_slice(load.config).map_err(|_| refused(500, "no configuration"))?;
+        let volumes = config["config"]["Volumes"].as_object().into_iter().flat_map(Map::keys).cloned().collect();
+        state.add_image(load.snapshot.to_string(), Image::of_layers(layers, volumes));
+        Ok(())
+    }
+
+    async fn touch_snapshot(&self, snapshot: &SnapshotId) -> Result<(), EngineError> {
+        self.enter("touch_snapshot").await?.touch(snapshot.as_str());
+        Ok(())
+    }
+
+    async fn describe_snapshots(&self) -> Result<Vec<SnapshotInfo>, EngineError> {
+        let state = self.enter("describe_snapshots").await?;
+        let mut used: Vec<_> = state.used.iter().collect();
+        used.sort_by_key(|(_, (order, _))| *order);
+        let described = used.into_iter().map(|(name, &(_, used_at_ms))| {
+            let top = state.image(name).and_then(|image| image.layers.last());
+            SnapshotInfo { id: SnapshotId(name.clone()), bytes: top.map_or(0, Bytes::len) as u64, used_at_ms }
+        });
+        Ok(described.collect())
+    }
+
+    async fn disk_usage(&self) -> Result<Option<DiskUsage>, EngineError> {
+        let state = self.enter("disk_usage").await?;
+        let Disk { total, used, per_snapshot } = state.disk;
+        let used = total.min(used + per_snapshot * state.used.len() as u64);
+        Ok(Some(DiskUsage { used, available: total - used }))
+    }
+
+    async fn registry_access(&self, _: &str) -> RegistryAccess {
+        let login = self.enter("registry_access").await.ok().and_then(|state| state.login.clone());
+        RegistryAccess { login, authorities: Vec::new() }
+    }
+}
+
+fn diff_ids(layers: &[Bytes]) -> Vec<Digest> {
+    layers.iter().map(|layer| Digest::of(layer)).collect()
+}
+
+/// The lowest of these layers, as far as one image has them.
+fn longest_chain<'a>(state: &'a State, wanted: &[Digest]) -> &'a [Bytes] {
+    let chains = state.images.values().map(|image| &image.layers[..Digest::shared(&diff_ids(&image.layers), wanted)]);
+    chains.max_by_key(|chain| chain.len()).unwrap_or_default()
+}

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use longshore_protocol::process::watch;
+use longshore_protocol::process::{wall_ms, watch};
 use longshore_protocol::{SnapshotId, WorkerId};
+use longshore_worker::engine::layers::Login;
 use longshore_worker::engine::{
     self, ContainerName, EngineError, ExecMode, ImageId, SNAPSHOT_CHANGES_MAX, SnapshotChange, SnapshotWatch,
     WorkerSetup,
@@ -37,6 +38,25 @@ pub(crate) struct State {
     pub(crate) faults: Faults,
     /// Those who follow the snapshots.
     pub(crate) watches: Vec<mpsc::Sender<SnapshotChange>>,
+    /// When each snapshot was last used: the number from `made`, and the time of day.
+    pub(crate) used: BTreeMap<String, (u64, u64)>,
+    pub(crate) disk: Disk,
+    /// For every registry.
+    pub(crate) login: Option<Login>,
+}
+
+/// In bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Disk {
+    pub(crate) total: u64,
+    pub(crate) used: u64,
+    pub(crate) per_snapshot: u64,
+}
+
+impl Default for Disk {
+    fn default() -> Self {
+        Self { total: 1 << 40, used: 0, per_snapshot: 0 }
+    }
 }
 
 fn is_snapshot(reference: &str) -> bool {
@@ -94,9 +114,23 @@ impl State {
             self.images.remove(&replaced);
         }
         if is_snapshot(&reference) {
+            self.touch(&reference);
             self.notify(&SnapshotChange::Made(SnapshotId(reference)));
         }
         id
+    }
+
+    pub(crate) fn touch(&mut self, snapshot: &str) {
+        if self.tags.contains_key(snapshot) {
+            self.made += 1;
+            self.used.insert(snapshot.to_owned(), (self.made, wall_ms()));
+        }
+    }
+
+    /// The id of the image that a reference names, with or without its tag.
+    pub(crate) fn id_of(&self, reference: &str) -> Option<&String> {
+        let tagged = self.tags.get(reference).or_else(|| self.tags.get(&format!("{reference}:latest")));
+        tagged.map(|(id, _)| id).or_else(|| self.images.get_key_value(reference).map(|(id, _)| id))
     }
 
     /// Newest first.
@@ -115,6 +149,9 @@ impl State {
 
     /// Whoever falls behind must begin a new watch.
     pub(crate) fn notify(&mut self, change: &SnapshotChange) {
+        if let SnapshotChange::Removed(snapshot) = change {
+            self.used.remove(snapshot.as_str());
+        }
         self.watches.retain(|watch| watch.try_send(change.clone()).is_ok());
     }
 

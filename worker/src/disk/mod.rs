@@ -8,6 +8,7 @@
 //! epoch.json        the highest epoch that the worker has obeyed (P22)
 //! records.log       its attempts and parked containers (P9, P19)
 //! spool/X-N.log     one attempt's output (P14, P16)
+//! sources/HASH      downloaded sources; may be deleted at any time
 //! engine/           files for the Engine: the supervisor, and a directory for each container
 //! ```
 //!

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use longshore_protocol::broker::{BrokerError, Consumer, Delivery, dead_letter};
 use longshore_protocol::control::{Control, ControlMessage};
 use longshore_protocol::event::AttemptId;
-use longshore_protocol::process::{self, blocking};
+use longshore_protocol::process::{self, blocking, watch};
 use longshore_protocol::{Epoch, SnapshotId, wire};
 use tokio::sync::mpsc;
 
@@ -20,6 +20,7 @@ use crate::state::context::Context;
 use crate::state::handle::StopReason;
 use crate::state::lease::Lease;
 use crate::step::{evict, snapshot};
+use crate::transfer::{Order, Orders};
 
 /// Messages are handled one after the other. More than one only saves round trips.
 const PREFETCH: u16 = 16;
@@ -36,10 +37,15 @@ enum Removal {
 }
 
 /// Obeys control messages until the worker has stopped.
-pub(super) async fn run<E: Engine>(context: Arc<Context<E>>, epoch: Epoch) {
+pub(super) async fn run<E: Engine>(
+    context: Arc<Context<E>>,
+    epoch: Epoch,
+    orders: Arc<Orders<E>>,
+    evictions: watch::Sender<Vec<SnapshotId>>,
+) {
     let Some(mut consumer) = consume(&context).await else { return };
     let (removals, queued) = mpsc::channel(REMOVALS_MAX);
-    let mut controller = Controller { context: &context, epoch, removals };
+    let mut controller = Controller { context: &context, epoch, removals, orders, evictions };
     let stopped = context.shutdown.stopped.clone();
     let obeying = async {
         while let Some(Some(delivery)) = stopped.run_until_cancelled(consumer.next()).await {
@@ -76,6 +82,8 @@ struct Controller<'a, E> {
     /// The highest epoch that the worker has obeyed.
     epoch: Epoch,
     removals: mpsc::Sender<Removal>,
+    orders: Arc<Orders<E>>,
+    evictions: watch::Sender<Vec<SnapshotId>>,
 }
 
 impl<E: Engine> Controller<'_, E> {
@@ -157,8 +165,10 @@ impl<E: Engine> Controller<'_, E> {
             Control::Stored { claim, stored } => attempts.stored(AttemptKey::of(&claim), stored),
             Control::Release { claim } => self.remove_later(Removal::FilesOf(claim)),
             Control::RemoveSnapshot { snapshot } => self.remove_snapshot(snapshot),
-            // Not sent to a worker whose `hello` lacks `transfers`.
-            Control::Push(_) | Control::Fetch(_) | Control::Resolve { .. } | Control::Evict { .. } => {}
+            Control::Push(push) => self.orders.start(Order::Push(push)),
+            Control::Fetch(fetch) => self.orders.start(Order::Fetch(fetch)),
+            Control::Resolve { run, reference, pull } => self.orders.start(Order::Resolve { run, reference, pull }),
+            Control::Evict { snapshots } => drop(self.evictions.send_replace(snapshots)),
             Control::Refused { reason } => return Err(WorkerError::Refused { reason }),
         }
         Ok(())

@@ -60,6 +60,9 @@ async fn ready<E: Engine>(State(context): State<Arc<Context<E>>>) -> Response {
     if !*context.reachable.borrow() {
         missing.push("the Engine does not answer");
     }
+    if *context.host_disk.full.borrow() {
+        missing.push("the Engine's disk is nearly full");
+    }
     if context.reporter.last_sent() == 0 {
         missing.push("hello was not sent yet");
     }

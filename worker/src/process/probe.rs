@@ -1,17 +1,16 @@
 //! Watches the Engine: whether it answers, whether it is still the same one, and how much disk space it has. A task of
 //! its own, so that nothing else that waits for the Engine delays it.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use longshore_protocol::EngineId;
-use longshore_protocol::process::{blocking, watch};
+use longshore_protocol::process::blocking;
 use tokio::time::{Instant, timeout};
 
-use super::sweep;
+use super::{disk_watch, sweep};
 use crate::disk::Disk;
-use crate::engine::{Engine, EngineError, EngineInfo};
+use crate::engine::{Engine, EngineError};
 use crate::error::WorkerError;
 use crate::metrics::ENGINE_REACHABLE;
 use crate::state::context::Context;
@@ -29,12 +28,12 @@ const ANSWER_MAX: Duration = Duration::from_secs(10);
 const SWEEP_EVERY: Duration = Duration::from_secs(30);
 
 /// Watches the Engine until the worker has stopped.
-pub(super) async fn run<E: Engine>(context: Arc<Context<E>>, disk_free: watch::Sender<Option<u64>>) {
+pub(super) async fn run<E: Engine>(context: Arc<Context<E>>) {
     let stopped = context.shutdown.stopped.clone();
-    let _ = stopped.run_until_cancelled(watch_engine(&context, disk_free)).await;
+    let _ = stopped.run_until_cancelled(watch_engine(&context)).await;
 }
 
-async fn watch_engine<E: Engine>(context: &Context<E>, disk_free: watch::Sender<Option<u64>>) {
+async fn watch_engine<E: Engine>(context: &Context<E>) {
     let mut known = context.engine_info.id.clone();
     // A worker that was given its id does not come back with it, so it needs no mark.
     let mut marked = context.config.worker_id.is_some();
@@ -42,13 +41,13 @@ async fn watch_engine<E: Engine>(context: &Context<E>, disk_free: watch::Sender<
     let mut wait = WAIT_FIRST;
     loop {
         match probe(context, &mut known).await {
-            Ok(info) => {
+            Ok(()) => {
                 if !marked {
                     let answer = context.engine.mark(&context.id).await;
                     marked = answer.inspect_err(|error| tracing::debug!(%error, "cannot mark the Engine")).is_ok();
                 }
                 wait = WAIT_FIRST;
-                disk_free.send_replace(free_bytes(info.data_root).await);
+                disk_watch::measure(context).await;
                 let returned = set_reachable(context);
                 if returned || swept.elapsed() >= SWEEP_EVERY {
                     sweep::sweep(context).await;
@@ -80,7 +79,7 @@ enum ProbeError {
 }
 
 /// Asks the Engine who it is. `known` is the id that it reported last.
-async fn probe<E: Engine>(context: &Context<E>, known: &mut EngineId) -> Result<EngineInfo, ProbeError> {
+async fn probe<E: Engine>(context: &Context<E>, known: &mut EngineId) -> Result<(), ProbeError> {
     let slow = EngineError::Slow { operation: "info", limit: ANSWER_MAX };
     let info = timeout(ANSWER_MAX, context.engine.info()).await.unwrap_or(Err(slow)).map_err(ProbeError::Away)?;
     if info.id != *known {
@@ -88,9 +87,9 @@ async fn probe<E: Engine>(context: &Context<E>, known: &mut EngineId) -> Result<
             WorkerError::Engine(error) => ProbeError::Unrecognized(error),
             error => ProbeError::OtherEngine(error),
         })?;
-        *known = info.id.clone();
+        *known = info.id;
     }
-    Ok(info)
+    Ok(())
 }
 
 /// Returns whether the Engine was away before.
@@ -129,10 +128,4 @@ pub(super) async fn check_identity<E: Engine>(
     tracing::info!(%bound, %found, "the Engine has another id since an upgrade");
     let writing = Arc::clone(disk);
     blocking(move || writing.engine_renamed(identity, found)).await
-}
-
-/// Free disk space for the Engine's data, if its directory is visible here.
-async fn free_bytes(data_root: String) -> Option<u64> {
-    let path = PathBuf::from(data_root);
-    blocking(move || rustix::fs::statvfs(&path).ok().map(|stat| stat.f_bavail * stat.f_frsize)).await
 }

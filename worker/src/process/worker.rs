@@ -15,7 +15,7 @@ use tokio::net::TcpListener;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::{adopt, control, http, probe, snapshot_watch, sweep};
+use super::{adopt, control, disk_watch, http, probe, snapshot_watch, sweep};
 use crate::clock::BootTime;
 use crate::config::Config;
 use crate::disk::records::Records;
@@ -24,11 +24,13 @@ use crate::engine::docker::DockerEngine;
 use crate::engine::{Engine, WorkerSetup};
 use crate::error::WorkerError;
 use crate::metrics;
+use crate::remote::registry::check_registry;
 use crate::report::{events, heartbeat};
 use crate::state::context::{Context, WorkerIdentity};
 use crate::state::handle::StopReason;
 use crate::state::reporter::EventQueue;
 use crate::step::{claim, evict};
+use crate::transfer::Orders;
 
 /// How long a stopping worker sends what is queued. The rest is on its disk for the next incarnation.
 const FLUSH_MAX: Duration = Duration::from_secs(5);
@@ -61,6 +63,7 @@ impl<E: Engine> Worker<E> {
         if config.slots == 0 {
             return Err(WorkerError::NoSlots);
         }
+        config.registry.as_deref().map_or(Ok(()), check_registry).map_err(|reason| WorkerError::Registry { reason })?;
         let dir = config.state_dir.clone();
         let disk = Arc::new(blocking(move || Disk::open(&dir)).await?);
         let info = engine.info().await?;
@@ -185,10 +188,14 @@ async fn start<E: Engine>(
     if let Err(error) = begin_engine(context).await {
         return context.fail(error);
     }
+    context.blobs.clean().await;
     let adopted = adopt::adopt(context, &records).await;
     sweep::sweep(context).await;
     let changes = snapshot_watch::list(context).await;
     tasks.spawn(snapshot_watch::run(Arc::clone(context), changes));
+    disk_watch::measure(context).await; // P27: before the first claim
+    let (evictions, allowed) = watch::channel(Vec::new());
+    tasks.spawn(disk_watch::run(Arc::clone(context), allowed));
     context.attempts.request_leases(BootTime::now()); // P18: before `hello`, which lists them
     let hello = context.reporter.send(Event::Hello(hello(context))).await;
     adopt::resume(context, adopted).await;
@@ -201,12 +208,10 @@ async fn start<E: Engine>(
     }
     context.sender_tasks.spawn(events::run(Arc::clone(context), events));
     // Before `hello` is confirmed: the answer to it may be that this incarnation is refused.
-    tasks.spawn(control::run(Arc::clone(context), epoch));
-    let disk_free = watch::Sender::new(None);
-    let disk_free_seen = disk_free.subscribe();
-    tasks.spawn(probe::run(Arc::clone(context), disk_free));
+    tasks.spawn(control::run(Arc::clone(context), epoch, Orders::new(context, tasks), evictions));
+    tasks.spawn(probe::run(Arc::clone(context)));
     if hello.await.is_ok() {
-        tasks.spawn(heartbeat::run(Arc::clone(context), disk_free_seen));
+        tasks.spawn(heartbeat::run(Arc::clone(context)));
         ready.send_replace(true);
     }
 }
@@ -246,7 +251,7 @@ fn hello<E: Engine>(context: &Context<E>) -> Hello {
         slots: context.config.slots,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         host,
-        transfers: false,
+        transfers: true,
         records: context.attempts.records(),
     }
 }

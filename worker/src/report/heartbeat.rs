@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use longshore_protocol::broker::Outgoing;
 use longshore_protocol::heartbeat::{Heartbeat, HeartbeatMessage};
-use longshore_protocol::process::watch;
 use longshore_protocol::{Shard, wire};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
@@ -13,8 +12,8 @@ use crate::engine::Engine;
 use crate::metrics::{BROKER_CONNECTED, HEARTBEATS_DROPPED, SLOTS_FREE};
 use crate::state::context::Context;
 
-/// Sends heartbeats until the worker has stopped. `disk_free` is measured by another task, because it may block.
-pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>, disk_free: watch::Receiver<Option<u64>>) {
+/// Sends heartbeats until the worker has stopped.
+pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
     let every = context.config.heartbeat;
     let mut ticks = interval(every);
     // A late heartbeat is outdated: the next one replaces it.
@@ -31,10 +30,9 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>, disk_free: watch::R
         let connected = context.broker.connected();
         metrics::gauge!(BROKER_CONNECTED).set(f64::from(u8::from(connected)));
         metrics::gauge!(SLOTS_FREE).set(f64::from(context.slots_free()));
-        let disk_free_bytes = *disk_free.borrow();
         // At most one is on its way, and none waits for the broker: it would be outdated when it arrived.
         let sent = connected && {
-            let publish = context.broker.publish(messages(&context, disk_free_bytes));
+            let publish = context.broker.publish(messages(&context));
             let published = context.shutdown.stopped.run_until_cancelled(timeout(every, publish)).await;
             matches!(published, Some(Ok(Ok(()))))
         };
@@ -44,12 +42,13 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>, disk_free: watch::R
     }
 }
 
-fn messages<E: Engine>(context: &Context<E>, disk_free_bytes: Option<u64>) -> Vec<Outgoing> {
+fn messages<E: Engine>(context: &Context<E>) -> Vec<Outgoing> {
     let BootTime(stamp_ms) = BootTime::now(); // P18: before the attempts are listed, and before the message is sent
     // P7: the event number is read first. An attempt is in the table before its `accepted` has a number, so every
     // attempt whose `accepted` has this number or a smaller one is listed below, or the coordinator has settled or
     // abandoned it.
     let last_event = context.reporter.last_sent();
+    let (disk_free_bytes, disk_full) = (*context.host_disk.free_bytes.borrow(), *context.host_disk.full.borrow());
     let body = wire::encode(&HeartbeatMessage::Heartbeat(Heartbeat {
         worker: context.id.clone(),
         incarnation: context.incarnation,
@@ -64,9 +63,9 @@ fn messages<E: Engine>(context: &Context<E>, disk_free_bytes: Option<u64>) -> Ve
         full: context.attempts.waiting_for_space(),
         last_event,
         disk_free_bytes,
-        disk_full: false,
-        evictable: Vec::new(),
-        transfers: false,
+        disk_full,
+        evictable: context.host_disk.evictable(),
+        transfers: true,
     }));
     let to = |shard| context.topology.heartbeats(shard).address();
     (0..Shard::COUNT).map(|shard| Outgoing::new(to(Shard(shard)), body.clone())).collect()

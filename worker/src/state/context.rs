@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::attempts::Attempts;
 use super::cleanup::Cleanups;
 use super::containers::ContainersInUse;
+use super::host_disk::HostDisk;
 use super::parked::ParkedContainers;
 use super::rate_limit::RateLimit;
 use super::reporter::{self, EventQueue, Reporter};
@@ -56,6 +57,7 @@ pub(crate) struct Context<E> {
     /// Whether the Engine answers.
     pub(crate) reachable: watch::Sender<bool>,
     pub(crate) snapshots: Snapshots,
+    pub(crate) host_disk: Arc<HostDisk>,
     /// The tasks that run attempts.
     pub(crate) attempt_tasks: Tasks,
     /// The tasks that send events and output. They end last, when everything is sent.
@@ -113,12 +115,13 @@ impl<E: Engine> Context<E> {
             commit_average: Mutex::default(),
             reachable: watch::Sender::new(true),
             snapshots: Snapshots::default(),
+            host_disk: Arc::default(),
             attempt_tasks: Tasks::new(),
             sender_tasks: Tasks::new(),
             shutdown: Shutdown::default(),
             kill: CancellationToken::new(),
             failure: Mutex::default(),
-            blobs: Blobs::new(config.blobs.clone())?,
+            blobs: Blobs::new(&config)?,
             config,
             id,
             incarnation,
@@ -137,9 +140,9 @@ impl<E: Engine> Context<E> {
         Fence { execution: claim.execution, attempt: claim.attempt, owner: self.id.clone() }
     }
 
-    /// Free slots; none while the Engine does not answer or the worker is stopping.
+    /// Free slots; none while the Engine does not answer, its disk is nearly full or the worker is stopping.
     pub(crate) fn slots_free(&self) -> u32 {
-        if !*self.reachable.borrow() || self.shutdown.stopping.is_cancelled() {
+        if !*self.reachable.borrow() || *self.host_disk.full.borrow() || self.shutdown.stopping.is_cancelled() {
             return 0;
         }
         let running = u32::try_from(self.attempts.unfinished()).unwrap_or(u32::MAX);

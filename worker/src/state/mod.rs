@@ -6,6 +6,7 @@ pub mod cleanup;
 pub mod containers;
 pub mod context;
 pub mod handle;
+pub mod host_disk;
 pub mod lease;
 pub mod parked;
 pub mod rate_limit;

@@ -9,6 +9,9 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::disk::records::Records;
 
+/// How many answers to transfer orders may be unconfirmed. Others wait, which takes milliseconds while there is a broker.
+pub(crate) const ANSWERS_MAX: usize = 8;
+
 /// The sending end of the queue.
 #[derive(Clone, Debug)]
 pub(crate) struct Reporter {
@@ -51,9 +54,9 @@ pub(crate) fn queue(slots: u32, adopted: &Records) -> (Reporter, EventQueue) {
     // holds `hello`, a `finished` for each adopted attempt that has finished, and `Records` once. For each slot, and
     // each adopted attempt that found no slot, it holds four: `started` and `finished` of one attempt, then `accepted`
     // and, if the worker is stopped meanwhile, `finished` of the next one. When that `accepted` is confirmed, all
-    // events before it have left.
+    // events before it have left. Answers to orders have places of their own.
     let concurrent = slots as usize + adopted.unfinished().count();
-    let (sender, events) = mpsc::channel(1 + adopted.finished().count() + 1 + 4 * concurrent);
+    let (sender, events) = mpsc::channel(1 + adopted.finished().count() + 1 + 4 * concurrent + ANSWERS_MAX);
     let shared = Arc::default();
     (Reporter { queue: sender, shared: Arc::clone(&shared) }, EventQueue { events, shared })
 }

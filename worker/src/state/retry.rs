@@ -7,7 +7,7 @@ use futures_util::future::{BoxFuture, FutureExt as _};
 use longshore_protocol::broker::{Outgoing, PublishError};
 
 use super::context::Context;
-use crate::engine::{Engine, EngineError, ErrorClass};
+use crate::engine::{Engine, EngineError, ErrorClass, Image};
 use crate::metrics::RETRIES;
 
 /// 0.2 + 0.4 + 0.8 s. After that the fleet is faster: it retries `infra` on another worker.
@@ -55,6 +55,11 @@ impl<E: Engine> Context<E> {
             self.note_engine_error(error);
         }
         answer
+    }
+
+    /// Looks for an image on the Engine, and pulls nothing.
+    pub(crate) async fn find_image(&self, reference: &str) -> Result<Option<Image>, EngineError> {
+        Ok(self.retrying("find_image", || self.engine.find_image(reference)).await?.map(|found| found.image))
     }
 
     /// Publishes a batch, in order, until all of it is confirmed. `false` if the worker stopped before.

@@ -74,6 +74,11 @@ impl Snapshots {
         self.lock().known.contains(snapshot)
     }
 
+    /// The snapshots [under](SnapshotId::is_under) a name.
+    pub(crate) fn under(&self, name: &SnapshotId) -> Vec<SnapshotId> {
+        self.lock().known.iter().filter(|known| known.is_under(name)).cloned().collect()
+    }
+
     /// All snapshots, newest first.
     pub(crate) fn all(&self) -> Vec<SnapshotId> {
         self.lock().known.clone()

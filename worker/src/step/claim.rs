@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use longshore_protocol::broker::{BrokerError, Delivery, dead_letter};
 use longshore_protocol::event::Event;
-use longshore_protocol::job::Job;
-use longshore_protocol::wire;
+use longshore_protocol::job::{Base, Job, Keep};
+use longshore_protocol::{Fence, SnapshotId, wire};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
@@ -27,6 +27,7 @@ use crate::metrics::CLAIMS;
 use crate::output::sender;
 use crate::state::context::Context;
 use crate::state::handle::{AttemptHandle, StopReason};
+use crate::state::host_disk::InUse;
 
 /// A job that cannot be claimed is given back. Without this pause its deliveries would be used up within a second.
 const AFTER_FAILURE: Duration = Duration::from_secs(3);
@@ -45,10 +46,12 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
     }
 }
 
-/// Waits for a free slot and an Engine that answers.
+/// Waits for a free slot, and an Engine that answers and has room on its disk (P27).
 async fn free_slot<E: Engine>(context: &Context<E>) -> OwnedSemaphorePermit {
     context.engine_back().await;
     let slot = Arc::clone(&context.slots).acquire_owned().await;
+    // Last: the step that had the slot may have filled the disk. Cannot fail: the context holds the sender.
+    let _ = context.host_disk.full.subscribe().wait_for(|full| !*full).await;
     slot.expect("INVARIANT: the slots are never closed")
 }
 
@@ -57,11 +60,13 @@ async fn consume<E: Engine>(context: &Arc<Context<E>>, mut slot: OwnedSemaphoreP
     let free = || context.slots.available_permits() + 1;
     let mut consumers = Consumers::open(context, free()).await?;
     let mut lost = context.reachable.subscribe();
+    let mut full = context.host_disk.full.subscribe();
     loop {
         let delivery = tokio::select! {
             biased;
             () = context.shutdown.stopping.cancelled() => None,
             _ = lost.wait_for(|reachable| !*reachable) => None,
+            _ = full.wait_for(|full| *full) => None,
             delivery = consumers.next() => match delivery? {
                 Some(delivery) => Some(delivery),
                 None => return Err(BrokerError::Closed),
@@ -119,7 +124,30 @@ async fn take<E: Engine>(
     };
     tracing::info!(step = %job.step, attempt = %context.fence(&attempt.claim), "claimed");
     context.sender_tasks.spawn(sender::run(Arc::clone(&context), attempt.clone()));
+    let _in_use = use_snapshots(&context, &job);
     run::run(context, *job, attempt, Found::default(), delivered, Some(slot)).await;
+}
+
+/// P27: notes the use of the snapshots that a job starts from, and protects them and its own from eviction.
+fn use_snapshots<E: Engine>(context: &Context<E>, job: &Job) -> InUse {
+    let own = |execution, attempt| SnapshotId::ephemeral(&Fence { execution, attempt, owner: context.id.clone() });
+    let mut held = vec![own(job.execution, job.attempt)];
+    let mut used = match &job.base {
+        Base::Image { pinned, .. } => pinned.map(SnapshotId::of_image).into_iter().collect(),
+        Base::Parent { execution, attempt, snapshot, .. } => {
+            held.push(own(*execution, *attempt));
+            snapshot.iter().cloned().collect::<Vec<_>>()
+        }
+    };
+    if let Keep::Cached { id } = &job.keep {
+        held.push(id.clone());
+        used.extend(context.snapshots.under(id));
+    }
+    for snapshot in &used {
+        context.host_disk.note_use(snapshot);
+    }
+    held.extend(used);
+    context.host_disk.hold(held)
 }
 
 enum Claimed {

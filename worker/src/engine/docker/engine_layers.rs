@@ -1,6 +1,51 @@
 //! [`Layers`] of a Docker Engine.
 
-use super::DockerEngine;
-use crate::engine::layers::Layers;
+use std::path::Path;
 
-impl Layers for DockerEngine {}
+use longshore_protocol::SnapshotId;
+use tokio::sync::mpsc;
+
+use super::{DockerEngine, layers};
+use crate::engine::EngineError;
+use crate::engine::layers::{
+    Digest, DiskUsage, LayerPiece, LayerReader, Layered, Layers, Load, Present, RegistryAccess, Route, SnapshotInfo,
+};
+
+impl Layers for DockerEngine {
+    async fn find_image(&self, reference: &str) -> Result<Option<Layered>, EngineError> {
+        self.parts.images.find(reference).await
+    }
+
+    async fn read_layers(
+        &self,
+        image: &Layered,
+        route: Route,
+        scratch: &Path,
+    ) -> Result<Vec<LayerReader>, EngineError> {
+        self.parts.storage.read(image, route, scratch).await
+    }
+
+    async fn layers_present(&self, layers: &[Digest], hints: &[String], route: Route) -> Result<Present, EngineError> {
+        self.parts.storage.present(&self.parts.images, layers, hints, route).await
+    }
+
+    async fn load(&self, load: Load<'_>, pieces: mpsc::Receiver<LayerPiece>) -> Result<(), EngineError> {
+        layers::load(&self.parts.api, &self.parts.snapshots, load, pieces).await
+    }
+
+    async fn touch_snapshot(&self, snapshot: &SnapshotId) -> Result<(), EngineError> {
+        self.parts.snapshots.touch(snapshot).await
+    }
+
+    async fn describe_snapshots(&self) -> Result<Vec<SnapshotInfo>, EngineError> {
+        self.parts.snapshots.describe().await
+    }
+
+    async fn disk_usage(&self) -> Result<Option<DiskUsage>, EngineError> {
+        self.parts.storage.disk_usage().await
+    }
+
+    async fn registry_access(&self, host: &str) -> RegistryAccess {
+        self.parts.images.registry_access(host).await
+    }
+}

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::api::{Api, ProxyEnvironment};
 use super::containers::Ipv6;
 use super::images::Images;
+use super::layers::Storage;
 use super::namespaces::Namespaces;
 use super::snapshots::Snapshots;
 use super::supervised::Supervisors;
@@ -19,6 +20,7 @@ pub(super) struct Parts {
     pub(super) supervisors: Arc<Supervisors>,
     pub(super) namespaces: Namespaces,
     pub(super) snapshots: Snapshots,
+    pub(super) storage: Storage,
 }
 
 impl Parts {
@@ -30,6 +32,7 @@ impl Parts {
             images: Images::new(api.clone(), config_dir),
             namespaces: Namespaces::new(api.clone(), Arc::clone(&supervisors), Arc::clone(&ipv6)),
             snapshots: Snapshots::new(api.clone()),
+            storage: Storage::new(api.clone()),
             api,
             proxies,
             ipv6,

@@ -60,6 +60,12 @@ impl Api {
         &self.client
     }
 
+    /// Whether the paths that the Engine names can be paths of this host.
+    pub(crate) fn is_local(&self) -> bool {
+        let local = ["unix://", "tcp://localhost:", "tcp://127.0.0.1:", "tcp://[::1]:"];
+        local.iter().any(|start| self.address.starts_with(start))
+    }
+
     pub(crate) fn life(&self) -> &CancellationToken {
         &self.life
     }

@@ -16,6 +16,8 @@ use serde::{Deserialize, Serialize};
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
+use crate::engine::layers::Login;
+
 /// Credential helpers ask a keychain or a cloud's token service, some of them over the network.
 const HELPER: Duration = Duration::from_secs(30);
 
@@ -38,6 +40,14 @@ pub(super) struct Credentials {
 }
 
 impl Credentials {
+    pub(super) fn into_login(self) -> Login {
+        if self.identitytoken.is_empty() {
+            Login::Password(self.username, self.password)
+        } else {
+            Login::Token(self.identitytoken)
+        }
+    }
+
     /// The header's value. The Engine silently ignores credentials that are not in the URL-safe alphabet.
     pub(super) fn header(&self) -> String {
         URL_SAFE.encode(serde_json::to_vec(self).expect("INVARIANT: strings only"))

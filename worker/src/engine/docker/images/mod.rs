@@ -1,8 +1,10 @@
 //! Images: pulled once however many steps ask, and described so that every Engine gives the same hash.
 
+mod authorities;
 mod credentials;
 mod empty;
 mod hash;
+mod layered;
 mod pull;
 mod reference;
 

@@ -8,11 +8,13 @@ use std::time::Duration;
 use bollard::query_parameters::CreateImageOptionsBuilder;
 use futures_util::future::{BoxFuture, FutureExt, Shared};
 use futures_util::stream::StreamExt;
+use longshore_protocol::process::blocking;
 
 use super::reference::{Reference, is_image_id};
-use super::{credentials, hash};
+use super::{authorities, credentials, hash, layered};
 use crate::call_limits::CallLimit;
 use crate::engine::docker::api::Api;
+use crate::engine::layers::{Layered, RegistryAccess};
 use crate::engine::{EngineError, Image};
 
 /// A pull without any progress for so long is stuck. How long all of it takes depends on the image and the network, but
@@ -55,6 +57,23 @@ impl Images {
             EngineError::NoImage { reason, .. } => no_image(reason),
             error => error,
         })
+    }
+
+    /// Describes an image if it is here.
+    pub(crate) async fn find(&self, text: &str) -> Result<Option<Layered>, EngineError> {
+        let name = match Reference::parse(text) {
+            _ if is_image_id(text) => text.to_owned(),
+            Ok(reference) => reference.to_string(),
+            Err(_) => return Ok(None),
+        };
+        Ok(self.api.inspect_image(&name).await?.and_then(layered::describe))
+    }
+
+    /// What a pull from this host would use.
+    pub(crate) async fn registry_access(&self, host: &str) -> RegistryAccess {
+        let login = credentials::find(&self.config_dir, host).await.map(credentials::Credentials::into_login);
+        let (dir, host) = (Arc::clone(&self.config_dir), host.to_owned());
+        RegistryAccess { login, authorities: blocking(move || authorities::read(&dir, &host)).await }
     }
 
     async fn look_up(&self, reference: &Reference) -> Result<Option<Image>, EngineError> {

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bollard::errors::Error as ClientError;
 use bollard::models::{EventMessage, ImageInspect, ImageSummary};
-use bollard::query_parameters::{EventsOptionsBuilder, ListImagesOptionsBuilder};
+use bollard::query_parameters::{EventsOptionsBuilder, ListImagesOptions, ListImagesOptionsBuilder};
 use futures_util::stream::{BoxStream, StreamExt};
 use longshore_protocol::SnapshotId;
 use tokio::sync::mpsc;
@@ -41,7 +41,14 @@ type Events = BoxStream<'static, Vec<Result<EventMessage, ClientError>>>;
 /// The images with names that match a pattern.
 pub(crate) async fn images(api: &Api, reference: &str) -> Result<Vec<ImageSummary>, EngineError> {
     let filters = HashMap::from([("reference", vec![reference])]);
-    let options = ListImagesOptionsBuilder::new().filters(&filters).build();
+    list_images(api, ListImagesOptionsBuilder::new().filters(&filters).build()).await
+}
+
+pub(super) async fn all_images(api: &Api) -> Result<Vec<ImageSummary>, EngineError> {
+    list_images(api, ListImagesOptions::default()).await
+}
+
+async fn list_images(api: &Api, options: ListImagesOptions) -> Result<Vec<ImageSummary>, EngineError> {
     let mut tries = 1;
     loop {
         let call = api.client().list_images(Some(options.clone()));
@@ -161,12 +168,12 @@ impl Names {
     }
 }
 
-fn snapshots(tags: Vec<String>) -> impl Iterator<Item = SnapshotId> {
+pub(super) fn snapshots(tags: Vec<String>) -> impl Iterator<Item = SnapshotId> {
     tags.into_iter().filter(|tag| is_snapshot(tag)).map(SnapshotId)
 }
 
-/// Whether a name has one of the forms of [`SnapshotId`]: `longshore/cache:<recipe>-<image>` or
-/// `longshore/<owner>:<execution>-<attempt>`. Other images named `longshore/…` are somebody else's, and are neither
+/// Whether a name has one of the forms of [`SnapshotId`]: `longshore/cache:<recipe>-<image>`, `longshore/image:<image>`
+/// or `longshore/<owner>:<execution>-<attempt>`. Other images named `longshore/…` are somebody else's, and are neither
 /// reported nor removed.
 fn is_snapshot(tag: &str) -> bool {
     let Some((repository, version)) = tag.strip_prefix("longshore/").and_then(|rest| rest.rsplit_once(':')) else {
@@ -177,7 +184,7 @@ fn is_snapshot(tag: &str) -> bool {
     // Older versions wrote names without the image.
     let (recipe, image) = version.split_once('-').map_or((version, None), |(recipe, image)| (recipe, Some(image)));
     let cached = repository == "cache" && is_hex(recipe, 40) && image.is_none_or(|image| is_hex(image, 32));
-    !repository.contains('/') && (ephemeral || cached)
+    !repository.contains('/') && (ephemeral || cached || repository == "image" && is_hex(version, 32))
 }
 
 #[cfg(test)]
@@ -192,7 +199,14 @@ mod tests {
         let cached = released.on_image(ImageHash::of(b"image"));
         let ephemeral = format!("longshore/w-1:{}-12", "0a".repeat(16));
         assert!([released.as_str(), cached.as_str(), &ephemeral].into_iter().all(is_snapshot));
-        for other in ["longshore/base:bookworm", "longshore/w-1:latest", "alpine:latest", "longshore/cache:v1"] {
+        assert!(is_snapshot(SnapshotId::of_image(ImageHash::of(b"image")).as_str()));
+        for other in [
+            "longshore/image:1",
+            "longshore/base:bookworm",
+            "longshore/w-1:latest",
+            "alpine:latest",
+            "longshore/cache:v1",
+        ] {
             assert!(!is_snapshot(other), "{other}");
         }
     }

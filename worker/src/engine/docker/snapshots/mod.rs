@@ -3,7 +3,7 @@
 //! 1. [`commit`] makes them, after a [`check`] of the container's files, with the image's own [`config`];
 //! 2. [`flatten`] makes one layer of too many, by a [`sieve`] for tars;
 //! 3. [`remove`] removes them, also those that a container still uses;
-//! 4. [`listing`] knows which there are.
+//! 4. [`listing`] knows which there are, and [`usage`] when they were used.
 
 mod check;
 mod commit;
@@ -12,6 +12,7 @@ mod flatten;
 mod listing;
 mod remove;
 mod sieve;
+mod usage;
 
 pub(crate) use self::listing::{list, watch};
 pub(crate) use self::remove::Snapshots;

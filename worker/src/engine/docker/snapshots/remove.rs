@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::listing;
 use crate::engine::EngineError;
 use crate::engine::docker::api::{Api, QUESTION};
+use crate::locks::Locks;
 
 /// Removing an image removes its layers from the disk.
 const REMOVE: Duration = Duration::from_mins(2);
@@ -33,6 +34,8 @@ const LIST_EVERY: Duration = Duration::from_mins(1);
 #[derive(Clone)]
 pub(crate) struct Snapshots {
     pub(super) api: Api,
+    /// A snapshot that is tagged during its removal could get its name back.
+    pub(super) names: Arc<Locks<SnapshotId>>,
     removed: Arc<Mutex<Removed>>,
 }
 
@@ -56,11 +59,12 @@ impl Removed {
 
 impl Snapshots {
     pub(crate) fn new(api: Api) -> Self {
-        Self { api, removed: Arc::default() }
+        Self { api, names: Arc::default(), removed: Arc::default() }
     }
 
     /// Removes a snapshot's name, and the image unless something still needs it.
     pub(crate) async fn remove(&self, snapshot: &SnapshotId) -> Result<(), EngineError> {
+        let _name = self.names.lock(vec![snapshot.clone()]).await;
         for _ in 0..RENAME_TRIES {
             match self.remove_image(snapshot.as_str()).await {
                 // The last container may have ended before the image had its other name.
@@ -113,7 +117,7 @@ impl Snapshots {
     }
 
     /// Removes an image that has no name any more. If it is in use it gets a name: else nobody would ever remove it.
-    pub(super) async fn remove_if_unnamed(&self, image_id: &str) -> Result<(), EngineError> {
+    pub(crate) async fn remove_if_unnamed(&self, image_id: &str) -> Result<(), EngineError> {
         let Some(image) = self.api.inspect_image(image_id).await? else { return Ok(()) };
         if image.repo_tags.is_some_and(|tags| !tags.is_empty()) {
             return Ok(());

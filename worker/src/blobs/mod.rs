@@ -1,31 +1,23 @@
 //! Reads the sources of steps from the blob store, and checks each blob against the hash that names it.
 
-use std::io;
-use std::time::Duration;
+mod cache;
 
-use futures_util::TryStreamExt as _;
+use futures_util::{StreamExt as _, TryStreamExt as _};
 use longshore_protocol::BlobHash;
 use longshore_protocol::job::Source;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
-use tokio_util::io::StreamReader;
+use tokio::io::{AsyncWriteExt as _, DuplexStream};
 
-use crate::config::BlobSource;
+use self::cache::Cache;
+use crate::config::{BlobSource, Config};
 use crate::error::WorkerError;
-
-/// One read of a file or socket.
-const PIECE_BYTES: usize = 64 * 1024;
-
-/// A connection within a site takes milliseconds.
-const CONNECT_MAX: Duration = Duration::from_secs(10);
-
-/// A coordinator that sends nothing for this long, also in the middle of a blob, is gone. The time for a whole blob
-/// depends on its size.
-const SILENCE_MAX: Duration = Duration::from_mins(1);
+use crate::remote::store::BlobStore;
+use crate::remote::{Download, RemoteError};
 
 /// Reads blobs from their store.
 pub(crate) struct Blobs {
-    source: BlobSource,
-    client: reqwest::Client,
+    pub(crate) store: BlobStore,
+    /// `None` if the store is a directory of this host.
+    cache: Option<Cache>,
 }
 
 /// Why a blob could not be read whole.
@@ -37,71 +29,61 @@ pub(crate) struct BlobError {
 }
 
 impl Blobs {
-    pub(crate) fn new(source: BlobSource) -> Result<Self, WorkerError> {
-        // The coordinator never redirects. Following one would send the token to another server.
-        let client = longshore_protocol::http::plain().redirect(reqwest::redirect::Policy::none());
-        let client = client.connect_timeout(CONNECT_MAX).read_timeout(SILENCE_MAX).build();
-        let client = client.map_err(|error| WorkerError::Blobs { reason: error.to_string() })?;
-        Ok(Self { source, client })
+    pub(crate) fn new(config: &Config) -> Result<Self, WorkerError> {
+        let is_remote = matches!(config.blobs, BlobSource::Http { .. });
+        let cache = is_remote.then(|| Cache::new(config.state_dir.join("sources"), config.sources_bytes_max));
+        Ok(Self { store: BlobStore::new(config.blobs.clone())?, cache })
+    }
+
+    /// Cleans up after the last incarnation. Call before the first copy.
+    pub(crate) async fn clean(&self) {
+        if let Some(cache) = &self.cache {
+            cache.clean().await;
+        }
     }
 
     /// Streams a blob into `sink`, in constant memory. `Ok` only if the whole blob has the hash that names it: the
     /// reader of the other end must not use the bytes before that.
     pub(crate) async fn copy(&self, source: &Source, mut sink: DuplexStream) -> Result<(), BlobError> {
         let failed = |reason: String| BlobError { hash: source.blob.clone(), reason };
-        let mut bytes = self.open(&source.blob).await.map_err(|error| failed(error.to_string()))?;
+        let mut pieces = Box::pin(self.open(source)).await.map_err(|error| failed(error.to_string()))?;
         let mut hasher = blake3::Hasher::new();
-        let mut piece = vec![0; PIECE_BYTES];
-        let mut remaining = source.bytes;
         // The reader may stop at the end of the tar, before its padding, which the hash covers too.
         let mut reader_open = true;
-        loop {
-            let count = bytes.read(&mut piece).await.map_err(|error| failed(error.to_string()))?;
-            if count == 0 {
-                break;
-            }
+        let reason = loop {
+            let Some(piece) = pieces.try_next().await.map_err(|error| failed(error.to_string()))? else {
+                match BlobHash::finish(&hasher) {
+                    found if found == source.blob => return Ok(()),
+                    found => break format!("its bytes have the hash {found}"),
+                }
+            };
             // Stops reading from a server that sends more than it should.
-            remaining = remaining
-                .checked_sub(count as u64)
-                .ok_or_else(|| failed(format!("it is longer than its {} bytes", source.bytes)))?;
-            hasher.update(&piece[..count]);
-            reader_open = reader_open && sink.write_all(&piece[..count]).await.is_ok();
+            if hasher.update(&piece).count() > source.bytes {
+                break format!("it is longer than its {} bytes", source.bytes);
+            }
+            reader_open = reader_open && sink.write_all(&piece).await.is_ok();
+        };
+        // The store drops a damaged blob, so the next submit uploads it again.
+        if let Err(error) = Box::pin(self.store.verify(&source.blob)).await {
+            tracing::debug!(%error, "cannot have a damaged source checked");
         }
-        let found = BlobHash::finish(&hasher);
-        if found == source.blob { Ok(()) } else { Err(failed(format!("its bytes have the hash {found}"))) }
+        Err(failed(reason))
     }
 
-    async fn open(&self, hash: &BlobHash) -> io::Result<Box<dyn AsyncRead + Send + Unpin>> {
-        match &self.source {
-            BlobSource::Dir(dir) => {
-                let path = dir.join(&hash.as_str()[..2]).join(hash.as_str());
-                Ok(Box::new(tokio::fs::File::open(path).await?))
-            }
-            BlobSource::Http { coordinator, token } => {
-                let mut request = self.client.get(format!("{}/v1/blobs/{hash}", coordinator.trim_end_matches('/')));
-                if let Some(token) = token {
-                    request = request.bearer_auth(token);
-                }
-                let answer = request.send().await.and_then(reqwest::Response::error_for_status);
-                let answer = answer.map_err(with_causes)?;
-                if !answer.status().is_success() {
-                    return Err(io::Error::other(format!("{coordinator} answers with {}", answer.status())));
-                }
-                Ok(Box::new(StreamReader::new(answer.bytes_stream().map_err(with_causes))))
-            }
+    async fn open(&self, source: &Source) -> Result<Download, RemoteError> {
+        if let Some(cache) = &self.cache
+            && let Some(file) = cache.open(&self.store, source).await?
+        {
+            return Ok(file.chunks().err_into().boxed());
         }
+        self.store.get(&source.blob).await
     }
-}
-
-/// Joins an error with its causes: the client's own text does not say what happened.
-#[expect(clippy::needless_pass_by_value, reason = "what `map_err` wants")]
-fn with_causes(error: reqwest::Error) -> io::Error {
-    let causes = std::iter::successors(std::error::Error::source(&error), |cause| cause.source());
-    io::Error::other(causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}")))
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::AsyncReadExt as _;
+
     use super::*;
 
     fn source(content: &[u8]) -> Source {
@@ -109,7 +91,8 @@ mod tests {
     }
 
     async fn fetched(from: BlobSource, source: &Source) -> Result<Vec<u8>, BlobError> {
-        let blobs = Blobs::new(from).unwrap();
+        let state = tempfile::tempdir().unwrap();
+        let blobs = Blobs::new(&Config { sources_bytes_max: 0, ..Config::new("test", state.path(), from) }).unwrap();
         let (sink, mut end) = tokio::io::duplex(1024);
         let mut content = Vec::new();
         let (copied, read) = tokio::join!(blobs.copy(source, sink), end.read_to_end(&mut content));

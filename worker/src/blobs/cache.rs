@@ -1,0 +1,137 @@
+//! Downloaded sources on the worker's disk, as files named by their hash. A file's time of modification is its last
+//! use. The directory is the only index, so anything in it may be deleted at any time.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use futures_util::TryStreamExt as _;
+use longshore_protocol::BlobHash;
+use longshore_protocol::job::Source;
+use longshore_protocol::process::{blocking, wall_ms};
+
+use crate::engine::layers::DiskUsage;
+use crate::locks::Locks;
+use crate::metrics::{SOURCE_BYTES, SOURCES};
+use crate::remote::store::{BlobStore, open_intact};
+use crate::remote::{Download, RemoteError};
+use crate::scratch::Section;
+
+/// Each download lists the directory, which takes some milliseconds with so many files.
+const FILES_MAX: usize = 4096;
+
+pub(super) struct Cache {
+    dir: PathBuf,
+    bytes_max: u64,
+    downloading: Locks<BlobHash>,
+}
+
+impl Cache {
+    pub(super) fn new(dir: PathBuf, bytes_max: u64) -> Self {
+        Self { dir, bytes_max, downloading: Locks::default() }
+    }
+
+    /// Removes the half downloads of a killed worker, and what exceeds the limit. Call before the first download.
+    pub(super) async fn clean(&self) {
+        let (dir, bytes_max) = (self.dir.clone(), self.bytes_max);
+        blocking(move || {
+            for entry in fs::read_dir(&dir).into_iter().flatten().flatten().filter(|entry| !is_blob(entry)) {
+                drop(fs::remove_file(entry.path()));
+            }
+            trim(&dir, bytes_max);
+        })
+        .await;
+    }
+
+    /// A source's file, downloaded unless it is here. `None` if it cannot be kept.
+    pub(super) async fn open(&self, store: &BlobStore, source: &Source) -> Result<Option<Section>, RemoteError> {
+        let count = |result| metrics::counter!(SOURCES, "result" => result).increment(1);
+        let _blob = self.downloading.lock(vec![source.blob.clone()]).await;
+        let (path, hash, now) = (self.dir.join(source.blob.as_str()), source.blob.clone(), now());
+        // Checked before its first byte goes into a container, which could not take it back.
+        let kept =
+            blocking(move || open_intact(&path, &hash).inspect(|kept| drop(kept.file().set_modified(now)))).await;
+        if kept.is_some() {
+            count("hit");
+            return Ok(kept);
+        }
+        let saved = match self.create(source.bytes).await {
+            Ok(file) => self.save(file, store.get(&source.blob).await?, source).await,
+            Err(error) => Err(error),
+        };
+        count(if saved.is_ok() { "miss" } else { "bypass" });
+        Ok(saved.inspect_err(|error| tracing::debug!(blob = %source.blob, %error, "cannot keep a source")).ok())
+    }
+
+    /// An empty file for so many bytes. The cache gives way before it leaves the disk nearly full.
+    async fn create(&self, bytes: u64) -> io::Result<(Section, tempfile::TempPath)> {
+        if bytes > self.bytes_max {
+            return Err(io::ErrorKind::FileTooLarge.into());
+        }
+        let dir = self.dir.clone();
+        blocking(move || {
+            fs::create_dir_all(&dir)?;
+            let after = |disk: DiskUsage| DiskUsage { available: disk.available.saturating_sub(bytes), ..disk };
+            if DiskUsage::of(&dir).map(after).is_some_and(DiskUsage::is_nearly_full) {
+                trim(&dir, 0);
+                return Err(io::ErrorKind::StorageFull.into());
+            }
+            let (file, path) = tempfile::NamedTempFile::new_in(&dir)?.into_parts();
+            Ok((Section::of(file)?, path))
+        })
+        .await
+    }
+
+    /// Whoever reads the file checks its hash.
+    async fn save(
+        &self,
+        (mut file, path): (Section, tempfile::TempPath),
+        mut download: Download,
+        source: &Source,
+    ) -> io::Result<Section> {
+        while let Some(piece) = download.try_next().await.map_err(io::Error::other)? {
+            if file.len() + piece.len() as u64 > source.bytes {
+                return Err(io::ErrorKind::FileTooLarge.into());
+            }
+            file = blocking(move || file.append(&piece).map(|()| file)).await?;
+        }
+        let (dir, bytes_max, hash, now) = (self.dir.clone(), self.bytes_max, source.blob.clone(), now());
+        blocking(move || {
+            file.file().set_modified(now)?;
+            path.persist(dir.join(hash.as_str()))?;
+            trim(&dir, bytes_max);
+            Ok(file)
+        })
+        .await
+    }
+}
+
+/// Removes the least recently used blobs beyond the limits. Those who have one open read on.
+fn trim(dir: &Path, bytes_max: u64) {
+    let describe = |entry: fs::DirEntry| {
+        let metadata = entry.metadata().ok()?;
+        Some((metadata.modified().ok()?, metadata.len(), entry.path()))
+    };
+    let mut files: Vec<_> =
+        fs::read_dir(dir).into_iter().flatten().flatten().filter(is_blob).filter_map(describe).collect();
+    files.sort_unstable();
+    let (mut count, mut total) = (files.len(), files.iter().map(|(_, bytes, _)| bytes).sum::<u64>());
+    for (_, bytes, path) in files {
+        if total <= bytes_max && count <= FILES_MAX {
+            break;
+        }
+        // Another download may have removed it just now.
+        drop(fs::remove_file(path));
+        (count, total) = (count - 1, total - bytes);
+    }
+    metrics::gauge!(SOURCE_BYTES).set(total as f64);
+}
+
+fn is_blob(entry: &fs::DirEntry) -> bool {
+    entry.file_name().to_string_lossy().parse::<BlobHash>().is_ok()
+}
+
+fn now() -> SystemTime {
+    UNIX_EPOCH + Duration::from_millis(wall_ms())
+}

@@ -1,0 +1,105 @@
+//! How an Engine stores its images, and which shortcuts that allows.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use longshore_protocol::process::blocking;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use super::overlay::Overlay;
+use super::saved;
+use crate::engine::EngineError;
+use crate::engine::docker::api::{Api, QUESTION};
+use crate::engine::docker::images::Images;
+use crate::engine::layers::{Digest, DiskUsage, LayerReader, Layered, Present, Route};
+
+/// The layout changes only when the Engine restarts with other settings.
+const LAYOUT_FOR: Duration = Duration::from_mins(1);
+
+/// An Engine's image store.
+pub(crate) struct Storage {
+    api: Api,
+    layout: Mutex<Option<(Instant, Layout)>>,
+}
+
+#[derive(Clone)]
+struct Layout {
+    /// The Engine's data directory, unless it is on another host.
+    root: Option<PathBuf>,
+    overlay: Option<Overlay>,
+    /// The containerd store refuses an archive that lacks a layer.
+    needs_whole: bool,
+}
+
+impl Storage {
+    pub(crate) fn new(api: Api) -> Self {
+        Self { api, layout: Mutex::default() }
+    }
+
+    pub(crate) async fn read(
+        &self,
+        image: &Layered,
+        route: Route,
+        scratch: &Path,
+    ) -> Result<Vec<LayerReader>, EngineError> {
+        if let Some(overlay) = self.layout(route).await?.overlay {
+            let chain = Digest::chain(&image.layers);
+            match blocking(move || chain.iter().map(|id| overlay.read(id)).collect()).await {
+                Ok(readers) => return Ok(readers),
+                Err(error) => tracing::debug!(%error, "cannot read overlay2's directories, and saves the image"),
+            }
+        }
+        let layers = saved::layers(&self.api, &image.image.id.0, scratch).await?;
+        blocking(move || layers.into_iter().map(saved::uncompressed).collect()).await
+    }
+
+    pub(crate) async fn present(
+        &self,
+        images: &Images,
+        layers: &[Digest],
+        hints: &[String],
+        route: Route,
+    ) -> Result<Present, EngineError> {
+        let Layout { overlay, needs_whole, .. } = self.layout(route).await?;
+        if let Some(overlay) = overlay {
+            let chain = Digest::chain(layers);
+            // With none, the directory may be unreadable, or another Engine's.
+            if let count @ 1.. = blocking(move || chain.iter().take_while(|id| overlay.has(id)).count()).await {
+                return Ok(Present { count, copy_from: None });
+            }
+        }
+        let mut best = Present::default();
+        for hint in hints {
+            let Some(found) = images.find(hint).await? else { continue };
+            let count = Digest::shared(layers, &found.layers);
+            if count > best.count {
+                best = Present { count, copy_from: needs_whole.then_some(found.image.id.0) };
+            }
+            if count == layers.len() {
+                break;
+            }
+        }
+        Ok(best)
+    }
+
+    pub(crate) async fn disk_usage(&self) -> Result<Option<DiskUsage>, EngineError> {
+        let root = self.layout(Route::Quick).await?.root;
+        Ok(blocking(move || DiskUsage::of(&root?)).await)
+    }
+
+    async fn layout(&self, route: Route) -> Result<Layout, EngineError> {
+        if route == Route::Slow {
+            return Ok(Layout { root: None, overlay: None, needs_whole: true });
+        }
+        let mut known = self.layout.lock().await;
+        if let Some((_, layout)) = known.as_ref().filter(|(asked, _)| asked.elapsed() < LAYOUT_FOR) {
+            return Ok(layout.clone());
+        }
+        let info = self.api.limited("info", QUESTION, self.api.client().info()).await?;
+        let root = info.docker_root_dir.filter(|_| self.api.is_local()).map(PathBuf::from);
+        let overlay = root.clone().filter(|_| info.driver.as_deref() == Some("overlay2")).map(Overlay);
+        let needs_whole = info.driver_status.iter().flatten().flatten().any(|word| word.starts_with("io.containerd."));
+        Ok(known.insert((Instant::now(), Layout { root, overlay, needs_whole })).1.clone())
+    }
+}

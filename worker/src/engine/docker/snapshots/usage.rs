@@ -1,0 +1,59 @@
+//! When snapshots were last used, and how large they are (P27). The Engine notes when an image was last tagged. That
+//! time stands for its use: it survives a worker, and all workers of the Engine see it.
+
+use std::collections::BTreeMap;
+
+use bollard::query_parameters::TagImageOptionsBuilder;
+use longshore_protocol::SnapshotId;
+
+use super::listing;
+use super::remove::Snapshots;
+use crate::engine::EngineError;
+use crate::engine::docker::api::QUESTION;
+use crate::engine::layers::SnapshotInfo;
+
+impl Snapshots {
+    /// Gives a snapshot the name that it has.
+    pub(crate) async fn touch(&self, snapshot: &SnapshotId) -> Result<(), EngineError> {
+        let Some((repository, tag)) = snapshot.as_str().rsplit_once(':') else { return Ok(()) };
+        let _name = self.names.lock(vec![snapshot.clone()]).await;
+        let options = TagImageOptionsBuilder::new().repo(repository).tag(tag).build();
+        match self.api.limited("tag", QUESTION, self.api.client().tag_image(snapshot.as_str(), Some(options))).await {
+            Err(EngineError::Refused { status: 404, .. }) => Ok(()),
+            answer => answer,
+        }
+    }
+
+    /// Least recently used first.
+    pub(crate) async fn describe(&self) -> Result<Vec<SnapshotInfo>, EngineError> {
+        let (mut sizes, mut found) = (BTreeMap::new(), Vec::new());
+        // Other images too: snapshots share their layers.
+        let mut images = listing::all_images(&self.api).await?;
+        images.sort_by_key(|image| image.created);
+        for listed in images {
+            let Some(image) = self.api.inspect_image(&listed.id).await? else { continue };
+            let layers = image.root_fs.and_then(|root| root.layers).unwrap_or_default();
+            let bytes = u64::try_from(listed.size).unwrap_or(0);
+            let times = [image.metadata.and_then(|metadata| metadata.last_tag_time), image.created];
+            let used_at_ms = times.iter().flatten().find_map(|time| unix_ms(time)).unwrap_or(0);
+            for id in listing::snapshots(listed.repo_tags) {
+                // A commit without changes has the layers of an older image, and adds nothing.
+                let bytes = if sizes.insert(layers.clone(), bytes).is_some() { 0 } else { bytes };
+                found.push((SnapshotInfo { id, bytes, used_at_ms }, layers.clone()));
+            }
+            sizes.insert(layers, bytes);
+        }
+        let own = |(info, layers): (SnapshotInfo, Vec<String>)| {
+            let below = (1..layers.len()).rev().find_map(|count| sizes.get(&layers[..count]));
+            SnapshotInfo { bytes: info.bytes.saturating_sub(below.copied().unwrap_or(0)), ..info }
+        };
+        let mut found: Vec<_> = found.into_iter().map(own).collect();
+        found.sort_by_key(|info| info.used_at_ms);
+        Ok(found)
+    }
+}
+
+/// `None` also for the year 1, which means never.
+fn unix_ms(time: &str) -> Option<u64> {
+    u64::try_from(time.parse::<jiff::Timestamp>().ok()?.as_millisecond()).ok()
+}

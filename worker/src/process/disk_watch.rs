@@ -1,0 +1,102 @@
+//! Keeps the Engine's disk between its two marks (P27). The worker offers the snapshots that were used least recently;
+//! the coordinator says which of them no run needs.
+
+use std::sync::Arc;
+
+use longshore_protocol::SnapshotId;
+use longshore_protocol::process::watch;
+use tokio::time::{Instant, sleep};
+
+use crate::engine::Engine;
+use crate::engine::layers::DiskUsage;
+use crate::metrics::{DISK_FULL, EVICTIONS};
+use crate::state::context::Context;
+use crate::step::snapshot;
+
+/// A ranking asks the Engine about every image. The pause after it is so many times as long as it took.
+const RANKING_PAUSE: u32 = 20;
+
+/// Measures the disk. If the Engine does not answer, the last result stays.
+pub(super) async fn measure<E: Engine>(context: &Context<E>) {
+    let Ok(usage) = context.engine.disk_usage().await else { return };
+    let (disk, config) = (&context.host_disk, &context.config);
+    let free_bytes = usage.map(|usage| usage.available);
+    disk.free_bytes.send_replace(free_bytes);
+    let mark = if *disk.pressure.borrow() { config.disk_low.min(config.disk_high) } else { config.disk_high };
+    set(&disk.pressure, usage.is_some_and(|usage| usage.reaches(mark)));
+    let full = usage.is_some_and(DiskUsage::is_nearly_full);
+    if set(&disk.full, full) {
+        metrics::gauge!(DISK_FULL).set(f64::from(u8::from(full)));
+        if full {
+            tracing::warn!(free_bytes, "the Engine's disk is nearly full; no jobs are claimed until it has room");
+        } else {
+            tracing::info!(free_bytes, "the Engine's disk has room again");
+        }
+    }
+}
+
+/// Returns whether the value has changed.
+fn set(flag: &watch::Sender<bool>, value: bool) -> bool {
+    flag.send_if_modified(|flag| std::mem::replace(flag, value) != value)
+}
+
+/// Ranks, touches and evicts snapshots until the worker has stopped. `allowed` has the coordinator's latest `evict`.
+pub(super) async fn run<E: Engine>(context: Arc<Context<E>>, allowed: watch::Receiver<Vec<SnapshotId>>) {
+    if context.host_disk.free_bytes.borrow().is_none() {
+        let dir = &context.engine_info.data_root;
+        tracing::info!(dir, "cannot see the Engine's disk, so no snapshot is evicted when it fills");
+    }
+    let all = async { tokio::join!(rank(&context), touch(&context), evict(&context, allowed)) };
+    context.shutdown.stopped.run_until_cancelled(Box::pin(all)).await;
+}
+
+async fn rank<E: Engine>(context: &Context<E>) {
+    let mut pressure = context.host_disk.pressure.subscribe();
+    while pressure.wait_for(|pressure| *pressure).await.is_ok() {
+        let began = Instant::now();
+        let mut pause = context.config.heartbeat;
+        match context.engine.describe_snapshots().await {
+            Ok(snapshots) => {
+                context.host_disk.rank(snapshots);
+                pause = pause.max(began.elapsed() * RANKING_PAUSE);
+            }
+            Err(error) => tracing::debug!(%error, "cannot find out when snapshots were used"),
+        }
+        sleep(pause).await;
+        if !*pressure.borrow() {
+            // It would be stale by the next time.
+            context.host_disk.rank(Vec::new());
+        }
+    }
+}
+
+async fn touch<E: Engine>(context: &Context<E>) {
+    loop {
+        for snapshot in context.host_disk.untouched().await {
+            if let Err(error) = context.engine.touch_snapshot(&snapshot).await {
+                tracing::debug!(%snapshot, %error, "cannot note the use of a snapshot");
+            }
+        }
+    }
+}
+
+async fn evict<E: Engine>(context: &Context<E>, mut allowed: watch::Receiver<Vec<SnapshotId>>) {
+    let disk = &context.host_disk;
+    while allowed.changed().await.is_ok() {
+        let snapshots = allowed.borrow_and_update().clone();
+        measure(context).await;
+        for id in snapshots {
+            // Only what is still on offer: that is ours, and not in use. A later `evict` replaces this one.
+            if !disk.evictable().contains(&id) || !allowed.borrow().contains(&id) {
+                continue;
+            }
+            snapshot::remove(context, &id).await;
+            disk.unrank(&id);
+            if !context.snapshots.has(&id) {
+                tracing::info!(snapshot = %id, "evicted");
+                metrics::counter!(EVICTIONS).increment(1);
+            }
+            measure(context).await;
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! HTTP requests that may take any time as long as they make progress. Errors name only the server: a URL's query may
+//! hold a signature, and an answer's body may quote the request.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::{self, StreamExt as _};
+use longshore_protocol::process::wall_ms;
+use reqwest::header::{CONTENT_LENGTH, HeaderName, RETRY_AFTER};
+use reqwest::{Body, RequestBuilder, Response, Url};
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+
+use super::{Content, Download, RemoteError};
+
+/// A connection within a site takes milliseconds.
+pub(super) const CONNECT_MAX: Duration = Duration::from_secs(10);
+
+/// A server that neither reads nor sends for this long is gone.
+const SILENCE_MAX: Duration = Duration::from_mins(1);
+
+/// After an upload's last byte the server may copy it to its own storage, at least this fast.
+const STORED_BYTES_PER_SECOND: u64 = 10_000_000;
+
+/// Sends a request and returns the answer, whatever its status.
+pub(super) async fn send(mut request: RequestBuilder, content: Option<&Content>) -> Result<Response, RemoteError> {
+    let progress = Arc::new(Notify::new());
+    let mut limit = SILENCE_MAX;
+    if let Some(content) = content {
+        let progress = Arc::clone(&progress);
+        let body = Body::wrap_stream(content.chunks().inspect(move |_| progress.notify_one()));
+        request = request.header(CONTENT_LENGTH, content.len()).body(body);
+        limit += Duration::from_secs(content.len() / STORED_BYTES_PER_SECOND);
+    }
+    let (client, request) = request.build_split();
+    let request = request.map_err(|error| RemoteError::Refused(with_causes(error)))?;
+    let url = request.url().clone();
+    let mut answer = pin!(client.execute(request));
+    loop {
+        tokio::select! {
+            biased;
+            answer = &mut answer => return answer.map_err(|error| broken(&url, error)),
+            () = progress.notified() => {}
+            () = sleep(limit) => return Err(silent(&url, limit)),
+        }
+    }
+}
+
+/// Turns every status but a success into an error.
+pub(super) fn check(answer: Response) -> Result<Response, RemoteError> {
+    let status = answer.status();
+    if status.is_success() {
+        return Ok(answer);
+    }
+    let reason = format!("{} answers with {status}", server(answer.url()));
+    Err(match status.as_u16() {
+        404 => RemoteError::Missing(reason),
+        // 401: a token may have expired on the way.
+        401 | 408 | 429 | 500 | 502..=504 => {
+            let wait = header(&answer, &RETRY_AFTER).and_then(|text| retry_after(text, wall_ms()));
+            RemoteError::Transient { reason, wait: wait.unwrap_or_default() }
+        }
+        _ => RemoteError::Refused(reason),
+    })
+}
+
+/// Whether the answer to a HEAD says that the blob exists.
+pub(super) fn exists(answer: Response) -> Result<bool, RemoteError> {
+    match check(answer) {
+        Err(RemoteError::Missing(_)) => Ok(false),
+        answer => answer.map(|_| true),
+    }
+}
+
+/// The body of a successful answer.
+pub(super) fn download(answer: Response) -> Result<Download, RemoteError> {
+    let next = |mut answer: Response| async move {
+        let piece = timeout(SILENCE_MAX, answer.chunk()).await.map_err(|_| silent(answer.url(), SILENCE_MAX))?;
+        Ok(piece.map_err(|error| broken(answer.url(), error))?.map(|piece| (piece, answer)))
+    };
+    Ok(stream::try_unfold(check(answer)?, next).boxed())
+}
+
+pub(super) fn header<'a>(answer: &'a Response, name: &HeaderName) -> Option<&'a str> {
+    answer.headers().get(name)?.to_str().ok()
+}
+
+/// Seconds, or a date.
+fn retry_after(text: &str, now_ms: u64) -> Option<Duration> {
+    text.parse().ok().map(Duration::from_secs).or_else(|| {
+        let at = jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(text).ok()?;
+        Some(Duration::from_millis(u64::try_from(at.as_millisecond()).ok()?.saturating_sub(now_ms)))
+    })
+}
+
+fn server(url: &Url) -> String {
+    url.origin().ascii_serialization()
+}
+
+fn silent(url: &Url, limit: Duration) -> RemoteError {
+    RemoteError::transient(format!("{} was silent for {} s", server(url), limit.as_secs()))
+}
+
+fn broken(url: &Url, error: reqwest::Error) -> RemoteError {
+    RemoteError::transient(format!("the connection to {} failed: {}", server(url), with_causes(error)))
+}
+
+/// Joins an error with its causes: the client's own text does not say what happened.
+fn with_causes(error: reqwest::Error) -> String {
+    let error = error.without_url();
+    let causes = std::iter::successors(std::error::Error::source(&error), |cause| cause.source());
+    causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_after_is_seconds_or_a_date() {
+        assert_eq!(retry_after("7", 0), Some(Duration::from_secs(7)));
+        assert_eq!(retry_after("Thu, 01 Jan 1970 00:00:09 GMT", 2_000), Some(Duration::from_secs(7)));
+        assert_eq!(retry_after("soon", 0), None);
+    }
+}

@@ -1,0 +1,74 @@
+//! Where blobs are kept for all hosts: the coordinator's [`store`], or an OCI [`registry`]. Each call tries once; its
+//! [`RemoteError`] says whether to try again.
+
+mod http;
+pub(crate) mod registry;
+pub(crate) mod store;
+
+use std::io;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream, StreamExt as _};
+
+use crate::scratch::Section;
+
+/// A blob that is being downloaded.
+pub(crate) type Download = BoxStream<'static, Result<Bytes, RemoteError>>;
+
+/// Why a call failed. No text has a secret in it (promise 8).
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RemoteError {
+    /// The blob does not exist.
+    #[error("{0}")]
+    Missing(String),
+    /// Another try may work, not before `wait`.
+    #[error("{reason}")]
+    Transient { reason: String, wait: Duration },
+    /// Another try would end the same way.
+    #[error("{0}")]
+    Refused(String),
+}
+
+impl RemoteError {
+    fn transient(reason: String) -> Self {
+        Self::Transient { reason, wait: Duration::ZERO }
+    }
+}
+
+/// A blob to upload. It can be read again for each try.
+#[derive(Clone, Debug)]
+pub(crate) enum Content {
+    Memory(Bytes),
+    File(Section),
+}
+
+impl Content {
+    fn len(&self) -> u64 {
+        match self {
+            Self::Memory(bytes) => bytes.len() as u64,
+            Self::File(file) => file.len(),
+        }
+    }
+
+    fn chunks(&self) -> BoxStream<'static, io::Result<Bytes>> {
+        match self.clone() {
+            Self::Memory(bytes) => stream::iter([Ok(bytes)]).boxed(),
+            Self::File(file) => file.chunks(),
+        }
+    }
+}
+
+/// Reads a small blob into memory.
+pub(crate) async fn collect(mut download: Download) -> Result<Bytes, RemoteError> {
+    /// What registries allow a manifest.
+    const BYTES_MAX: usize = 4 * 1024 * 1024;
+    let mut all = Vec::new();
+    while let Some(piece) = download.next().await {
+        all.extend_from_slice(&piece?);
+        if all.len() > BYTES_MAX {
+            return Err(RemoteError::Refused(format!("a JSON document is larger than {BYTES_MAX} bytes")));
+        }
+    }
+    Ok(all.into())
+}

@@ -1,0 +1,111 @@
+//! A client for one repository of an OCI registry: the few calls of the distribution API that transfers need.
+
+mod address;
+mod auth;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use longshore_protocol::process::blocking;
+use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue, LOCATION, WWW_AUTHENTICATE};
+use reqwest::{Client, Method, Response, StatusCode, Url};
+
+pub(crate) use self::address::Address;
+pub use self::address::check_registry;
+use super::{Content, Download, RemoteError, http};
+use crate::engine::layers::{Digest, Login, RegistryAccess};
+
+pub(crate) const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
+const BLOB_TYPE: &str = "application/octet-stream";
+
+/// One repository.
+pub(crate) struct Registry {
+    pub(crate) address: Address,
+    client: Client,
+    login: Option<Login>,
+    /// The answer to the last challenge.
+    authorization: Mutex<Option<HeaderValue>>,
+}
+
+impl Registry {
+    /// Sends nothing yet.
+    pub(crate) async fn new(address: Address, access: RegistryAccess) -> Result<Self, RemoteError> {
+        let RegistryAccess { login, authorities } = access;
+        let unusable = |error: &dyn std::error::Error| RemoteError::Refused(format!("TLS for {address}: {error}"));
+        // Also for a registry without TLS, which may redirect to a storage with it.
+        let client = match blocking(move || longshore_protocol::http::with_tls(&authorities)).await {
+            Ok(client) => client,
+            Err(_) if address.origin.scheme() == "http" => longshore_protocol::http::plain(),
+            Err(error) => return Err(unusable(&error)),
+        };
+        let client = if address::is_loopback(&address.origin) { client.no_proxy() } else { client };
+        let client = client.user_agent(concat!("longshore/", env!("CARGO_PKG_VERSION"))).referer(false);
+        let client = client.connect_timeout(http::CONNECT_MAX).build().map_err(|error| unusable(&error))?;
+        Ok(Self { address, client, login, authorization: Mutex::default() })
+    }
+
+    pub(crate) async fn has_blob(&self, digest: &Digest) -> Result<bool, RemoteError> {
+        http::exists(self.call(Method::HEAD, self.address.url(&format!("blobs/{digest}")), None).await?)
+    }
+
+    pub(crate) async fn get_blob(&self, digest: &Digest) -> Result<Download, RemoteError> {
+        http::download(self.call(Method::GET, self.address.url(&format!("blobs/{digest}")), None).await?)
+    }
+
+    pub(crate) async fn put_blob(&self, digest: &Digest, content: &Content) -> Result<(), RemoteError> {
+        let (url, nothing) = (self.address.url("blobs/uploads/"), Content::Memory(Bytes::new()));
+        let begun = http::check(self.call(Method::POST, url, Some((BLOB_TYPE, &nothing))).await?)?;
+        let url = http::header(&begun, &LOCATION).and_then(|location| begun.url().join(location).ok());
+        let mut url =
+            url.ok_or_else(|| RemoteError::Refused(format!("{} names no URL for an upload", self.address)))?;
+        url.query_pairs_mut().append_pair("digest", &digest.to_string());
+        http::check(self.call(Method::PUT, url, Some((BLOB_TYPE, content))).await?).map(drop)
+    }
+
+    pub(crate) async fn get_manifest(&self, digest: &Digest) -> Result<Download, RemoteError> {
+        http::download(self.call(Method::GET, self.address.url(&format!("manifests/{digest}")), None).await?)
+    }
+
+    pub(crate) async fn put_manifest(&self, tag: &str, content: &Content) -> Result<(), RemoteError> {
+        let url = self.address.url(&format!("manifests/{tag}"));
+        http::check(self.call(Method::PUT, url, Some((MANIFEST_TYPE, content))).await?).map(drop)
+    }
+
+    /// Its blobs stay until the registry collects its garbage.
+    pub(crate) async fn delete_manifest(&self, digest: &Digest) -> Result<(), RemoteError> {
+        let url = self.address.url(&format!("manifests/{digest}"));
+        http::exists(self.call(Method::DELETE, url, None).await?).map(drop)
+    }
+
+    /// Sends a request, and once more if the registry challenges it. Other servers get no credentials, and their
+    /// challenges no answer.
+    async fn call(&self, method: Method, url: Url, body: Option<(&str, &Content)>) -> Result<Response, RemoteError> {
+        let is_registry = |url: &Url| url.origin() == self.address.origin.origin();
+        let send = |authorization: Option<HeaderValue>| {
+            let mut request = self.client.request(method.clone(), url.clone());
+            request = request.header(ACCEPT, MANIFEST_TYPE).header(ACCEPT, "*/*");
+            if let Some(authorization) = authorization.filter(|_| is_registry(&url)) {
+                request = request.header(AUTHORIZATION, authorization);
+            }
+            if let Some((media_type, _)) = body {
+                request = request.header(CONTENT_TYPE, media_type);
+            }
+            http::send(request, body.map(|(_, content)| content))
+        };
+        let known = self.authorization().clone();
+        let answer = send(known).await?;
+        if answer.status() != StatusCode::UNAUTHORIZED || !is_registry(answer.url()) {
+            return Ok(answer);
+        }
+        let challenge = http::header(&answer, &WWW_AUTHENTICATE).unwrap_or_default();
+        let Some(new) = auth::answer(&self.client, &self.address.origin, challenge, self.login.as_ref()).await? else {
+            return Ok(answer);
+        };
+        *self.authorization() = Some(new.clone());
+        send(Some(new)).await
+    }
+
+    fn authorization(&self) -> MutexGuard<'_, Option<HeaderValue>> {
+        self.authorization.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,129 @@
+//! The coordinator's blob store, over HTTP or in its directory.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
+
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use longshore_protocol::BlobHash;
+use longshore_protocol::process::{blocking, wall_ms};
+use reqwest::{Method, RequestBuilder};
+
+use super::{Content, Download, RemoteError, http};
+use crate::config::BlobSource;
+use crate::error::WorkerError;
+use crate::scratch::Section;
+
+/// The directory of unfinished uploads. The coordinator removes those that a killed process left.
+const INCOMING: &str = "incoming";
+
+/// Blobs by their blake3 hash.
+pub(crate) struct BlobStore {
+    source: BlobSource,
+    client: reqwest::Client,
+}
+
+/// How one blob is reached.
+enum Place {
+    File { path: PathBuf, incoming: PathBuf },
+    Request(Box<RequestBuilder>),
+}
+
+impl BlobStore {
+    pub(crate) fn new(source: BlobSource) -> Result<Self, WorkerError> {
+        // The coordinator never redirects. Following one would send the token to another server.
+        let client = longshore_protocol::http::plain().redirect(reqwest::redirect::Policy::none());
+        let client = client.connect_timeout(http::CONNECT_MAX).build();
+        Ok(Self { source, client: client.map_err(|error| WorkerError::Blobs { reason: error.to_string() })? })
+    }
+
+    /// Whether the store has a blob. If so, this renews it.
+    pub(crate) async fn has(&self, hash: &BlobHash) -> Result<bool, RemoteError> {
+        match self.place(Method::HEAD, hash) {
+            Place::Request(request) => http::exists(http::send(*request, None).await?),
+            Place::File { path, .. } => {
+                let now = UNIX_EPOCH + Duration::from_millis(wall_ms());
+                Ok(blocking(move || File::open(path)?.set_modified(now)).await.is_ok())
+            }
+        }
+    }
+
+    /// The caller checks the hash.
+    pub(crate) async fn get(&self, hash: &BlobHash) -> Result<Download, RemoteError> {
+        match self.place(Method::GET, hash) {
+            Place::Request(request) => http::download(http::send(*request, None).await?),
+            Place::File { path, .. } => {
+                let file = blocking(move || Section::of(File::open(path)?)).await?;
+                Ok(file.chunks().err_into().boxed())
+            }
+        }
+    }
+
+    pub(crate) async fn put(&self, hash: &BlobHash, content: &Content) -> Result<(), RemoteError> {
+        match self.place(Method::PUT, hash) {
+            Place::Request(request) => http::check(http::send(*request, Some(content)).await?).map(drop),
+            Place::File { path, incoming } => {
+                let content = content.clone();
+                Ok(blocking(move || write(&incoming, &path, content)).await?)
+            }
+        }
+    }
+
+    /// Makes the store check a blob and drop it if it is damaged, so that the next upload replaces it. Returns whether
+    /// the store still has it.
+    pub(crate) async fn verify(&self, hash: &BlobHash) -> Result<bool, RemoteError> {
+        match self.place(Method::GET, hash) {
+            Place::Request(request) => http::exists(http::send(request.query(&[("verify", true)]), None).await?),
+            Place::File { path, .. } => {
+                let hash = hash.clone();
+                Ok(blocking(move || open_intact(&path, &hash)).await.is_some())
+            }
+        }
+    }
+
+    fn place(&self, method: Method, hash: &BlobHash) -> Place {
+        match &self.source {
+            BlobSource::Dir(dir) => {
+                Place::File { path: dir.join(&hash.as_str()[..2]).join(hash.as_str()), incoming: dir.join(INCOMING) }
+            }
+            BlobSource::Http { coordinator, token } => {
+                let url = format!("{}/v1/blobs/{hash}", coordinator.trim_end_matches('/'));
+                let mut request = self.client.request(method, url);
+                if let Some(token) = token {
+                    request = request.bearer_auth(token);
+                }
+                Place::Request(Box::new(request))
+            }
+        }
+    }
+}
+
+/// Opens a file if it has this hash, and removes it if it has another one. Blocks.
+pub(crate) fn open_intact(path: &Path, hash: &BlobHash) -> Option<Section> {
+    let file = Section::of(File::open(path).ok()?).ok()?;
+    if BlobHash::finish(blake3::Hasher::new().update_reader(file.clone()).ok()?) == *hash {
+        return Some(file);
+    }
+    tracing::warn!(blob = %hash, removed = fs::remove_file(path).is_ok(), "a blob is damaged");
+    None
+}
+
+/// Without a sync: readers check the hash, and a lost blob is pushed again.
+fn write(incoming: &Path, path: &Path, content: Content) -> io::Result<()> {
+    path.parent().into_iter().chain([incoming]).try_for_each(fs::create_dir_all)?;
+    let mut file = tempfile::NamedTempFile::new_in(incoming)?;
+    match content {
+        Content::Memory(bytes) => file.write_all(&bytes),
+        Content::File(mut from) => io::copy(&mut from, &mut file).map(drop),
+    }?;
+    file.persist(path)?;
+    Ok(())
+}
+
+impl From<io::Error> for RemoteError {
+    fn from(error: io::Error) -> Self {
+        let reason = format!("the blob directory: {error}");
+        if error.kind() == io::ErrorKind::NotFound { Self::Missing(reason) } else { Self::Refused(reason) }
+    }
+}

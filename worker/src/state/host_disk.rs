@@ -1,0 +1,118 @@
+//! How full the Engine's disk is, and which snapshots may go first (P27).
+//! [`disk_watch`](crate::process::disk_watch) keeps it up to date.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use longshore_protocol::SnapshotId;
+use longshore_protocol::heartbeat::{EVICTABLE_MAX, SNAPSHOTS_MAX};
+use longshore_protocol::process::{wall_ms, watch};
+use tokio::sync::Notify;
+
+use crate::engine::layers::SnapshotInfo;
+
+/// The Engine hears of a snapshot's use once in this time, however many steps start from it.
+const TOUCH_EVERY_MS: u64 = 60_000;
+
+#[derive(Default)]
+pub(crate) struct HostDisk {
+    /// `None` if the worker cannot see the disk.
+    pub(crate) free_bytes: watch::Sender<Option<u64>>,
+    /// From when the disk passes its high mark until it is below the low one.
+    pub(crate) pressure: watch::Sender<bool>,
+    /// The disk is nearly full.
+    pub(crate) full: watch::Sender<bool>,
+    state: Mutex<State>,
+    touches: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    /// What attempts and transfers use now, once for each of them.
+    held: Vec<SnapshotId>,
+    /// The last uses by this process, ms since the Unix epoch. More exact than what the Engine knows.
+    used: BTreeMap<SnapshotId, u64>,
+    /// Uses that the Engine has yet to hear of.
+    untouched: BTreeSet<SnapshotId>,
+    /// Under pressure: all snapshots, least recently used first.
+    ranked: Vec<SnapshotId>,
+}
+
+impl State {
+    fn is_held(&self, snapshot: &SnapshotId) -> bool {
+        self.held.iter().any(|name| snapshot.is_under(name))
+    }
+}
+
+/// Keeps snapshots from eviction until it is dropped.
+pub(crate) struct InUse {
+    disk: Arc<HostDisk>,
+    names: Vec<SnapshotId>,
+}
+
+impl Drop for InUse {
+    fn drop(&mut self) {
+        let held = &mut self.disk.lock().held;
+        for name in &self.names {
+            if let Some(at) = held.iter().position(|other| other == name) {
+                held.swap_remove(at);
+            }
+        }
+    }
+}
+
+impl HostDisk {
+    /// Protects the snapshots [under](SnapshotId::is_under) these names. They need not exist.
+    pub(crate) fn hold(self: &Arc<Self>, names: Vec<SnapshotId>) -> InUse {
+        self.lock().held.extend_from_slice(&names);
+        InUse { disk: Arc::clone(self), names }
+    }
+
+    /// Notes that a snapshot is used now. It need not exist.
+    pub(crate) fn note_use(&self, snapshot: &SnapshotId) {
+        let (now, mut state) = (wall_ms(), self.lock());
+        state.ranked.retain(|other| other != snapshot);
+        let before = state.used.insert(snapshot.clone(), now);
+        let is_due = before.is_none_or(|before| before / TOUCH_EVERY_MS != now / TOUCH_EVERY_MS);
+        if is_due && state.untouched.len() < SNAPSHOTS_MAX {
+            state.untouched.insert(snapshot.clone());
+            self.touches.notify_one();
+        }
+        if state.used.len() > 2 * SNAPSHOTS_MAX {
+            let mut times: Vec<u64> = state.used.values().copied().collect();
+            let median = *times.select_nth_unstable(SNAPSHOTS_MAX).1;
+            state.used.retain(|_, at| *at > median);
+        }
+    }
+
+    /// Waits for uses that the Engine should hear of.
+    pub(crate) async fn untouched(&self) -> BTreeSet<SnapshotId> {
+        self.touches.notified().await;
+        std::mem::take(&mut self.lock().untouched)
+    }
+
+    /// Replaces the order of eviction.
+    pub(crate) fn rank(&self, mut snapshots: Vec<SnapshotInfo>) {
+        let mut state = self.lock();
+        snapshots.sort_by_key(|info| state.used.get(&info.id).map_or(info.used_at_ms, |at| info.used_at_ms.max(*at)));
+        state.ranked = snapshots.into_iter().map(|info| info.id).collect();
+    }
+
+    /// Stops offering a snapshot, until the next ranking finds it.
+    pub(crate) fn unrank(&self, snapshot: &SnapshotId) {
+        self.lock().ranked.retain(|other| other != snapshot);
+    }
+
+    /// What a heartbeat offers.
+    pub(crate) fn evictable(&self) -> Vec<SnapshotId> {
+        if !*self.pressure.borrow() {
+            return Vec::new();
+        }
+        let state = self.lock();
+        state.ranked.iter().filter(|snapshot| !state.is_held(snapshot)).take(EVICTABLE_MAX).cloned().collect()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,157 @@
+//! Loads a pushed snapshot into the Engine. Only the layers that it lacks are downloaded, straight into the load.
+
+use bytes::Bytes;
+use longshore_protocol::SnapshotId;
+use longshore_protocol::transfer::{Fetch, Location, TransferEnd, TransferFault};
+use tokio::sync::mpsc;
+
+use super::manifest::{self, Descriptor, Manifest};
+use super::progress::{Progress, TransferError};
+use super::shared::Shared;
+use super::target::Target;
+use super::unpack::unpack;
+use crate::engine::layers::{Digest, LayerPiece, Load, Present, Route};
+use crate::engine::{Engine, EngineError};
+use crate::remote::registry::Address;
+use crate::remote::{RemoteError, collect};
+use crate::state::context::Context;
+
+/// Pieces of up to 1 MiB between the download and the Engine: enough that neither waits for the other's hiccups.
+const PIECES_MAX: usize = 4;
+
+/// How many of the newest snapshots an Engine searches for layers that it cannot look up. Each costs it a call.
+const HINTS_MAX: usize = 64;
+
+pub(super) async fn fetch<E: Engine>(shared: &Shared<E>, order: &Fetch, progress: &mut Progress) -> TransferEnd {
+    let mut route = Route::Quick;
+    let error = loop {
+        let Err(error) = fetch_once(shared, order, route, progress).await else {
+            // P7: every heartbeat after the answer lists it.
+            shared.context.snapshots.add(&order.snapshot);
+            return TransferEnd::Fetched;
+        };
+        // This Engine may need a whole archive, or has lost a layer meanwhile.
+        if route == Route::Quick
+            && matches!(error, TransferError::Engine(EngineError::Refused { operation: "load", .. }))
+        {
+            progress.note(&error);
+            route = Route::Slow;
+        } else if let Err(error) = progress.retry(error).await {
+            break error;
+        }
+    };
+    let (fault, reason) = match error {
+        TransferError::Fault(fault, reason) => (fault, reason),
+        TransferError::Damaged(reason) => (TransferFault::BlobLost, reason),
+        TransferError::Remote(RemoteError::Missing(why)) => {
+            (TransferFault::BlobLost, format!("a blob is missing: {why}"))
+        }
+        error => (TransferFault::CannotFetch, error.to_string()),
+    };
+    TransferEnd::Failed { fault, reason }
+}
+
+async fn fetch_once<E: Engine>(
+    shared: &Shared<E>,
+    order: &Fetch,
+    route: Route,
+    progress: &mut Progress,
+) -> Result<(), TransferError> {
+    let (context, snapshot) = (&*shared.context, &order.snapshot);
+    if context.engine.snapshot_exists(snapshot).await? {
+        return Ok(());
+    }
+    if *context.host_disk.full.borrow() {
+        return Err(TransferError::Fault(TransferFault::CannotFetch, "the Engine's disk is nearly full".to_owned()));
+    }
+    let unreadable = |error| RemoteError::Refused(format!("the pushed image cannot be read: {error}"));
+    let (target, manifest) = open(shared, &order.from).await?;
+    let Manifest { config, layers: blobs } = serde_json::from_slice(&manifest).map_err(unreadable)?;
+    let config = target.read(target.get(&config).await?, &config.annotations.blake3).await?;
+    let layers = manifest::diff_ids(&config).map_err(unreadable)?;
+    let unpushed = layers.len().checked_sub(blobs.len());
+    let unpushed = unpushed.ok_or_else(|| RemoteError::Refused("the manifest has too many layers".to_owned()))?;
+
+    // Another fetch may be loading some of the missing layers. Wait for it, then look again.
+    let before = find_layers(context, order, &layers, unpushed, route).await?;
+    let _missing = shared.fetching.lock(Digest::chain(&layers).split_off(before.count)).await;
+    let present = find_layers(context, order, &layers, unpushed, route).await?;
+
+    let missing = &blobs[present.count - unpushed..];
+    let (pieces, received) = mpsc::channel(PIECES_MAX);
+    let load = Load { snapshot, config: &config, layers: &layers, present: &present, scratch: context.disk.dir() };
+    tokio::try_join!(download(&target, missing, &pieces), async { Ok(context.engine.load(load, received).await?) })?;
+    progress.moved(missing.iter().map(|blob| blob.annotations.unpacked).sum());
+    // Before the layers are unlocked: it is a hint for those who wait.
+    context.snapshots.add(snapshot);
+    for (layer, blob) in layers[unpushed..].iter().zip(&blobs) {
+        shared.remember(layer, blob).await;
+    }
+    Ok(())
+}
+
+/// Where the blobs are, and the manifest.
+async fn open<'a, E: Engine>(shared: &'a Shared<E>, from: &Location) -> Result<(Target<'a>, Bytes), TransferError> {
+    match from {
+        Location::Blobs { manifest, .. } => {
+            let store = &shared.context.blobs.store;
+            let target = Target::Store(store);
+            let manifest = target.read(store.get(manifest).await?, manifest).await?;
+            Ok((target, manifest))
+        }
+        Location::Registry { reference } => {
+            let (address, digest) = reference.rsplit_once('@').unwrap_or((reference, ""));
+            let address = Address::parse(address).map_err(RemoteError::Refused)?;
+            let digest = Digest::try_from(digest.to_owned()).map_err(RemoteError::Refused)?;
+            let registry = shared.registry(&address.reached_like(shared.address.as_ref())).await?;
+            let manifest = collect(registry.get_manifest(&digest).await?).await?;
+            if Digest::of(&manifest) != digest {
+                return Err(TransferError::Damaged(format!("manifest {digest} is damaged")));
+            }
+            Ok((Target::Registry(registry), manifest))
+        }
+    }
+}
+
+/// The layers that the Engine has: at least the `unpushed` ones, for which this pulls the base image.
+async fn find_layers<E: Engine>(
+    context: &Context<E>,
+    order: &Fetch,
+    layers: &[Digest],
+    unpushed: usize,
+    route: Route,
+) -> Result<Present, TransferError> {
+    let (images, others): (Vec<_>, Vec<_>) = context.snapshots.all().into_iter().partition(SnapshotId::is_image);
+    let snapshots = images.into_iter().chain(others.into_iter().take(HINTS_MAX)).map(|snapshot| snapshot.0);
+    let hints: Vec<_> = [order.base.clone()].into_iter().chain(snapshots).collect();
+    let present = context.engine.layers_present(layers, &hints, route).await?;
+    if present.count >= unpushed {
+        return Ok(present);
+    }
+    let base_missing = |reason| TransferError::Fault(TransferFault::BaseMissing, reason);
+    context.engine.ensure_image(&order.base).await.map_err(|error| match error {
+        EngineError::Unreachable { .. } | EngineError::DiskFull { .. } => error.into(),
+        error => base_missing(error.to_string()),
+    })?;
+    let present = context.engine.layers_present(layers, &hints, route).await?;
+    if present.count < unpushed {
+        return Err(base_missing(format!("{} is another image on this Engine", order.base)));
+    }
+    Ok(present)
+}
+
+async fn download(
+    target: &Target<'_>,
+    blobs: &[Descriptor],
+    load: &mpsc::Sender<LayerPiece>,
+) -> Result<(), TransferError> {
+    for blob in blobs {
+        match unpack(target.get(blob).await?, blob, load).await {
+            Err(TransferError::Damaged(reason)) => return Err(target.damaged(&blob.annotations.blake3, reason).await),
+            unpacked => unpacked?,
+        }
+    }
+    // A load that has stopped reading reports why by itself.
+    let _ = load.send(LayerPiece::End).await;
+    Ok(())
+}

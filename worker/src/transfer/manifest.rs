@@ -1,0 +1,80 @@
+//! OCI manifests. What Longshore needs beyond the standard is in annotations.
+
+use bytes::Bytes;
+use longshore_protocol::{BlobHash, SnapshotId};
+use serde::{Deserialize, Serialize};
+
+use crate::engine::layers::Digest;
+use crate::remote::registry::MANIFEST_TYPE;
+
+pub(super) const CONFIG_TYPE: &str = "application/vnd.oci.image.config.v1+json";
+pub(super) const LAYER_TYPE: &str = "application/vnd.oci.image.layer.v1.tar+gzip";
+
+/// A pushed snapshot.
+#[derive(Debug, Deserialize)]
+pub(super) struct Manifest {
+    pub(super) config: Descriptor,
+    /// Lowest first. In the blob store, those of the base image may be left out; the configuration names all.
+    pub(super) layers: Vec<Descriptor>,
+}
+
+impl Manifest {
+    /// With the snapshot's name, so that deleting it never takes the manifest of an equal snapshot.
+    pub(super) fn encode(&self, snapshot: &SnapshotId) -> Bytes {
+        let manifest = serde_json::json!({
+            "schemaVersion": 2,
+            "mediaType": MANIFEST_TYPE,
+            "config": self.config,
+            "layers": self.layers,
+            "annotations": {"longshore.snapshot": snapshot},
+        });
+        manifest.to_string().into()
+    }
+}
+
+/// A blob.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Descriptor {
+    pub(super) media_type: String,
+    pub(super) digest: Digest,
+    pub(super) size: u64,
+    pub(super) annotations: Annotations,
+}
+
+impl Descriptor {
+    /// Of a blob that is not compressed.
+    pub(super) fn of(media_type: &str, bytes: &[u8]) -> Self {
+        let size = bytes.len() as u64;
+        let annotations = Annotations { blake3: BlobHash::of(bytes), unpacked: size };
+        Self { media_type: media_type.to_owned(), digest: Digest::of(bytes), size, annotations }
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Annotations {
+    /// Its name in the blob store. Downloads from a registry are checked by it too: it is faster than the digest.
+    #[serde(rename = "longshore.blake3")]
+    pub(super) blake3: BlobHash,
+    /// Its size without compression, which a streamed archive must state in advance.
+    #[serde(rename = "longshore.unpacked-size", with = "as_text")]
+    pub(super) unpacked: u64,
+}
+
+/// The diff ids in an image's configuration.
+pub(super) fn diff_ids(config: &[u8]) -> serde_json::Result<Vec<Digest>> {
+    Vec::deserialize(&serde_json::from_slice::<serde_json::Value>(config)?["rootfs"]["diff_ids"])
+}
+
+/// Annotations are strings.
+mod as_text {
+    use serde::{Deserialize as _, Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(number: &impl std::fmt::Display, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_str(number)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
+        String::deserialize(from)?.parse().map_err(serde::de::Error::custom)
+    }
+}

@@ -1,0 +1,24 @@
+//! Moves snapshots between hosts (P23, `docs/decisions/layers.md`).
+//!
+//! ```text
+//! push:   Engine ─▶ tar ─▶ gzip ─▶ temporary file ─▶ blob store or registry
+//! fetch:  blob store or registry ─▶ gunzip ─▶ Engine
+//! ```
+//!
+//! 1. [`orders`] runs the coordinator's orders in the background, and answers them;
+//! 2. [`push`] and [`fetch`] do the work, with what all transfers have [`shared`]; [`expire`] cleans the registry;
+//! 3. [`pack`] and [`unpack`] convert one layer, and [`target`] stores it under a [`manifest`];
+//! 4. [`progress`] decides what is retried.
+
+mod expire;
+mod fetch;
+mod manifest;
+mod orders;
+mod pack;
+mod progress;
+mod push;
+mod shared;
+mod target;
+mod unpack;
+
+pub(crate) use self::orders::{Order, Orders};

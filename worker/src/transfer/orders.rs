@@ -1,0 +1,140 @@
+//! Runs each order in a task of its own, and answers it with an event.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use longshore_protocol::event::Event;
+use longshore_protocol::process::Tasks;
+use longshore_protocol::transfer::{Fetch, Push, Transfer, TransferEnd, TransferFault};
+use longshore_protocol::{ImageHash, RunId, SnapshotId};
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+
+use super::progress::Progress;
+use super::shared::Shared;
+use super::{expire, fetch, push};
+use crate::clock::since_ms;
+use crate::engine::Engine;
+use crate::metrics::{TRANSFER_BYTES, TRANSFER_SECONDS, TRANSFERS};
+use crate::state::context::Context;
+use crate::state::reporter::ANSWERS_MAX;
+
+/// How many orders may be unanswered. Further ones are dropped, and the coordinator repeats them.
+const ORDERS_MAX: usize = 256;
+
+/// How many pushes run at once, and how many fetches. One fills a disk or a network; the others let small layers pass
+/// a large one. Each takes up to 16 MiB of memory.
+const RUNNING_MAX: usize = 4;
+
+/// What the coordinator asks for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Order {
+    Push(Push),
+    Fetch(Fetch),
+    Resolve { run: RunId, reference: String, pull: bool },
+}
+
+/// The orders that a worker is working on.
+pub(crate) struct Orders<E> {
+    shared: Shared<E>,
+    unanswered: Mutex<Vec<Order>>,
+    pushes: Semaphore,
+    fetches: Semaphore,
+    answers: Semaphore,
+    tasks: Tasks,
+}
+
+impl<E: Engine> Orders<E> {
+    /// Its tasks join `tasks`, and end when the worker sends no more events.
+    pub(crate) fn new(context: &Arc<Context<E>>, tasks: &Tasks) -> Arc<Self> {
+        let orders = Arc::new(Self {
+            shared: Shared::new(Arc::clone(context)),
+            unanswered: Mutex::default(),
+            pushes: Semaphore::new(RUNNING_MAX),
+            fetches: Semaphore::new(RUNNING_MAX),
+            answers: Semaphore::new(ANSWERS_MAX),
+            tasks: tasks.clone(),
+        });
+        let expiring = Arc::clone(&orders);
+        orders.spawn(async move { expire::run(&expiring.shared).await });
+        orders
+    }
+
+    /// Starts on an order, unless it is being worked on. Never waits.
+    pub(crate) fn start(self: &Arc<Self>, order: Order) {
+        let mut unanswered = self.unanswered();
+        if unanswered.len() == ORDERS_MAX || unanswered.contains(&order) {
+            return;
+        }
+        unanswered.push(order.clone());
+        // Here, so that an `evict` behind this order sees it.
+        let in_use = self.shared.context.host_disk.hold(match &order {
+            Order::Push(Push { snapshot, .. }) | Order::Fetch(Fetch { snapshot, .. }) => vec![snapshot.clone()],
+            Order::Resolve { .. } => Vec::new(),
+        });
+        let this = Arc::clone(self);
+        self.spawn(async move {
+            let event = Box::pin(this.execute(&order)).await;
+            drop(in_use);
+            let _permit = this.answers.acquire().await;
+            // Before the answer, to which the coordinator may reply with the same order.
+            this.unanswered().retain(|other| *other != order);
+            let _ = this.shared.context.reporter.send(event).await.await;
+        });
+    }
+
+    async fn execute(&self, order: &Order) -> Event {
+        let (snapshot, permits, direction) = match order {
+            Order::Push(push) => (&push.snapshot, &self.pushes, "push"),
+            Order::Fetch(fetch) => (&fetch.snapshot, &self.fetches, "fetch"),
+            Order::Resolve { run, reference, pull } => {
+                let image = resolve(&self.shared.context, reference, *pull).await;
+                return Event::Resolved { run: *run, reference: reference.clone(), image };
+            }
+        };
+        let _permit = permits.acquire().await;
+        let (began, mut progress) = (Instant::now(), Progress::default());
+        // The name comes from outside: no other image of the host is read or replaced.
+        let is_ours = snapshot.as_str().starts_with("longshore/");
+        let end = match order {
+            Order::Push(order) if is_ours => push::push(&self.shared, order, &mut progress).await,
+            Order::Fetch(order) if is_ours => fetch::fetch(&self.shared, order, &mut progress).await,
+            Order::Push(_) => foreign(snapshot, TransferFault::CannotPush),
+            _ => foreign(snapshot, TransferFault::CannotFetch),
+        };
+        let (Progress { bytes, retried, .. }, took_ms) = (progress, since_ms(began));
+        let result = if let TransferEnd::Failed { reason, .. } = &end {
+            tracing::warn!(%snapshot, direction, reason, "a transfer failed");
+            self.shared.forget_credentials().await;
+            "failed"
+        } else {
+            tracing::info!(%snapshot, direction, bytes, took_ms, "transferred");
+            metrics::histogram!(TRANSFER_SECONDS, "direction" => direction).record(began.elapsed());
+            "ok"
+        };
+        metrics::counter!(TRANSFERS, "direction" => direction, "result" => result).increment(1);
+        metrics::counter!(TRANSFER_BYTES, "direction" => direction).increment(bytes);
+        Event::Transfer(Transfer { snapshot: snapshot.clone(), end, bytes, took_ms, retried })
+    }
+
+    fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(self.shared.context.shutdown.flushing.clone().run_until_cancelled_owned(work));
+    }
+
+    fn unanswered(&self) -> MutexGuard<'_, Vec<Order>> {
+        self.unanswered.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn foreign(snapshot: &SnapshotId, fault: TransferFault) -> TransferEnd {
+    TransferEnd::Failed { fault, reason: format!("{snapshot} is not the name of a snapshot") }
+}
+
+/// P24: what a name stands for on this Engine.
+async fn resolve<E: Engine>(context: &Context<E>, reference: &str, pull: bool) -> Option<ImageHash> {
+    let found = if pull {
+        context.retrying("ensure_image", || context.engine.ensure_image(reference)).await.map(Some)
+    } else {
+        context.find_image(reference).await
+    };
+    Some(found.inspect_err(|error| tracing::info!(reference, %error, "cannot resolve an image")).ok()??.hash)
+}

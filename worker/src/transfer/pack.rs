@@ -1,0 +1,153 @@
+//! Compresses a layer into a temporary file, in one pass: its name is its hash, which an upload needs in advance.
+//!
+//! The result is one ordinary gzip member. Its chunks are compressed independently, so several threads share the work,
+//! and equal layers give equal blobs on every host.
+
+use std::io::{self, Read as _, Write as _};
+use std::path::Path;
+
+use flate2::write::DeflateEncoder;
+use flate2::{Compression, Crc};
+use futures_util::future::join_all;
+use longshore_protocol::BlobHash;
+use longshore_protocol::process::blocking;
+use sha2::{Digest as _, Sha256};
+
+use super::manifest::{Annotations, Descriptor, LAYER_TYPE};
+use super::progress::TransferError;
+use crate::engine::layers::{Digest, LayerReader};
+use crate::scratch::{CHUNK_BYTES, Section};
+
+/// How many chunks are compressed at once. Four threads keep up with the one that reads and hashes.
+const CHUNKS: usize = 4;
+
+/// A chunk is compressed only if samples of it shrink by a tenth. Archives and media do not, and storing them is many
+/// times faster.
+const SAMPLE_BYTES: usize = 2048;
+const SAMPLE_EVERY: usize = CHUNK_BYTES / 4;
+
+/// RFC 1952: deflate, no name, no time, unknown system.
+const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255];
+
+/// RFC 1951: the last block, stored and empty.
+const LAST_BLOCK: [u8; 5] = [1, 0, 0, 0xff, 0xff];
+
+/// Fails with [`TransferError::Damaged`] unless the tar has this diff id.
+pub(super) async fn pack(
+    tar: LayerReader,
+    diff_id: &Digest,
+    dir: &Path,
+) -> Result<(Descriptor, Section), TransferError> {
+    let damaged = |reason: String| TransferError::Damaged(format!("layer {diff_id} is damaged: {reason}"));
+    let dir = dir.to_owned();
+    let file = blocking(move || Section::temporary(&dir)).await.map_err(TransferError::Disk)?;
+    let mut input = Input { tar, sha256: Sha256::new(), crc: Crc::new(), bytes: 0 };
+    let mut output = Output { file, sha256: Sha256::new(), blake3: blake3::Hasher::new().into() };
+    let (mut plain, mut packed) = (Vec::<Vec<u8>>::new(), vec![HEADER.to_vec()]);
+    loop {
+        // Three stages at once, each on what the one before it gave in the last round.
+        let reading = blocking(move || input.read());
+        let packing = join_all(plain.into_iter().map(|chunk| blocking(move || blocks(&chunk))));
+        let (read, blocks, written) = tokio::join!(reading, packing, blocking(move || output.write(&packed)));
+        (input, plain) = read.map_err(|error| damaged(error.to_string()))?;
+        (output, packed) = (written.map_err(TransferError::Disk)?, blocks);
+        if plain.is_empty() {
+            break;
+        }
+    }
+    let found = Digest::finish(input.sha256);
+    if found != *diff_id {
+        return Err(damaged(format!("its bytes have the digest {found}")));
+    }
+    packed.push([&LAST_BLOCK[..], &input.crc.sum().to_le_bytes(), &input.bytes.to_le_bytes()[..4]].concat());
+    let Output { file, sha256, blake3 } = blocking(move || output.write(&packed)).await.map_err(TransferError::Disk)?;
+    let annotations = Annotations { blake3: BlobHash::finish(&blake3), unpacked: input.bytes };
+    let (digest, size) = (Digest::finish(sha256), file.len());
+    Ok((Descriptor { media_type: LAYER_TYPE.to_owned(), digest, size, annotations }, file))
+}
+
+struct Input {
+    tar: LayerReader,
+    sha256: Sha256,
+    crc: Crc,
+    bytes: u64,
+}
+
+impl Input {
+    /// The next chunks; none at the end.
+    fn read(mut self) -> io::Result<(Self, Vec<Vec<u8>>)> {
+        let mut chunks = Vec::new();
+        while chunks.len() < CHUNKS {
+            let mut chunk = Vec::with_capacity(CHUNK_BYTES);
+            if self.tar.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut chunk)? == 0 {
+                break;
+            }
+            self.sha256.update(&chunk);
+            self.crc.update(&chunk);
+            self.bytes += chunk.len() as u64;
+            chunks.push(chunk);
+        }
+        Ok((self, chunks))
+    }
+}
+
+struct Output {
+    file: Section,
+    sha256: Sha256,
+    blake3: Box<blake3::Hasher>,
+}
+
+impl Output {
+    fn write(mut self, chunks: &[Vec<u8>]) -> io::Result<Self> {
+        for chunk in chunks {
+            self.sha256.update(chunk);
+            self.blake3.update(chunk);
+            self.file.append(chunk)?;
+        }
+        Ok(self)
+    }
+}
+
+/// Deflate blocks that end on a byte, none of them marked as the last.
+fn blocks(chunk: &[u8]) -> Vec<u8> {
+    let samples = chunk.chunks(SAMPLE_EVERY).filter_map(|part| part[part.len() / 2..].get(..SAMPLE_BYTES));
+    let sample = samples.collect::<Vec<_>>().concat();
+    if !sample.is_empty() && deflate(&sample).len() * 10 < sample.len() * 9 {
+        return deflate(chunk);
+    }
+    let parts = chunk.chunks(u16::MAX.into());
+    let mut stored = Vec::with_capacity(chunk.len() + parts.len() * LAST_BLOCK.len());
+    for part in parts {
+        let [low, high, ..] = part.len().to_le_bytes();
+        stored.extend_from_slice(&[0, low, high, !low, !high]);
+        stored.extend_from_slice(part);
+    }
+    stored
+}
+
+fn deflate(bytes: &[u8]) -> Vec<u8> {
+    let mut encoder = DeflateEncoder::new(Vec::with_capacity(bytes.len()), Compression::fast());
+    encoder.write_all(bytes).and_then(|()| encoder.flush_finish()).expect("writing to memory cannot fail")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn any_mix_of_text_and_noise_is_one_gzip_member() {
+        let mut noise = vec![0; 5 * CHUNK_BYTES / 2];
+        blake3::Hasher::new().finalize_xof().fill(&mut noise);
+        let mixed = [&noise[..], &b"some text ".repeat(CHUNK_BYTES / 2), &noise].concat();
+        for (len, size_max) in [(0, 30), (1, 30), (CHUNK_BYTES, CHUNK_BYTES + 200), (mixed.len(), 6 * CHUNK_BYTES)] {
+            let (tar, dir) = (&mixed[..len], tempfile::tempdir().unwrap());
+            let (blob, file) =
+                pack(Box::new(io::Cursor::new(tar.to_vec())), &Digest::of(tar), dir.path()).await.unwrap();
+            assert!(blob.size <= size_max as u64, "{len}: {blob:?}");
+            assert_eq!(dir.path().read_dir().unwrap().count(), 0, "a kill would leave nothing");
+            let mut unpacked = Vec::new();
+            flate2::read::GzDecoder::new(file).read_to_end(&mut unpacked).unwrap();
+            assert_eq!(Digest::of(&unpacked), Digest::of(tar));
+        }
+    }
+}

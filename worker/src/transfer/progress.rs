@@ -1,0 +1,78 @@
+//! What goes wrong in a transfer, and what is retried.
+
+use std::io;
+use std::time::Duration;
+
+use longshore_protocol::transfer::TransferFault;
+
+use crate::engine::{EngineError, ErrorClass};
+use crate::metrics::TRANSFER_RETRIES;
+use crate::remote::RemoteError;
+
+/// 0.2 + 0.4 + 0.8 + 1.6 s without progress. After that the coordinator knows better: it has other hosts.
+const RETRIES_MAX: u32 = 4;
+const WAIT_FIRST: Duration = Duration::from_millis(200);
+
+/// A server that asks for a longer wait is not asked again.
+const WAIT_MAX: Duration = Duration::from_mins(1);
+
+/// Enough for people, and keeps the event small.
+const LISTED_MAX: usize = 16;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum TransferError {
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    #[error(transparent)]
+    Remote(#[from] RemoteError),
+    #[error("the worker's disk: {0}")]
+    Disk(io::Error),
+    /// A layer or blob is not what its name says.
+    #[error("{0}")]
+    Damaged(String),
+    /// The coordinator must act.
+    #[error("{1}")]
+    Fault(TransferFault, String),
+}
+
+/// What one transfer has done so far.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    /// Before compression.
+    pub(super) bytes: u64,
+    pub(super) retried: Vec<String>,
+    /// Since the last layer was moved.
+    failures: u32,
+}
+
+impl Progress {
+    pub(super) fn moved(&mut self, bytes: u64) {
+        self.bytes += bytes;
+        self.failures = 0;
+    }
+
+    /// Waits until the next try, or returns the error if there is to be none.
+    pub(super) async fn retry(&mut self, error: TransferError) -> Result<(), TransferError> {
+        let asked = match &error {
+            TransferError::Remote(RemoteError::Transient { wait, .. }) => *wait,
+            TransferError::Engine(error) if error.class() == ErrorClass::Retry => Duration::ZERO,
+            _ => return Err(error),
+        };
+        if self.failures == RETRIES_MAX || asked > WAIT_MAX {
+            return Err(error);
+        }
+        self.note(&error);
+        tokio::time::sleep(asked.max(WAIT_FIRST * (1 << self.failures))).await;
+        self.failures += 1;
+        Ok(())
+    }
+
+    /// Lists an error after which the transfer goes on.
+    pub(super) fn note(&mut self, error: &TransferError) {
+        tracing::info!(%error, "a part of a transfer failed and is retried");
+        metrics::counter!(TRANSFER_RETRIES).increment(1);
+        if self.retried.len() < LISTED_MAX {
+            self.retried.push(error.to_string());
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! What the transfers of a worker share, so that nothing is done twice.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use indexmap::IndexMap;
+use longshore_protocol::SnapshotId;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use super::manifest::Descriptor;
+use crate::engine::Engine;
+use crate::engine::layers::Digest;
+use crate::locks::Locks;
+use crate::remote::RemoteError;
+use crate::remote::registry::{Address, Registry};
+use crate::state::context::Context;
+
+/// About 2 MB. A forgotten layer is packed again, but not uploaded again.
+const PACKED_MAX: usize = 4096;
+
+/// How long a client keeps its connections and its token. Then credentials and authorities are read anew.
+const CLIENT_FOR: Duration = Duration::from_mins(1);
+
+pub(super) struct Shared<E> {
+    pub(super) context: Arc<Context<E>>,
+    /// Where this worker pushes; `None`: to the blob store.
+    pub(super) address: Option<Address>,
+    /// By diff id.
+    pub(super) pushing: Locks<Digest>,
+    /// By chain id.
+    pub(super) fetching: Locks<Digest>,
+    /// The manifests of ephemeral snapshots that this incarnation has put into the registry.
+    pub(super) manifests: Mutex<BTreeMap<SnapshotId, Digest>>,
+    /// The blobs of the layers that were pushed or fetched, by diff id, oldest first.
+    packed: Mutex<IndexMap<Digest, Descriptor>>,
+    client: Mutex<Option<(Instant, Arc<Registry>)>>,
+}
+
+impl<E: Engine> Shared<E> {
+    pub(super) fn new(context: Arc<Context<E>>) -> Self {
+        let parse = |text| Address::parse(text).expect("INVARIANT: checked when the worker was opened");
+        let address = context.config.registry.as_deref().map(parse);
+        Self {
+            context,
+            address,
+            pushing: Locks::default(),
+            fetching: Locks::default(),
+            manifests: Mutex::default(),
+            packed: Mutex::default(),
+            client: Mutex::default(),
+        }
+    }
+
+    pub(super) async fn blob_of(&self, layer: &Digest) -> Option<Descriptor> {
+        self.packed.lock().await.get(layer).cloned()
+    }
+
+    pub(super) async fn remember(&self, layer: &Digest, blob: &Descriptor) {
+        let mut packed = self.packed.lock().await;
+        packed.insert(layer.clone(), blob.clone());
+        if packed.len() > PACKED_MAX {
+            packed.shift_remove_index(0);
+        }
+    }
+
+    pub(super) async fn registry(&self, address: &Address) -> Result<Arc<Registry>, RemoteError> {
+        let mut client = self.client.lock().await;
+        if let Some((made, registry)) = &*client
+            && registry.address == *address
+            && made.elapsed() < CLIENT_FOR
+        {
+            return Ok(Arc::clone(registry));
+        }
+        let access = self.context.engine.registry_access(&address.host).await;
+        let registry = Arc::new(Registry::new(address.clone(), access).await?);
+        *client = Some((Instant::now(), Arc::clone(&registry)));
+        Ok(registry)
+    }
+
+    /// After a failed transfer, so that a `docker login` counts at once.
+    pub(super) async fn forget_credentials(&self) {
+        *self.client.lock().await = None;
+    }
+}

@@ -1,0 +1,68 @@
+//! Checks and decompresses a layer while it is downloaded. The Engine could decompress it too, but only after the
+//! download.
+
+use bytes::{Buf as _, Bytes};
+use flate2::{Decompress, DecompressError, FlushDecompress};
+use futures_util::TryStreamExt as _;
+use longshore_protocol::BlobHash;
+use longshore_protocol::process::blocking;
+use tokio::sync::mpsc;
+
+use super::manifest::Descriptor;
+use super::progress::TransferError;
+use crate::engine::layers::LayerPiece;
+use crate::remote::Download;
+use crate::scratch::CHUNK_BYTES;
+
+/// Deflate's largest window.
+const WINDOW_BITS: u8 = 15;
+
+/// Sends a layer to a load. A load that has stopped reading reports why by itself.
+pub(super) async fn unpack(
+    mut download: Download,
+    blob: &Descriptor,
+    load: &mpsc::Sender<LayerPiece>,
+) -> Result<(), TransferError> {
+    let damaged = |reason: &str| TransferError::Damaged(format!("blob {} is damaged: {reason}", blob.digest));
+    let _ = load.send(LayerPiece::Begin(blob.annotations.unpacked)).await;
+    let gzip = Decompress::new_gzip(WINDOW_BITS);
+    let mut state = Box::new(Unpacker { gzip, blake3: blake3::Hasher::new(), input: Bytes::new() });
+    while let Some(piece) = download.try_next().await? {
+        state.input = piece;
+        while !state.input.is_empty() {
+            let before = state.input.len();
+            let output;
+            (output, state) = blocking(move || (state.next(), state)).await;
+            let output = output.map_err(|error| damaged(&error.to_string()))?;
+            let past_end = output.is_empty() && state.input.len() == before;
+            if past_end || state.gzip.total_in() > blob.size || state.gzip.total_out() > blob.annotations.unpacked {
+                return Err(damaged("it is too long"));
+            }
+            let _ = load.send(LayerPiece::Data(output.into())).await;
+        }
+    }
+    if BlobHash::finish(&state.blake3) != blob.annotations.blake3 || state.gzip.total_out() != blob.annotations.unpacked
+    {
+        return Err(damaged("its bytes have another hash or size"));
+    }
+    Ok(())
+}
+
+struct Unpacker {
+    gzip: Decompress,
+    blake3: blake3::Hasher,
+    input: Bytes,
+}
+
+impl Unpacker {
+    /// At most one chunk, however well the input was compressed. Gzip's trailer is consumed only after all output.
+    fn next(&mut self) -> Result<Vec<u8>, DecompressError> {
+        let mut output = Vec::with_capacity(self.input.len().saturating_mul(4).clamp(CHUNK_BYTES / 16, CHUNK_BYTES));
+        let before = self.gzip.total_in();
+        self.gzip.decompress_vec(&self.input, &mut output, FlushDecompress::None)?;
+        let consumed = usize::try_from(self.gzip.total_in() - before).expect("no more than the input");
+        self.blake3.update(&self.input[..consumed]);
+        self.input.advance(consumed);
+        Ok(output)
+    }
+}
