@@ -114,6 +114,16 @@ pub struct SourceDir {
     /// The packed directory. `None` until the submitter has uploaded it.
     #[serde(default)]
     pub blob: Option<Blob>,
+    /// The hash of its files without their times, which differ in every checkout. Only in pipelines with cached steps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub content: Option<BlobHash>,
+}
+
+impl SourceDir {
+    /// What stands for it in a cache key; `None` until it is packed.
+    pub fn content_hash(&self) -> Option<&BlobHash> {
+        self.content.as_ref().or(self.blob.as_ref().map(|(hash, _)| hash))
+    }
 }
 
 /// A blob: its hash and its size in bytes.

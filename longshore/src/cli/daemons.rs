@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use longshore_coordinator::pipeline::{duration_ms, size_bytes};
 use longshore_protocol::PoolName;
-use longshore_worker::config::{DRAIN, ORPHAN, PARKED_FOR};
+use longshore_worker::config::{DISK_HIGH, DRAIN, ORPHAN, PARKED_FOR};
 
 /// With more containers a host reaches the kernel's limits on networks and processes first.
 pub(super) const SLOTS_MAX: i64 = 1_000;
@@ -186,7 +186,7 @@ pub(crate) struct WorkerArgs {
     pub(crate) registry: Option<String>,
 
     /// Above this use of the Engine's disk, remove the snapshots that were used least recently
-    #[arg(long, env = "LONGSHORE_DISK_HIGH", value_name = "PERCENT", default_value_t = 90, value_parser = clap::value_parser!(u8).range(1..=100))]
+    #[arg(long, env = "LONGSHORE_DISK_HIGH", value_name = "PERCENT", default_value_t = DISK_HIGH, value_parser = clap::value_parser!(u8).range(1..=100))]
     pub(crate) disk_high: u8,
 
     /// Stop removing snapshots below this use [default: 10 less than --disk-high]

@@ -141,6 +141,7 @@ mod tests {
             phases: None,
             usage,
             log_closed: true,
+            origin: None,
         }
     }
 
@@ -179,6 +180,7 @@ mod tests {
             cancelling: false,
             steps: 1,
             steps_settled: 1,
+            detached: false,
         };
         let page = page(&RunView { summary, steps: vec![build] }, false, Style::PLAIN);
         let expected = "

@@ -101,7 +101,9 @@ async fn when_ready(mut ready: watch::Receiver<bool>, details: String) -> String
 /// The error's text says what to do.
 fn worker_failure(error: &WorkerError) -> Failure {
     match error {
-        WorkerError::NoSlots | WorkerError::Listen { .. } => Failure::input(error.to_string()),
+        WorkerError::NoSlots | WorkerError::Registry { .. } | WorkerError::Listen { .. } => {
+            Failure::input(error.to_string())
+        }
         _ => Failure::infra(error.to_string()),
     }
 }

@@ -39,6 +39,7 @@ fn attempt(n: u32, outcome: Option<Outcome>, stdout: u64) -> AttemptView {
         phases: None,
         usage: None,
         log_closed: false,
+        origin: None,
     }
 }
 
@@ -60,6 +61,7 @@ fn run_view(steps: Vec<StepView>) -> RunView {
         cancelling: false,
         steps: u32::try_from(steps.len()).unwrap(),
         steps_settled: 0,
+        detached: false,
     };
     RunView { summary, steps }
 }

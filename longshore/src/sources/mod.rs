@@ -2,6 +2,7 @@
 //! coordinator does not have them. [`ignore_file`] says what stays out.
 
 mod cache_files;
+mod content;
 mod error;
 mod ignore_file;
 mod pack;
@@ -11,7 +12,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use longshore_coordinator::pipeline::Pipeline;
+use longshore_coordinator::pipeline::{Pipeline, PlannedStep};
 
 pub(crate) use self::error::SourceError;
 pub(crate) use self::pack::Packed;
@@ -30,13 +31,20 @@ impl Sources {
     pub(crate) fn pack(pipeline: &mut Pipeline, base: &Path) -> Result<Self, SourceError> {
         cache_files::hash_all(pipeline, base)?;
         let mut packed: BTreeMap<PathBuf, Packed> = BTreeMap::new();
+        let (is_cached, mut contents) = (pipeline.steps.iter().any(PlannedStep::is_cached), BTreeMap::new());
         for source in pipeline.steps.iter_mut().flat_map(|step| &mut step.sources) {
             let path = real_path(&base.join(&source.path))?;
             if !packed.contains_key(&path) {
-                packed.insert(path.clone(), pack::pack(&path)?);
+                let pack = pack::pack(&path)?;
+                if is_cached {
+                    let unreadable = |error| SourceError::Write { dir: std::env::temp_dir(), error };
+                    contents.insert(path.clone(), content::hash(&pack.file).map_err(unreadable)?);
+                }
+                packed.insert(path.clone(), pack);
             }
             let found = &packed[&path];
             source.blob = Some((found.hash.clone(), found.bytes));
+            source.content = contents.get(&path).cloned();
         }
         Ok(Self { packed })
     }
