@@ -385,7 +385,7 @@ fn a_second_run_hits_the_cache() {
     assert!(first.contains("slow | built") && !first.contains("cached"), "{first}");
     let second = stdout(&finish(sandbox.with_docker(&["run", "p.yaml"])));
     assert!(second.contains("✓ slow  cached") && second.contains("use | result"), "{second}");
-    assert!(!second.contains("slow | built"), "{second}");
+    assert!(second.contains("slow | built"), "a hit has the log: {second}");
     remove_cached_snapshots(&sandbox);
 }
 

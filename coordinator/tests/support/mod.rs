@@ -216,7 +216,7 @@ impl Fleet {
         let (worker, pool): (WorkerId, PoolName) = (id.parse().unwrap(), PoolName::default());
         broker.declare(&topology.of_worker(&worker, &pool)).await.unwrap();
         let (version, host, engine) = ("0".to_owned(), "host".to_owned(), EngineId::from(format!("engine-{id}")));
-        let event = Event::Hello(Hello { engine, pool, slots, version, host, records: vec![] });
+        let event = Event::Hello(Hello { engine, pool, slots, version, host, records: vec![], transfers: false });
         let incarnation = Incarnation { start: 1, nonce: 7 };
         let body = wire::encode(&EventMessage { worker, incarnation, number: 1, event });
         broker.publish(vec![Outgoing::new(topology.events(SHARD).address(), body)]).await.unwrap();
@@ -322,7 +322,17 @@ impl<B: Broker> ScriptedWorker<B> {
         let mut worker = Self { broker, topology, id, incarnation, number: 0, pool, own, control, unread };
         let engine = EngineId::from(format!("engine-{}", worker.id));
         let (version, host) = ("0".to_owned(), "host".to_owned());
-        worker.event(Event::Hello(Hello { engine, pool: pool_name, slots: 4, version, host, records: vec![] })).await;
+        worker
+            .event(Event::Hello(Hello {
+                engine,
+                pool: pool_name,
+                slots: 4,
+                version,
+                host,
+                records: vec![],
+                transfers: false,
+            }))
+            .await;
         worker
     }
 

@@ -3,12 +3,14 @@
 //! * [`leading`]: one process leads, by the store's own clock, and nobody else writes (P21);
 //! * [`writing`]: a batch is saved whole or not at all, and survives a crash (P3);
 //! * [`recovering`]: what a new leader reads;
-//! * [`reading`]: what the API reads about runs; [`logs`]: about logs.
+//! * [`reading`]: what the API reads about runs; [`logs`]: about logs;
+//! * [`keeping`]: cache records, pins, and the deletion of runs.
 //!
 //! [`store_contract!`](crate::store_contract) makes a test of each rule.
 
 #![allow(clippy::unwrap_used)] // a panic is how a test fails
 
+pub mod keeping;
 pub mod leading;
 pub mod logs;
 pub mod reading;
@@ -69,6 +71,9 @@ macro_rules! store_contract {
             logs::p14_log_rows_of_a_run_are_returned_in_storage_order,
             logs::p14_a_sealed_chunk_replaces_its_rows,
             logs::a_log_row_is_found_by_its_line_number,
+            keeping::p25_a_key_leads_to_its_newest_record,
+            keeping::p27_a_pin_stays_until_it_is_removed,
+            keeping::p27_a_deleted_run_leaves_nothing_and_others_stay_whole,
         );
     };
     (@each $database:expr; $($module:ident::$rule:ident),+ $(,)?) => {

@@ -62,6 +62,7 @@ pub fn summary(run: RunId, submitted_at_ms: u64) -> RunSummary {
         cancelling: false,
         steps: 1,
         steps_settled: 0,
+        detached: false,
     }
 }
 

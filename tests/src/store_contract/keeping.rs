@@ -1,0 +1,91 @@
+//! Cache records (P25), pins, and the deletion of runs (P27).
+
+use longshore_coordinator::core::journal::{CacheKey, CacheRecord, Origin, SharedResult};
+use longshore_coordinator::core::view::StepPhase;
+use longshore_coordinator::store::batch::{Batch, ChunkRow};
+use longshore_protocol::event::AttemptResult;
+use longshore_protocol::output::Offsets;
+use longshore_protocol::transfer::Location;
+use longshore_protocol::{Outcome, RunId};
+
+use super::TestDatabase;
+use super::rows::{claim, log_end, log_row, new_log, run_row, settled, step_row};
+
+fn key(number: u64) -> CacheKey {
+    serde_json::from_value(number.to_string().into()).unwrap()
+}
+
+fn record(number: u64, run: RunId) -> CacheRecord {
+    let shared =
+        SharedResult { result: AttemptResult::bare(Outcome::Passed), engine: "e".into(), worker: "w".parse().unwrap() };
+    CacheRecord {
+        key: key(number),
+        origin: Origin { run, step: "s".into(), at_ms: 1 },
+        made_at_ms: 2,
+        shared,
+        log: claim(run),
+        pushed: None,
+    }
+}
+
+fn records(records: impl IntoIterator<Item = CacheRecord>) -> Batch {
+    Batch { cache: records.into_iter().map(|record| (record.key.clone(), record)).collect(), ..Batch::default() }
+}
+
+/// P25, with more keys than one statement takes.
+pub async fn p25_a_key_leads_to_its_newest_record(database: &impl TestDatabase) {
+    let (store, run) = (database.open().await, RunId::new());
+    let epoch = store.take_epoch("t").await.unwrap().unwrap();
+    store.commit(epoch, &records((0..600).map(|number| record(number, run)))).await.unwrap();
+    let newer =
+        [CacheRecord { pushed: Some(Location::Registry { reference: "r".to_owned() }), ..record(7, RunId::new()) }];
+    store.commit(epoch, &records(newer.clone())).await.unwrap();
+    assert_eq!(store.cache_records(&[key(7), key(600)]).await.unwrap(), newer);
+    assert_eq!(store.pushed_records().await.unwrap(), newer);
+    assert_eq!(store.cache_records(&(0..700).map(key).collect::<Vec<_>>()).await.unwrap().len(), 600);
+}
+
+/// P27.
+pub async fn p27_a_pin_stays_until_it_is_removed(database: &impl TestDatabase) {
+    let (store, run) = (database.open().await, RunId::new());
+    let epoch = store.take_epoch("t").await.unwrap().unwrap();
+    for pinned in [true, true, false, false] {
+        store.commit(epoch, &Batch { pins: [(run, pinned)].into(), ..Batch::default() }).await.unwrap();
+        assert_eq!(store.pinned().await.unwrap(), Vec::from_iter(pinned.then_some(run)));
+    }
+}
+
+/// P27.
+pub async fn p27_a_deleted_run_leaves_nothing_and_others_stay_whole(database: &impl TestDatabase) {
+    let (store, gone, stays) = (database.open().await, RunId::new(), RunId::new());
+    let epoch = store.take_epoch("t").await.unwrap().unwrap();
+    for (number, run) in [(10, gone), (20, stays)] {
+        let log = claim(run);
+        let batch = Batch {
+            entries: vec![settled(number, run)],
+            runs: vec![run_row(number, run, true)],
+            steps: vec![step_row(number + 1, run, 0, StepPhase::Settled)],
+            logs: vec![new_log(&log)],
+            log_rows: vec![log_row(number + 2, &log, 1, 0, "line\n")],
+            log_ends: vec![log_end(&log, 5_000, 1, false)],
+            chunks: vec![ChunkRow { claim: log, first_line: 1, lines: 1, before: Offsets::default(), bytes: 5_000 }],
+            ..records([record(number, run)])
+        };
+        store.commit(epoch, &batch).await.unwrap();
+    }
+    store.commit(epoch, &Batch { deleted: vec![gone], ..Batch::default() }).await.unwrap();
+
+    for (run, exists) in [(gone, false), (stays, true)] {
+        let log = claim(run);
+        let found = [
+            store.run(run).await.unwrap().is_some(),
+            !store.entries_of(run).await.unwrap().is_empty(),
+            store.is_log_open(&log).await.unwrap(),
+            !store.chunks(log.execution, log.attempt).await.unwrap().is_empty(),
+        ];
+        assert_eq!(found, [exists; 4]);
+    }
+    assert_eq!(store.run_bytes(gone).await.unwrap(), 0);
+    assert!(store.run_bytes(stays).await.unwrap() > 5_000);
+    assert_eq!(store.cache_records(&[key(10), key(20)]).await.unwrap(), [record(20, stays)]);
+}
