@@ -5,8 +5,8 @@
 use longshore_protocol::RunId;
 
 use super::{Core, Decision};
-use crate::core::journal::{CacheChange, CacheKey, CacheRecord, Millis, Origin};
-use crate::core::state::{AttemptKey, Run};
+use crate::core::journal::{CacheChange, CacheKey, CacheRecord, Millis};
+use crate::core::state::AttemptKey;
 use crate::pipeline::SnapshotRule;
 
 /// A heartbeat that arrives so soon after a record was made may have been written before the commit.
@@ -67,7 +67,7 @@ impl Core {
         };
         let expired = planned.cache_ttl_ms.is_some_and(|ttl| record.made_at_ms.saturating_add(ttl) <= now);
         let waits = run.cancelled_by(index).is_none() && run.cache_key(index).as_ref() == Some(&record.key);
-        waits && has_files && !expired && is_newer_than_ancestors(run, id, index, &record.origin)
+        waits && has_files && !expired
     }
 
     /// Whether a live worker has listed a record's snapshot, or cannot have done so yet.
@@ -111,11 +111,4 @@ impl Core {
         };
         out.cache.push((cache_key, change));
     }
-}
-
-/// A cached ancestor that ran again, after its `ttl` for example, has other files than an older result started from.
-pub(super) fn is_newer_than_ancestors(run: &Run, id: RunId, step: usize, origin: &Origin) -> bool {
-    let mut ancestors = std::iter::successors(run.parent(step), |step| run.parent(*step));
-    let Some(cached) = ancestors.find(|step| run.planned(*step).cached.is_some()) else { return true };
-    run.steps[cached].attempts.last().is_none_or(|attempt| run.origin(id, cached, attempt).at_ms <= origin.at_ms)
 }

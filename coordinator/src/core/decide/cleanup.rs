@@ -3,17 +3,18 @@
 use std::collections::BTreeSet;
 
 use longshore_protocol::control::Control;
+use longshore_protocol::heartbeat::Heartbeat;
 use longshore_protocol::transfer::Location;
 use longshore_protocol::{BlobHash, EngineId, Fence, RunId, SnapshotId, WorkerId};
 
 use super::{Core, Decision};
-use crate::core::state::Worker;
+use crate::core::state::{AttemptKey, Worker};
 
 impl Core {
-    /// Notes that a step's files are in use, if other steps need them.
+    /// Notes that a step's files are in use, if it has children. A rebuild may need them after those have settled.
     pub(super) fn use_files(&mut self, id: RunId, step: usize) {
         let run = &self.state.runs[&id];
-        if let Some(files) = run.available_files(step).filter(|_| run.steps[step].files_needed_by > 0) {
+        if let Some(files) = run.available_files(step).filter(|_| run.graph.children[step] > 0) {
             self.fleet.transfers.add_user(files.name(), id, Some(step));
         }
     }
@@ -42,11 +43,12 @@ impl Core {
     }
 
     /// A host needs room: tells it which of its least recently used snapshots may go.
-    pub(super) fn evict(&self, worker: &WorkerId, evictable: &[SnapshotId], out: &mut Decision) {
+    pub(super) fn evict(&self, heartbeat: &Heartbeat, out: &mut Decision) {
+        let Heartbeat { worker, evictable, .. } = heartbeat;
         if evictable.is_empty() {
             return;
         }
-        let unreported = self.being_committed(&self.state.workers[worker].hello.engine);
+        let unreported = self.being_committed(heartbeat);
         // A worker of another fleet may share the Engine.
         let is_ours = |snapshot: &SnapshotId| snapshot.owner().is_none() || self.committer(snapshot).is_some();
         let may_go = |snapshot: &&SnapshotId| {
@@ -60,17 +62,19 @@ impl Core {
         }
     }
 
-    /// The names that unfinished attempts on an Engine may commit. Heartbeats overtake `finished`.
-    fn being_committed(&self, engine: &EngineId) -> Vec<SnapshotId> {
-        let mut names = Vec::new();
-        for owner in self.slots.beside(engine) {
-            for key in self.state.workers[owner].owned.keys() {
-                let (run, attempt) = (&self.state.runs[&key.run], key.attempt);
-                let fence = Fence { execution: run.steps[key.step].execution, attempt, owner: owner.clone() };
-                names.push(run.cached_name(key.step, attempt).unwrap_or_else(|| SnapshotId::ephemeral(&fence)));
-            }
-        }
-        names
+    /// The names that unfinished attempts on a worker's Engine may commit. Heartbeats overtake `finished`, and even
+    /// `accepted`.
+    fn being_committed(&self, heartbeat: &Heartbeat) -> Vec<SnapshotId> {
+        let beside = self.slots.beside(&self.state.workers[&heartbeat.worker].hello.engine);
+        let owned = beside.flat_map(|worker| self.state.workers[worker].owned.keys().map(move |key| (worker, *key)));
+        let listed =
+            heartbeat.attempts.iter().filter_map(|record| Some((&heartbeat.worker, self.state.key(&record.claim)?)));
+        let name = |(worker, AttemptKey { run, step, attempt }): (&WorkerId, AttemptKey)| {
+            let run = &self.state.runs[&run];
+            let fence = Fence { execution: run.steps[step].execution, attempt, owner: worker.clone() };
+            run.cached_name(step, attempt).unwrap_or_else(|| SnapshotId::ephemeral(&fence))
+        };
+        owned.chain(listed).map(name).collect()
     }
 
     /// The worker that an ephemeral snapshot is named after.

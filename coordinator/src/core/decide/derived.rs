@@ -88,7 +88,11 @@ impl Core {
                 self.shares.ended((*run, self.key(*run, execution, *attempt).step), at);
                 self.step_changed(*run, execution)
             }
-            Entry::SnapshotDropped { .. } | Entry::Released { .. } | Entry::Transferred { .. } => Shown::Nothing,
+            Entry::Transferred { worker, transfer, .. } => {
+                self.note_copy(worker, transfer);
+                Shown::Nothing
+            }
+            Entry::SnapshotDropped { .. } | Entry::Released { .. } => Shown::Nothing,
         }
     }
 

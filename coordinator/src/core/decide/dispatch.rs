@@ -86,10 +86,9 @@ impl Core {
 fn keep_of(run: &Run, index: usize) -> Keep {
     let of = run.original(index);
     let planned = run.planned(index);
-    // P25: the record of a test, or of a row of an evaluation, needs no files.
-    let only_result = run.graph.children[of] == 0 && !planned.has_cache_key && run.cache_key(index).is_some();
+    let only_result = !run.caches_files(index) && run.cache_key(index).is_some(); // P25
     match (run.cached_name(index, run.steps[index].last().next()), planned.snapshot) {
-        (Some(_), SnapshotRule::Auto) if only_result => Keep::Nothing,
+        (Some(_), _) if only_result => Keep::Nothing,
         (Some(id), _) => Keep::Cached { id },
         (None, SnapshotRule::Always) => Keep::Always,
         (None, SnapshotRule::Auto) => match run.steps[of].children {

@@ -160,6 +160,14 @@ impl Core {
         }
     }
 
+    /// Decides again where the steps of a lane can run.
+    pub(super) fn place_again(&mut self, lane: &Lane) {
+        for (run, step) in self.ready.steps_in(lane) {
+            self.leave_lane(run, step);
+            self.changed.insert((run, step));
+        }
+    }
+
     pub(super) fn leave_group(&mut self, id: RunId, index: usize) {
         if let Some((name, group_member)) = group_member(&self.state.runs[&id], id, index)
             && !self.state.step(id, index).runs_detached()
@@ -188,12 +196,8 @@ impl Core {
             && (closes || now.as_ref().map(place) != Some((pool.clone(), engine.clone())))
         {
             // It left, moved or takes no steps: what waits for it is placed again.
-            for lane in [Lane::Worker(pool.clone(), id.clone()), Lane::Engine(pool, engine)] {
-                for (run, step) in self.ready.steps_in(&lane) {
-                    self.leave_lane(run, step);
-                    self.changed.insert((run, step));
-                }
-            }
+            self.place_again(&Lane::Worker(pool.clone(), id.clone()));
+            self.place_again(&Lane::Engine(pool, engine));
         }
         if let Some(WorkerSlots { pool, engine, .. }) = now {
             self.ready.mark_changed(Lane::Worker(pool.clone(), id.clone()));

@@ -7,10 +7,10 @@ use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{Attempt, Outcome, RunId};
 
-use super::cache::is_newer_than_ancestors;
 use super::{Core, Decision};
 use crate::core::journal::{CacheKey, End, Entry, LogGap, Millis, Origin, SharedResult};
 use crate::core::state::AttemptKey;
+use crate::pipeline::SnapshotRule;
 
 impl Core {
     /// Lets a ready step follow an equal one that is under way. Returns whether it does.
@@ -28,7 +28,10 @@ impl Core {
         // One that has passed leads until its log is whole and its record is made.
         let shared = self.shared_result(leader);
         let goes_on = attempt.end.is_none() && self.attempt_cancelled_by(leader).is_none();
-        if !((goes_on || shared.is_some()) && is_newer_than_ancestors(&self.state.runs[&id], id, index, &origin)) {
+        let run = &self.state.runs[&id];
+        let needs_files = run.steps[index].children > 0 || run.planned(index).snapshot == SnapshotRule::Always;
+        let lacks_files = needs_files && !self.state.runs[&leader.run].caches_files(leader.step);
+        if lacks_files || !(goes_on || shared.is_some()) {
             return false;
         }
         let follower = self.follow(id, index, origin, self.state.claim(leader), now, out);

@@ -6,6 +6,7 @@ use longshore_protocol::{Epoch, WorkerId};
 
 use super::{Core, Decision, Fenced, Sender, Start};
 use crate::core::journal::{End, Entry, Millis};
+use crate::core::schedule::Lane;
 use crate::core::state::Ownership;
 
 impl Core {
@@ -80,11 +81,13 @@ impl Core {
             self.remove_stale_copy(worker, &snapshot, out);
         }
         // P27
-        self.evict(worker, &heartbeat.evictable, out);
+        self.evict(heartbeat, out);
         if heartbeat.disk_full && heartbeat.last_event <= self.state.workers[worker].number {
             for key in self.fleet.queues.of_worker(worker) {
                 self.job_gone(key, &format!("the disk of worker {worker} is nearly full"), now, out);
             }
+            // Another host may have room by now to rebuild the files of its parked containers.
+            self.place_again(&Lane::Worker(heartbeat.pool.clone(), worker.clone()));
         }
     }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use longshore_protocol::control::Control;
-use longshore_protocol::{ImageHash, RunId, WorkerId};
+use longshore_protocol::{ImageHash, RunId, SnapshotId, WorkerId};
 
 use super::{Core, Decision};
 use crate::core::journal::{Entry, ImageName, Millis, ResolvedImage};
@@ -88,8 +88,9 @@ impl Core {
         let question = (run, ImageName { reference: reference.to_owned(), pool: hello.pool.clone() });
         let Some(resolving) = self.resolving.get_mut(&question) else { return };
         resolving.silent.remove(worker);
-        if found.is_none() {
-            self.ask_others(&question, out);
+        match &found {
+            Some(found) => self.fleet.transfers.found(&SnapshotId::of_image(found.image), &found.engine),
+            None => self.ask_others(&question, out),
         }
         if found.is_some() || self.resolving[&question].silent.is_empty() {
             self.end_question(&question);

@@ -73,7 +73,10 @@ impl Core {
         let base =
             Base::Image { reference: image.to_owned(), pinned: run.resolved_image(index).map(|found| found.image) };
         if let Some(start) = run.start_snapshot(index) {
-            return self.place_on_snapshot(pool, &start, None, base).unwrap_or(Placement::ImageLost);
+            // Without any worker, the first to return may be the one that has it.
+            let nowhere =
+                if self.slots.of_pool(pool).workers == 0 { Placement::Stranded } else { Placement::ImageLost };
+            return self.place_on_snapshot(pool, &start, None, base).unwrap_or(nowhere);
         }
         let Some(cached) = run.local_cache_name(index) else { return Placement::Pool(base) };
         let name = self.fleet.cached_name(&cached, image);

@@ -29,6 +29,8 @@ impl Core {
             self.files_not_found(key, now, out);
         } else if self.state.attempt(key).missed_its_image() {
             self.copy_not_found(key);
+        } else {
+            self.copy_committed(key);
         }
         self.end_followers(key, now, out);
         self.leave_leader(key, now, out);

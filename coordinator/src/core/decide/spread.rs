@@ -31,8 +31,8 @@ impl Core {
 
     pub(super) fn demand_key(&self, id: RunId, index: usize) -> Option<DemandKey> {
         let run = &self.state.runs[&id];
-        let snapshot = run.start_snapshot(index)?.id;
-        Some(Arc::new((run.planned(index).spec.pool.clone(), snapshot)))
+        let start = run.start_snapshot(index)?;
+        Some(Arc::new((run.planned(index).spec.pool.clone(), start.id, start.home.clone())))
     }
 
     /// Looks at the steps of one snapshot that still wait when the queues are full. `false` once nothing is left to do.
@@ -108,7 +108,7 @@ impl Core {
 
     /// The workers that should fetch a snapshot now, one for each Engine.
     fn receivers(&self, key: &DemandKey, start: &StartSnapshot, holders: &[WorkerId], now: Millis) -> Vec<WorkerId> {
-        let (pool, snapshot) = &**key;
+        let (pool, snapshot, _) = &**key;
         let (Some(demand), Some(copies)) = (self.demands.get(key), self.fleet.transfers.get(snapshot)) else {
             return Vec::new();
         };

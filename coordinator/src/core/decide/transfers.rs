@@ -29,8 +29,8 @@ impl Core {
         let engine = &self.state.workers[worker].hello.engine;
         let Some(copies) = self.fleet.transfers.get_mut(&transfer.snapshot) else { return };
         let (fault, reason) = match &transfer.end {
-            TransferEnd::Pushed { to } => return copies.pushed = Some(to.clone()),
-            TransferEnd::Fetched => return copies.arrived(worker, engine),
+            TransferEnd::Pushed { .. } => return,
+            TransferEnd::Fetched => return copies.arrived(engine),
             TransferEnd::Failed { fault, reason } => (*fault, reason),
         };
         match fault {
@@ -47,6 +47,16 @@ impl Core {
             TransferFault::CannotPush | TransferFault::CannotFetch => {}
         }
         copies.fail(worker, reason.clone(), self.fleet.tick);
+    }
+
+    /// Follows a journalled transfer. So a new leader knows the copies too, and need not rebuild what a lost host had.
+    pub(super) fn note_copy(&mut self, worker: &WorkerId, transfer: &Transfer) {
+        let Some(copies) = self.fleet.transfers.get_mut(&transfer.snapshot) else { return };
+        match &transfer.end {
+            TransferEnd::Pushed { to } => copies.pushed = Some(to.clone()),
+            TransferEnd::Fetched => copies.fetched.extend([worker.clone()]),
+            TransferEnd::Failed { .. } => {}
+        }
     }
 
     /// Each run that uses the snapshot gets an entry of its own.
@@ -86,6 +96,16 @@ impl Core {
             self.tell(&worker, order, out);
         }
         self.demands.mark_all_changed();
+    }
+
+    /// Files without a key are rebuilt under the name that was lost.
+    pub(super) fn copy_committed(&mut self, key: AttemptKey) {
+        let attempt = self.state.attempt(key);
+        if let (Some(snapshot), Some(owner)) =
+            (attempt.result().and_then(|result| result.snapshot.as_ref()), &attempt.owner)
+        {
+            self.fleet.transfers.found(snapshot, &self.state.workers[owner].hello.engine);
+        }
     }
 
     /// An attempt did not find its snapshot on its host. Returns whether there is another copy.

@@ -64,8 +64,7 @@ impl Copies {
         self.failed = Some((tick, reason));
     }
 
-    pub(crate) fn arrived(&mut self, worker: &WorkerId, engine: &EngineId) {
-        self.fetched.insert(worker.clone());
+    pub(crate) fn arrived(&mut self, engine: &EngineId) {
         // A host that loses each copy again must not keep steps waiting for ever.
         if !self.lost.remove(engine) {
             self.failures = 0;
@@ -112,6 +111,13 @@ impl Transfers {
 
     pub(crate) fn get_mut(&mut self, snapshot: &SnapshotId) -> Option<&mut Copies> {
         self.snapshots.get_mut(snapshot)
+    }
+
+    /// An Engine has pulled or committed a snapshot, whatever it lacked before.
+    pub(crate) fn found(&mut self, snapshot: &SnapshotId, engine: &EngineId) {
+        if let Some(copies) = self.snapshots.get_mut(snapshot) {
+            copies.lost.remove(engine);
+        }
     }
 
     pub(crate) fn pushed(&self) -> impl Iterator<Item = &Location> {

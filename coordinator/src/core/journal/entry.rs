@@ -205,7 +205,7 @@ pub enum Entry {
         #[serde(rename = "remake")]
         rebuild: ExecutionId,
     },
-    /// A push or a fetch of files that the run needs has ended (P23). It changes no state: `why` reads it.
+    /// A push or a fetch of files that the run needs has ended (P23). It changes no state: `why` and a new leader read it.
     Transferred {
         /// The run.
         run: RunId,

@@ -11,7 +11,9 @@ use crate::core::journal::Millis;
 /// steps have waited as long as the move takes.
 const FIRST_STEP_MS: Millis = 1000;
 
-pub(crate) type DemandKey = Arc<(PoolName, SnapshotId)>;
+/// With the Engine that had the snapshot first. Two runs may have found one image on different hosts, and all steps of a
+/// demand must be able to run in the same places.
+pub(crate) type DemandKey = Arc<(PoolName, SnapshotId, EngineId)>;
 
 #[derive(Debug, Default)]
 pub(crate) struct Demands {

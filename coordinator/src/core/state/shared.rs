@@ -8,6 +8,7 @@ use longshore_protocol::{Attempt, ExecutionId, RunId, SnapshotId};
 use super::check::{Checked, ensure};
 use super::{AttemptState, Run, Stage, State, Step};
 use crate::core::journal::{CacheKey, End, Millis, Origin, SharedResult};
+use crate::pipeline::SnapshotRule;
 
 /// Whom an attempt follows.
 #[derive(Clone, Debug, PartialEq)]
@@ -17,9 +18,29 @@ pub(crate) struct Follows {
 }
 
 impl Run {
-    /// The key of a cached step, once its image is resolved.
+    /// The key of a cached step that is ready, once its image is resolved.
+    ///
+    /// A cached ancestor that ran again, after its `ttl` for example, has other files under the same recipe. So the key
+    /// says which execution of the nearest one it continues.
     pub(crate) fn cache_key(&self, step: usize) -> Option<CacheKey> {
-        Some(CacheKey::new(self.planned(step).cached.as_deref()?, self.resolved_image(step)?.image))
+        let (recipe, image) = (self.planned(step).cached.as_deref()?, self.resolved_image(step)?.image);
+        let mut ancestors = std::iter::successors(self.parent(step), |step| self.parent(*step));
+        let Some(cached) = ancestors.find(|step| self.planned(*step).cached.is_some()) else {
+            return Some(CacheKey::new(recipe, image));
+        };
+        let ran = match &self.steps[cached].attempts.last()?.follows {
+            Some(follows) => ExecutionId::of_step(follows.origin.run, &follows.origin.step),
+            None => self.steps[cached].execution,
+        };
+        Some(CacheKey::new(&recipe.of_attempt(ran, Attempt(0)), image))
+    }
+
+    /// Whether a step with a key commits its files. The record of a test, or of a row of an evaluation, needs none.
+    pub(crate) fn caches_files(&self, step: usize) -> bool {
+        let planned = self.planned(step);
+        self.graph.children[self.original(step)] > 0
+            || planned.has_cache_key
+            || planned.snapshot == SnapshotRule::Always
     }
 
     /// The name under which a worker looks for a step's cached files by itself, because the step has no key.
