@@ -1,6 +1,8 @@
 //! Directories of the submitter that go into steps: [packed](pack) once, named by their hash, and uploaded if the
 //! coordinator does not have them. [`ignore_file`] says what stays out.
 
+mod cache_files;
+mod content;
 mod error;
 mod ignore_file;
 mod pack;
@@ -10,7 +12,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use longshore_coordinator::pipeline::Pipeline;
+use longshore_coordinator::pipeline::{Pipeline, PlannedStep};
 
 pub(crate) use self::error::SourceError;
 pub(crate) use self::pack::Packed;
@@ -27,14 +29,22 @@ impl Sources {
     /// Packs every source directory of the pipeline and fills in the blobs. Paths are relative to `base`. Blocks on the
     /// disk.
     pub(crate) fn pack(pipeline: &mut Pipeline, base: &Path) -> Result<Self, SourceError> {
+        cache_files::hash_all(pipeline, base)?;
         let mut packed: BTreeMap<PathBuf, Packed> = BTreeMap::new();
+        let (is_cached, mut contents) = (pipeline.steps.iter().any(PlannedStep::is_cached), BTreeMap::new());
         for source in pipeline.steps.iter_mut().flat_map(|step| &mut step.sources) {
             let path = real_path(&base.join(&source.path))?;
             if !packed.contains_key(&path) {
-                packed.insert(path.clone(), pack::pack(&path)?);
+                let pack = pack::pack(&path)?;
+                if is_cached {
+                    let unreadable = |error| SourceError::Write { dir: std::env::temp_dir(), error };
+                    contents.insert(path.clone(), content::hash(&pack.file).map_err(unreadable)?);
+                }
+                packed.insert(path.clone(), pack);
             }
             let found = &packed[&path];
             source.blob = Some((found.hash.clone(), found.bytes));
+            source.content = contents.get(&path).cloned();
         }
         Ok(Self { packed })
     }

@@ -5,13 +5,15 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use longshore_protocol::job::Resources;
+use longshore_worker::engine::layers::Login;
 use longshore_worker::engine::{ContainerName, EngineError};
 
-use crate::container::{Container, Image, Phase};
+use crate::container::{Container, Phase};
 use crate::engine::FakeEngine;
 use crate::faults::Gate;
 use crate::files::{Files, Node};
-use crate::state::{State, gone};
+use crate::image::Image;
+use crate::state::{Disk, State, gone};
 
 /// Makes the calls of one method wait until this is dropped.
 #[derive(Debug)]
@@ -76,6 +78,7 @@ impl FakeEngine {
         let faults = &mut self.lock().faults;
         faults.errors.clear();
         faults.unfit.clear();
+        faults.damaged_reads = 0;
     }
 
     /// From now on each call of this method takes this long, in tokio's time.
@@ -142,6 +145,22 @@ impl FakeEngine {
         self.lock().no_supervisors = Some(because.into());
     }
 
+    /// The next [`read_layers`](longshore_worker::engine::layers::Layers::read_layers) gives damaged layers.
+    pub fn damage_next_read(&self) {
+        self.lock().faults.damaged_reads += 1;
+    }
+
+    /// From now on the disk has `total` bytes. Of these, `used` are in use, and `per_snapshot` more for each snapshot.
+    /// Only the reported usage changes: no call fails because of it.
+    pub fn set_disk(&self, total: u64, used: u64, per_snapshot: u64) {
+        self.lock().disk = Disk { total, used, per_snapshot };
+    }
+
+    /// As `docker login`, for every registry.
+    pub fn log_in(&self, login: Login) {
+        self.lock().login = Some(login);
+    }
+
     /// How many images were pulled.
     pub fn pulls(&self) -> u64 {
         self.lock().pulls
@@ -171,13 +190,13 @@ impl FakeEngine {
     /// Adds an image with these files (path and content) and declared VOLUMEs. It need not be pulled.
     pub fn add_image(&self, reference: &str, files: &[(&str, &str)], volumes: &[&str]) {
         let mut state = self.lock();
-        let mut image = Image { files: State::root_files(), volumes: Vec::new() };
+        let mut all = State::root_files();
         for (path, content) in files {
             let path = Files::resolve("", path);
-            image.files.make_dirs(path.rsplit_once('/').map_or("", |(parent, _)| parent));
-            image.files.put(path, Node::File(content.to_string().into()));
+            all.make_dirs(path.rsplit_once('/').map_or("", |(parent, _)| parent));
+            all.put(path, Node::File(content.to_string().into()));
         }
-        image.volumes = volumes.iter().map(|path| Files::resolve("", path)).collect();
-        state.add_image(reference.to_owned(), image);
+        let volumes = volumes.iter().map(|path| Files::resolve("", path)).collect();
+        state.add_image(reference.to_owned(), Image::base(reference, all, volumes));
     }
 }

@@ -43,6 +43,11 @@ impl Files {
         if path.is_empty() { Some(&Node::Dir) } else { self.0.get(path) }
     }
 
+    /// Everything, each directory before what is in it.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (&String, &Node)> {
+        self.0.iter()
+    }
+
     pub(crate) fn is_dir(&self, path: &str) -> bool {
         self.get(path) == Some(&Node::Dir)
     }
@@ -95,6 +100,11 @@ impl Files {
         }
         let below: Vec<_> = from.below(path).map(|(path, node)| (path.clone(), node.clone())).collect();
         self.0.extend(below);
+    }
+
+    /// A path of `base` that is missing or different here.
+    pub(crate) fn first_change<'a>(&self, base: &'a Self) -> Option<&'a String> {
+        base.0.iter().find(|(path, node)| self.0.get(*path) != Some(*node)).map(|(path, _)| path)
     }
 
     /// The size of all files that `base` does not have, or that differ there.
