@@ -59,7 +59,7 @@ simulated_sources() {
 set -x
 cargo fmt --all --check
 cargo clippy --workspace --all-targets --locked -- -D warnings
-shellcheck -x -a scripts/*.sh .ci/run ./*/tests/released/make.sh
+shellcheck -x -a scripts/*.sh .ci/run ./*/tests/*/make.sh
 cargo deny --color never check bans licenses sources
 { set +x; } 2>/dev/null
 simulated_sources

@@ -20,8 +20,8 @@ services=$fleet/services
 
 # Prints the path of the suite. With --workspace it reuses what `make test` has compiled.
 build() {
-    cargo build --quiet --locked --workspace --bin longshore --test fleet --message-format json-render-diagnostics |
-        sed -n 's|.*"executable":"\([^"]*/fleet-[0-9a-f]*\)".*|\1|p'
+    cargo build --quiet --locked --workspace --bin longshore --test hosts --message-format json-render-diagnostics |
+        sed -n 's|.*"executable":"\([^"]*/hosts-[0-9a-f]*\)".*|\1|p'
 }
 
 # ---- within the namespace ---------------------------------------------------------------

@@ -10,8 +10,9 @@ use crate::scenario::{SHORT_LEASE_SECS, Scenario, WORKERS};
 use crate::table::Counts;
 use crate::testbed::Testbed;
 
-/// For a worker's records and spools, or a coordinator's journal and logs. These rows' loads need some MiB.
-const STATE_SIZE: &str = "64m";
+/// For a worker's records and spools, or a coordinator's journal and logs. These rows' loads need some MiB, and a worker
+/// pushes a snapshot only while 64 MiB stay free.
+const STATE_SIZE: &str = "128m";
 
 /// For an Engine's images and containers.
 const ENGINE_SIZE: &str = "256m";

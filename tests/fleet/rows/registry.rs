@@ -9,7 +9,7 @@ use longshore_tests::services;
 use serde_json::json;
 
 use super::travel::thirty_on_three_hosts;
-use crate::scenario::{HOSTS, MOVE, Scenario, hosts, until};
+use crate::scenario::{HOSTS, MOVE, Scenario, hosts};
 use crate::{engines, files};
 
 const REPOSITORY: &str = "fleet/snapshots";
@@ -23,19 +23,22 @@ const RETRY_AFTER: Duration = Duration::from_secs(2);
 pub(super) async fn fan_out() -> String {
     let (scenario, proxy) = start(&["default"; 3]).await;
     proxy.require(&format!("Basic {LOGIN}"));
-    let (run, evidence) = thirty_on_three_hosts(&scenario).await;
+    // Only a cached snapshot stays in the registry after its run.
+    let (run, evidence) = thirty_on_three_hosts(&scenario, &["cache: true"]).await;
     assert!(files::blobs(&scenario.fleet).is_empty(), "layers went through the coordinator");
 
+    let written = scenario.fleet.run(run).log("prepare").await;
+    let evidence = scenario.finish(evidence).await;
     // An Engine that still had the layer would not download it.
-    let engine = scenario.fleet.engine_of("three");
-    until("the copy is removed", || async { engines::snapshots(engine).is_empty() }).await;
+    engines::reset_all();
+    let engine = &engines::shared()[0];
     let (requests, put) = (proxy.requests(), format!("PUT /v2/{REPOSITORY}/manifests/"));
     let tag = requests.iter().find_map(|(line, _)| line.strip_prefix(&put)?.split(' ').next()).expect("a manifest");
     let image = format!("{}/{REPOSITORY}:{tag}", services::env("LONGSHORE_TEST_REGISTRY"));
     docker(engine, &["pull", &image]);
     let read = docker(engine, &["run", "--rm", "--network", "none", &image, "sh", "-c", "md5sum < /soft"]);
-    assert_eq!(read, scenario.fleet.run(run).log("prepare").await.trim_end());
-    scenario.finish(format!("{evidence}; `docker pull` gives the same files")).await
+    assert_eq!(read, written.trim_end());
+    format!("{evidence}; `docker pull` gives the same files")
 }
 
 pub(super) async fn unauthorized() -> String {

@@ -1,8 +1,8 @@
 //! A fleet with `--keep-bytes` does not grow.
 //!
 //! Every run leaves something of each kind: a source, a cache record, a snapshot on two hosts, its blobs, and logs.
-//! Files count in whole blocks. Directories do not count, because ext4 never shrinks one. Only the database may grow, by
-//! the two allowances below, and it may not have more rows.
+//! Files count in whole blocks. Directories do not count, because ext4 never shrinks one. Only the database and the
+//! workers' record files may grow, by the allowances below. The database may not have more rows.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -35,6 +35,9 @@ const WAL_KIB_MAX: u64 = 18 * 1024;
 
 /// The same rows may need more pages, because random keys split B-trees differently. A leak of 730 bytes a run is more.
 const PAGES_KIB_SLACK: u64 = 128;
+
+/// A worker appends to `records.log`, and rewrites it at 1 MiB. The rest is for the last append.
+const RECORDS_KIB_MAX: u64 = 1024 + 16;
 
 pub(super) async fn disk_use() -> String {
     let uploads = format!("{}s", KEEP_UPLOADS.as_secs());
@@ -100,6 +103,8 @@ struct Usage {
     /// The size of the database once its write-ahead log is applied, free pages included.
     pages_kib: u64,
     wal_kib: u64,
+    /// The largest `records.log`.
+    records_kib: u64,
 }
 
 async fn measure(scenario: &Scenario) -> Usage {
@@ -110,7 +115,9 @@ async fn measure(scenario: &Scenario) -> Usage {
     let wal_kib =
         coordinator.extract_if(.., |path, _| is(path, "db-wal") || is(path, "db-shm")).map(|(_, kib)| kib).sum();
     coordinator.retain(|path, _| !is(path, "db"));
-    let workers = sizes(&HOSTS.map(|host| fleet.worker_state(host).to_owned()));
+    let mut workers = sizes(&HOSTS.map(|host| fleet.worker_state(host).to_owned()));
+    let records = workers.extract_if(.., |path, _| path.ends_with("records.log"));
+    let records_kib = records.map(|(_, kib)| kib).max().unwrap_or(0);
     let files = [("Engines", sizes(&HOSTS.map(root))), ("workers", workers), ("blobs and logs", coordinator)];
 
     let mut database = open_sqlite(&fleet.coordinator_state()).await;
@@ -122,7 +129,7 @@ async fn measure(scenario: &Scenario) -> Usage {
         rows.insert(table, count.fetch_one(&mut database).await.expect("it was listed"));
     }
     let pages = sqlx::query_scalar("SELECT page_count * page_size / 1024 FROM pragma_page_count, pragma_page_size");
-    Usage { files, rows, pages_kib: pages.fetch_one(&mut database).await.expect("it has pages"), wal_kib }
+    Usage { files, rows, pages_kib: pages.fetch_one(&mut database).await.expect("it has pages"), wal_kib, records_kib }
 }
 
 fn sizes(dirs: &[PathBuf]) -> BTreeMap<PathBuf, u64> {
@@ -143,7 +150,11 @@ fn compare(before: &Usage, after: &Usage) -> String {
     figures.push(format!("database {from} → {to} rows"));
     figures.push(format!("{} → {} KiB (allowed: +{PAGES_KIB_SLACK})", before.pages_kib, after.pages_kib));
     figures.push(format!("its WAL {} → {} KiB (allowed: {WAL_KIB_MAX})", before.wal_kib, after.wal_kib));
-    let is_bounded = after.pages_kib <= before.pages_kib + PAGES_KIB_SLACK && after.wal_kib <= WAL_KIB_MAX;
+    figures
+        .push(format!("records.log {} → {} KiB (allowed: {RECORDS_KIB_MAX})", before.records_kib, after.records_kib));
+    let is_bounded = after.records_kib <= RECORDS_KIB_MAX
+        && after.pages_kib <= before.pages_kib + PAGES_KIB_SLACK
+        && after.wal_kib <= WAL_KIB_MAX;
     let figures = figures.join(", ");
     assert!(grown.is_empty() && is_bounded, "{figures}\n{}", grown.join("\n"));
     figures

@@ -24,7 +24,7 @@ pub(super) async fn fan_out() -> String {
         .env("AWS_ACCESS_KEY_ID", "tester")
         .env("AWS_SECRET_ACCESS_KEY", "secret");
     let mut scenario = Scenario::start(fleet.prepare(), &HOSTS).await;
-    let (_, evidence) = thirty_on_three_hosts(&scenario).await;
+    let (_, evidence) = thirty_on_three_hosts(&scenario, &[]).await;
     let blobs = objects().await.len();
     assert!(blobs >= 3 && files::blobs(&scenario.fleet).is_empty(), "the bucket has {:?}", objects().await);
 

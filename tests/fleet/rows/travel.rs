@@ -33,7 +33,7 @@ pub(super) async fn share() -> String {
 
 pub(super) async fn fan_out() -> String {
     let scenario = Scenario::with_pools(&["default"; 3], &[]).await;
-    let (_, evidence) = thirty_on_three_hosts(&scenario).await;
+    let (_, evidence) = thirty_on_three_hosts(&scenario, &[]).await;
     let stored: u64 = files::blobs(&scenario.fleet).iter().map(|(_, blob)| blob.len()).sum();
     assert!((THIRTY.bytes..THIRTY.bytes * 11 / 10).contains(&stored), "not just the top layer: {stored} bytes");
     let no_copy = || async { engines::shared().iter().all(|engine| engines::snapshots(engine).is_empty()) };
@@ -41,9 +41,9 @@ pub(super) async fn fan_out() -> String {
     scenario.finish(format!("{evidence}; {stored} bytes of blobs; no copy left")).await
 }
 
-/// Every host must run children, after one transfer each.
-pub(super) async fn thirty_on_three_hosts(scenario: &Scenario) -> (RunId, String) {
-    let run = scenario.submit(THIRTY).await;
+/// Every host must run children, after one transfer each. `keys` are those of their parent.
+pub(super) async fn thirty_on_three_hosts(scenario: &Scenario, keys: &[&str]) -> (RunId, String) {
+    let run = scenario.submit(FanOut { keys, ..THIRTY }).await;
     let view = scenario.passes(run).await;
     nothing_ran_twice(&view);
     let why = scenario.why(run, "prepare").await;
