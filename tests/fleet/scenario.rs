@@ -140,7 +140,7 @@ impl Scenario {
     pub(crate) async fn rebuilt_once(&self, run: RunId) -> String {
         let rebuilds = self.fleet.run(run).step("prepare").await.rebuilds;
         assert_eq!(rebuilds.len(), 1, "rebuilds: {:#?}", self.why(run, "prepare").await);
-        self.why_says(run, "prepare", &["files", "lost"]).await
+        self.why_says(run, "prepare", &["were lost"]).await
     }
 
     /// Checks `replay` and the promises, and stops the fleet. Returns the row's evidence.
