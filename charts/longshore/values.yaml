@@ -75,8 +75,8 @@ worker:
   docker:
     # The Engine's socket on the node. Write access to it means root on the node, so use dedicated nodes.
     socket: /var/run/docker.sock
-    # The Engine's data directory, mounted read-only. Empty: workers do not see how full the disk is, pack layers with
-    # `docker save`, and give every sibling a new container.
+    # The Engine's data directory, mounted read-only. Empty: workers do not see how full the disk is, and pack layers
+    # with `docker save`.
     dataRoot: /var/lib/docker
   # Lets the worker see all processes of its node, and signal them as root. Access to the Engine's socket already allows
   # as much. Workers identify supervisors by their process ids. Without this they use none: no container is parked, no

@@ -38,7 +38,7 @@ fn text(sandbox: &Sandbox, args: &[&str]) -> String {
 /// Runs the pipeline, and returns the id in the files of `build`.
 fn built(sandbox: &Sandbox, flags: &[&str]) -> String {
     text(sandbox, &[&["run", "p.yaml"], flags].concat());
-    text(sandbox, &["logs", "last", "use"])
+    text(sandbox, &["logs", "last", "use", "--tail", "1"])
 }
 
 fn snapshots(sandbox: &Sandbox) -> Vec<SnapshotId> {
