@@ -24,6 +24,8 @@ mod docker_kit;
 mod fake;
 #[path = "engine_contract/inject.rs"]
 mod inject;
+#[path = "engine_contract/layers.rs"]
+mod layers;
 #[path = "../../tests/services.rs"]
 mod services;
 #[path = "engine_contract/snapshots.rs"]
@@ -94,6 +96,15 @@ in_both_ways!(
     inject::nothing_is_injected_outside_the_target,
     inject::links_of_the_container_are_followed_and_stay,
     inject::a_broken_tar_is_the_inputs_fault,
+);
+
+suite!(
+    images,
+    direct: false,
+    layers::p23_a_snapshot_is_loaded_from_the_layers_that_the_engine_lacks,
+    layers::p23_a_broken_or_damaged_load_makes_no_snapshot,
+    layers::p24_an_image_is_found_without_a_pull,
+    layers::p27_snapshots_are_described_in_the_order_of_their_use,
 );
 
 suite!(

@@ -105,7 +105,8 @@ pub(crate) fn open_intact(path: &Path, hash: &BlobHash) -> Option<Section> {
     if BlobHash::finish(blake3::Hasher::new().update_reader(file.clone()).ok()?) == *hash {
         return Some(file);
     }
-    tracing::warn!(blob = %hash, removed = fs::remove_file(path).is_ok(), "a blob is damaged");
+    let removed = fs::remove_file(path).is_ok();
+    tracing::warn!(blob = %hash, removed, "a blob is damaged");
     None
 }
 

@@ -3,7 +3,9 @@
 #![allow(clippy::unwrap_used)] // a panic is how a test fails
 
 mod fleet;
+mod host;
 mod process;
+mod server;
 #[allow(unreachable_pub)] // other crates include it as a module of theirs
 #[path = "../../../tests/services.rs"]
 mod services;
@@ -13,12 +15,16 @@ mod adoption;
 mod claims;
 mod control;
 mod exclusive;
+mod host_disk;
 mod http;
 mod identity;
 mod keeping;
 mod parked_adoption;
 mod parking;
 mod real;
+mod real_transfers;
+mod remotes;
 mod reports;
 mod siblings;
 mod steps;
+mod transfers;

@@ -44,7 +44,8 @@ pub trait Layers {
         pieces: mpsc::Receiver<LayerPiece>,
     ) -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// Notes on the Engine that a snapshot is used now. `Ok` also if it is not here.
+    /// Notes on the Engine that a snapshot is used now. `Ok` also if it is not here. Docker's containerd store
+    /// ignores it.
     fn touch_snapshot(&self, snapshot: &SnapshotId) -> impl Future<Output = Result<(), EngineError>> + Send;
 
     /// All snapshots, least recently used first. Costs a call to the Engine for each image.

@@ -10,7 +10,7 @@ pub(super) fn read(config_dir: &Path, host: &str) -> Vec<u8> {
     let mut pem = Vec::new();
     for path in files.filter(|path| path.extension().is_some_and(|extension| extension == "crt")) {
         match fs::read(&path) {
-            Ok(certificates) => pem.extend(certificates.into_iter().chain([b'\n'])),
+            Ok(certificates) => pem.extend(certificates.into_iter().chain(*b"\n")),
             Err(error) => tracing::warn!(path = %path.display(), %error, "cannot read a registry's authority"),
         }
     }

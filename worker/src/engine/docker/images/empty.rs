@@ -14,6 +14,9 @@ pub(crate) const EMPTY_IMAGE: &str = "longshore-holder:1";
 const EMPTY_TAR: [u8; 1024] = [0; 1024];
 
 pub(crate) async fn ensure_empty_image(api: &Api) -> Result<(), EngineError> {
+    // Of two imports at once, the second takes the name and leaves the first image dangling.
+    static IMPORTING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    let _importing = IMPORTING.lock().await;
     if api.inspect_image(EMPTY_IMAGE).await?.is_some() {
         return Ok(());
     }

@@ -39,15 +39,14 @@ pub(crate) async fn load(
     let replaced = api.inspect_image(load.snapshot.as_str()).await?.and_then(|image| image.id);
     let (out, body) = mpsc::channel(PIECES_MAX);
     let archive = Archive { out, padding: 0 };
-    let ((), said) = tokio::try_join!(archive.write(load, copied, pieces), send(api, body))?;
-    // The containerd store reports this as progress, and keeps an image from which no container can start.
-    if let Some(line) = said.lines().find(|line| line.starts_with("Error unpacking")) {
+    let loaded = tokio::try_join!(archive.write(load, copied, pieces), send(api, body));
+    let made = api.inspect_image(load.snapshot.as_str()).await?.and_then(|image| image.id);
+    // The containerd store names an image before it unpacks it, and keeps one from which no container can start.
+    if loaded.is_err() && made != replaced {
         snapshots.remove(load.snapshot).await?;
-        return Err(errors::refused("load", 500, line.to_owned()));
     }
-    if api.inspect_image(load.snapshot.as_str()).await?.is_none() {
-        return Err(errors::refused("load", 500, format!("{} is not here after it: {}", load.snapshot, said.trim())));
-    }
+    loaded?;
+    made.ok_or_else(|| errors::refused("load", 500, format!("{} is not here after it", load.snapshot)))?;
     if let Some(replaced) = replaced {
         snapshots.remove_if_unnamed(&replaced).await?;
     }
@@ -55,8 +54,7 @@ pub(crate) async fn load(
     snapshots.touch(load.snapshot).await
 }
 
-/// Returns what the Engine printed.
-async fn send(api: &Api, body: mpsc::Receiver<Bytes>) -> Result<String, EngineError> {
+async fn send(api: &Api, body: mpsc::Receiver<Bytes>) -> Result<(), EngineError> {
     let options = ImportImageOptionsBuilder::new().quiet(true).build();
     let body = ReceiverStream::new(body).map(Ok::<_, std::io::Error>);
     let loading = async {
@@ -67,7 +65,10 @@ async fn send(api: &Api, body: mpsc::Receiver<Bytes>) -> Result<String, EngineEr
         }
         Ok(said)
     };
-    api.limited("load", LOAD, loading).await
+    let said = api.limited("load", LOAD, loading).await?;
+    // Newer Engines report this as progress.
+    let failed = said.lines().find(|line| line.starts_with("Error unpacking"));
+    failed.map_or(Ok(()), |line| Err(errors::refused("load", 500, line.to_owned())))
 }
 
 /// A tar that is being sent.

@@ -1,0 +1,86 @@
+//! The Engine's disk stays between its marks (P27).
+
+use longshore_protocol::SnapshotId;
+use longshore_protocol::control::Control;
+use longshore_protocol::event::Event;
+use longshore_protocol::heartbeat::{EVICTABLE_MAX, SNAPSHOTS_MAX};
+use longshore_protocol::transfer::{Transfer, TransferFault};
+use longshore_worker::Config;
+use longshore_worker::engine::layers::Layers as _;
+
+use crate::fleet::{Fleet, cache_key};
+use crate::host::{Host, fault, snapshot};
+
+#[tokio::test]
+async fn p27_the_least_recently_used_go_until_the_disk_is_below_the_low_mark() {
+    let mut host = Host::fake(|_| {}).await;
+    let mut steps = Vec::new();
+    for _ in 0..5 {
+        steps.push(host.commit(None, "true").await);
+    }
+    let names = |order: &[usize]| order.iter().map(|at| snapshot(&steps[*at])).collect::<Vec<_>>();
+    host.output(&steps[0], "true").await;
+    host.fleet.engine.set_disk(100, 59, 6);
+    assert_eq!(host.fleet.heartbeat_where(|hb| hb.disk_free_bytes == Some(11)).await.evictable, []);
+    assert_eq!(host.fleet.engine.calls("describe_snapshots"), 0);
+    host.fleet.engine.set_disk(100, 60, 6);
+    host.fleet.heartbeat_where(|hb| hb.evictable == names(&[1, 2, 3, 4, 0])).await;
+
+    let mut neighbour = Host::start(host.fleet.engine.another(), |_| {}).await;
+    neighbour.fleet.heartbeat_where(|hb| hb.evictable == names(&[1, 2, 3, 4, 0])).await;
+    neighbour.stop().await;
+
+    // An attempt uses one, a transfer another, and the first name is not ours.
+    let child = host.job(Some(&steps[1]), "await never");
+    host.fleet.start_job(&child).await;
+    let _read = host.fleet.engine.hold("read_layers");
+    host.order_push(snapshot(&steps[2]), false).await;
+    let snapshots = [vec![SnapshotId("base:latest".into())], names(&[1, 2, 3, 4, 0])].concat();
+    host.order(Control::Evict { snapshots }).await;
+    let after = host.fleet.heartbeat_where(|hb| hb.evictable.is_empty()).await;
+    assert_eq!((after.snapshots, after.disk_free_bytes), (names(&[2, 1, 0]), Some(22)));
+    assert!(host.fleet.engine.find_image("base").await.unwrap().is_some());
+}
+
+#[tokio::test]
+async fn p27_snapshots_beyond_those_that_a_heartbeat_lists_are_offered_too() {
+    let mut fleet = Fleet::new().await;
+    let names: Vec<_> = (0..=SNAPSHOTS_MAX).map(|n| SnapshotId(format!("longshore/cache:{n:040}"))).collect();
+    for name in &names {
+        fleet.engine.add_image(name.as_str(), &[], &[]);
+    }
+    fleet.engine.set_disk(100, 90, 0);
+    let (worker, _) = fleet.started().await;
+    assert_eq!(fleet.heartbeat_where(|hb| !hb.evictable.is_empty()).await.evictable, names[..EVICTABLE_MAX]);
+    worker.stop().await;
+}
+
+#[tokio::test]
+async fn p27_a_nearly_full_host_claims_nothing_until_it_has_room() {
+    let mut fleet = Fleet::new().await;
+    let config = Config { metrics_listen: Some(([127, 0, 0, 1], 0).into()), ..fleet.config() };
+    let worker = fleet.start_with(config).await.unwrap();
+    assert!(matches!(fleet.event().await, Event::Hello(_)));
+    fleet.engine.set_disk(100, 98, 0);
+    fleet.heartbeat_where(|hb| hb.disk_full && hb.slots_free == 0).await;
+    fleet.dispatch(&fleet.job("a", "true")).await;
+    let http = longshore_protocol::http::plain().no_proxy().build().unwrap();
+    let ready = http.get(format!("http://{}/readyz", worker.listens_on.unwrap())).send().await.unwrap();
+    assert_eq!(ready.text().await.unwrap(), "the Engine's disk is nearly full\n");
+    fleet.wait_for_heartbeats(3).await;
+    assert_eq!(fleet.heartbeat().await.attempts, []);
+    // 2% of a large disk are enough.
+    fleet.engine.set_disk(100 << 30, 98 << 30, 0);
+    assert!(fleet.finished().await.result.outcome.is_passed());
+    worker.stop().await;
+}
+
+#[tokio::test]
+async fn p27_a_nearly_full_host_pushes_and_does_not_fetch() {
+    let mut host = Host::fake(|_| {}).await;
+    let parent = host.commit(None, "echo hello > /file").await;
+    host.fleet.engine.set_disk(100, 98, 0);
+    host.fleet.heartbeat_where(|hb| hb.disk_full).await;
+    let pushed = Transfer { snapshot: cache_key(), ..host.push(&parent).await };
+    assert_eq!(fault(&host.fetch(&pushed).await), TransferFault::CannotFetch);
+}

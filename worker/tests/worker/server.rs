@@ -1,0 +1,134 @@
+//! A mock of a registry, its token service and the coordinator's blob store, with faults.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use axum::body::{Body, Bytes};
+use axum::extract::{DefaultBodyLimit, State};
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse as _, Response};
+use futures_util::{StreamExt as _, stream};
+use longshore_protocol::BlobHash;
+use longshore_worker::BlobSource;
+use longshore_worker::engine::layers::Digest;
+use tokio::sync::watch;
+
+/// `user:secret`
+const BASIC: &str = "Basic dXNlcjpzZWNyZXQ=";
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Fault {
+    Pass,
+    Status(u16),
+    /// 429, with so many seconds.
+    RetryAfter(u32),
+    /// Half of the body.
+    Cut,
+    /// One wrong bit, on the way only.
+    Flip,
+}
+
+#[derive(Default)]
+pub(crate) struct Content {
+    /// By the last part of their URL.
+    pub(crate) blobs: BTreeMap<String, Vec<u8>>,
+    pub(crate) downloads: usize,
+    /// `Basic` or `Bearer`.
+    pub(crate) scheme: Option<&'static str>,
+    faults: VecDeque<(Method, Fault)>,
+}
+
+#[derive(Clone)]
+pub(crate) struct Server {
+    pub(crate) host: String,
+    pub(crate) content: watch::Sender<Content>,
+}
+
+impl Server {
+    pub(crate) async fn start() -> Self {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let server = Self { host: listener.local_addr().unwrap().to_string(), content: watch::Sender::default() };
+        let handle = async |State(server): State<Self>, request: Parts, body: Bytes| {
+            let mut answer = None;
+            server.content.send_modify(|content| answer = Some(content.answer(&server.host, &request, &body)));
+            answer.unwrap()
+        };
+        let app = axum::Router::new().fallback(handle).layer(DefaultBodyLimit::disable()).with_state(server.clone());
+        tokio::spawn(async move { axum::serve(listener, app).await });
+        server
+    }
+
+    pub(crate) fn blobs(&self) -> BlobSource {
+        BlobSource::Http { coordinator: format!("http://{}", self.host), token: None }
+    }
+
+    /// For the next requests of this method, in order.
+    pub(crate) fn fail(&self, method: &Method, faults: &[Fault]) {
+        self.content.send_modify(|content| content.faults.extend(faults.iter().map(|fault| (method.clone(), *fault))));
+    }
+}
+
+impl Content {
+    fn answer(&mut self, host: &str, request: &Parts, body: &[u8]) -> Response {
+        if let Some(answer) = self.authenticate(host, request, body) {
+            return answer;
+        }
+        let fault = self.faults.pop_front_if(|(method, _)| *method == request.method).map_or(Fault::Pass, |(_, f)| f);
+        let (path, query) = (request.uri.path(), request.uri.query().unwrap_or_default());
+        let name = path.rsplit('/').next().unwrap();
+        match (fault, request.method.as_str()) {
+            (Fault::Status(status), _) => (StatusCode::from_u16(status).unwrap(), "secret").into_response(),
+            (Fault::RetryAfter(seconds), _) => {
+                (StatusCode::TOO_MANY_REQUESTS, [("retry-after", seconds)]).into_response()
+            }
+            (_, "POST") => (StatusCode::ACCEPTED, [("location", "/v2/upload?signature=secret")]).into_response(),
+            (_, "PUT") => {
+                let name = if path.starts_with("/v1/") {
+                    BlobHash::of(body).to_string()
+                } else {
+                    Digest::of(body).to_string()
+                };
+                self.blobs.insert(name, body.to_vec());
+                StatusCode::CREATED.into_response()
+            }
+            (_, "DELETE") => self.blobs.remove(name).map(drop).ok_or(StatusCode::NOT_FOUND).into_response(),
+            (_, method) => {
+                if query == "verify=true" {
+                    self.blobs.retain(|known, blob| known != name || BlobHash::of(blob).as_str() == name);
+                }
+                self.downloads += usize::from(method == "GET");
+                self.blobs.get(name).map(|blob| spoil(blob.clone(), fault)).ok_or(StatusCode::NOT_FOUND).into_response()
+            }
+        }
+    }
+
+    fn authenticate(&self, host: &str, request: &Parts, body: &[u8]) -> Option<Response> {
+        let scheme = self.scheme?;
+        let sent = |value: &str| request.headers.get("authorization").is_some_and(|sent| sent == value);
+        if request.uri.path() == "/token" {
+            let asked = format!("{}{}", request.uri, String::from_utf8_lossy(body));
+            let known = asked.contains("pull%2Cpush") && (sent(BASIC) || asked.ends_with("refresh_token=secret"));
+            return Some(known.then_some(r#"{"token": "secret"}"#).ok_or(StatusCode::UNAUTHORIZED).into_response());
+        }
+        let challenge = format!(r#"{scheme} realm="http://{host}/token",service=mock,scope="repository:ci:pull,push""#);
+        let known = sent(if scheme == "Basic" { BASIC } else { "Bearer secret" });
+        (!known).then(|| (StatusCode::UNAUTHORIZED, [("www-authenticate", challenge)]).into_response())
+    }
+}
+
+fn spoil(mut blob: Vec<u8>, fault: Fault) -> Body {
+    let half = blob.len() / 2;
+    match fault {
+        Fault::Cut => {
+            let pieces = stream::iter([Ok(blob[..half].to_vec()), Err(std::io::Error::other("cut"))]);
+            // The yield lets the first half leave.
+            return Body::from_stream(pieces.then(async |piece| {
+                tokio::task::yield_now().await;
+                piece
+            }));
+        }
+        Fault::Flip => blob[half] ^= 1,
+        _ => {}
+    }
+    blob.into()
+}
