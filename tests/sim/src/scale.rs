@@ -14,7 +14,7 @@ use uuid::Uuid;
 use crate::broker::SimBroker;
 use crate::fleet::Fleet;
 use crate::live_checks::LiveChecks;
-use crate::plan::{Noise, Plan};
+use crate::plan::{Image, Noise, Plan, TENANTS};
 use crate::rng::Rng;
 use crate::schedule::runtime;
 use crate::store::SimDatabase;
@@ -70,7 +70,7 @@ async fn measure_steps(workers: usize, steps: usize, dir: &Path) -> Measured {
     let pipeline = pipeline.expect("the pipeline is valid");
     for run in 1..=steps.div_ceil(RUN_STEPS) as u128 {
         let body = serde_json::json!({ "run": RunId(Uuid::from_u128(run)), "pipeline": pipeline }).to_string();
-        post(&fleet, 0, "/v1/runs", &body).await;
+        post(&fleet, 0, TENANTS[0], "/v1/runs", &body).await;
     }
     let (process, _) = fleet.api(0).expect("the coordinator that accepted the runs");
     // By then some workers have had several short steps, and others run their first long one.
@@ -97,6 +97,7 @@ fn start_fleet(workers: usize, dir: &Path) -> (World, SimBroker, Fleet) {
         runs: Vec::new(),
         coordinators: 1,
         workers: vec![1; workers],
+        image: Image::InRegistry,
         noise: Noise::default(),
         faults: Vec::new(),
     };

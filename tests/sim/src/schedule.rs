@@ -86,9 +86,7 @@ async fn simulate(plan: &Plan, dir: &Path, verbose: bool) -> Report {
     fleet.heal();
     check_recovery(plan, &fleet, users).await;
     exclusive.abort();
-    for violation in fleet.database().read(|tables| checker::check(plan, tables)) {
-        world.violated(violation);
-    }
+    fleet.database().read(|tables| checker::check(plan, tables, &world));
     Report {
         violations: world.violations(),
         faults: world.counts(),
@@ -173,10 +171,8 @@ async fn find_remains(plan: &Plan, fleet: &Fleet) -> Vec<String> {
     for (name, engine) in fleet.engines() {
         let containers = engine.containers().await.unwrap_or_default();
         remains.extend(containers.iter().map(|container| format!("{name}: container {container}")));
-        // After faults a snapshot may stay, because the message to remove it may be addressed to an incarnation that is
-        // gone. Nothing collects such snapshots yet.
-        let snapshots = if plan.is_quiet() { engine.snapshots().await.unwrap_or_default() } else { Vec::new() };
-        let unwanted = snapshots.iter().filter(|snapshot| !checker::is_kept(plan, snapshot.as_str()));
+        let snapshots = engine.snapshots().await.unwrap_or_default();
+        let unwanted = snapshots.iter().filter(|snapshot| !checker::may_stay(plan, &name, snapshot));
         remains.extend(unwanted.map(|snapshot| format!("{name}: snapshot {snapshot}")));
     }
     // P3: every message of the outbox is published.

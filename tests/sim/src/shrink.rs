@@ -75,6 +75,9 @@ impl Candidates<'_> {
             for step in (0..planned.steps.len()).rev().filter(|_| planned.steps.len() > 1) {
                 self.add(|plan| plan.runs[run].remove_step(step));
             }
+            if planned.retried {
+                self.add(|plan| plan.runs[run].retried = false);
+            }
             if planned.cancelled_ms.is_some() || planned.timeout_s.is_some() {
                 self.add(|plan| (plan.runs[run].cancelled_ms, plan.runs[run].timeout_s) = (None, None));
             }
@@ -90,11 +93,11 @@ impl Candidates<'_> {
                         (step.exclusive, step.grouped) = (false, false);
                     });
                 }
-                let StepPlan { cached, always, retries, lines, errors, .. } = planned;
-                if *cached || *always || *retries > 0 || *lines > 0 || *errors > 0 {
+                let StepPlan { cache, always, retries, lines, errors, .. } = planned;
+                if cache.is_some() || *always || *retries > 0 || *lines > 0 || *errors > 0 {
                     self.add(|plan| {
                         let step = &mut plan.runs[run].steps[step];
-                        (step.cached, step.always, step.retries, step.lines, step.errors) = (false, false, 0, 0, 0);
+                        (step.cache, step.always, step.retries, step.lines, step.errors) = (None, false, 0, 0, 0);
                     });
                 }
             }

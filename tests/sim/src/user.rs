@@ -1,10 +1,11 @@
-//! The users of a schedule: they submit runs and cancel some of them.
+//! The users of a schedule: they submit runs, and cancel or retry some of them.
 
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use http_body_util::BodyExt as _;
+use longshore_coordinator::pipeline::Pipeline;
 use tokio::time::{sleep, timeout};
 use tower::ServiceExt as _;
 
@@ -17,37 +18,43 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// Without faults, a cancelled run is settled within this time: the commands here end at TERM.
 const CANCELLED_WITHIN: Duration = Duration::from_secs(2);
 
-/// Submits a run, and cancels it if that is planned. `nth` is the coordinator that is asked first. In a `quiet`
+/// Submits a run, and cancels and retries it if that is planned. `nth` is the coordinator that is asked first. In a `quiet`
 /// schedule nothing may delay the cancellation.
 pub async fn submit(fleet: Fleet, run: RunPlan, nth: usize, quiet: bool) {
-    let pipeline = match longshore_coordinator::pipeline::parse("sim.yaml", &run.file()) {
-        Ok(pipeline) => pipeline,
+    let pipeline = match longshore_coordinator::pipeline::parse("sim.yaml", &run.file(fleet.image())) {
+        Ok(pipeline) => Pipeline { no_cache: run.no_cache, ..pipeline },
         Err(error) => return fleet.world().violated(format!("a valid pipeline is refused: {error:?}")),
     };
     let body = serde_json::json!({ "run": run.id, "pipeline": pipeline }).to_string();
     sleep(Duration::from_millis(run.submitted_ms)).await;
-    post(&fleet, nth, "/v1/runs", &body).await;
+    post(&fleet, nth, run.tenant, "/v1/runs", &body).await;
     if let Some(cancelled_ms) = run.cancelled_ms {
         sleep(Duration::from_millis(cancelled_ms.saturating_sub(run.submitted_ms))).await;
         fleet.world().count("run cancelled");
-        post(&fleet, nth, &format!("/v1/runs/{}/cancel", run.id), "").await;
-        if quiet {
-            sleep(CANCELLED_WITHIN).await;
-        }
-        let settled =
-            fleet.database().read(|tables| tables.runs.get(&run.id).is_some_and(|run| run.summary.outcome.is_some()));
-        if quiet && !settled {
+        post(&fleet, nth, run.tenant, &format!("/v1/runs/{}/cancel", run.id), "").await;
+        if quiet && timeout(CANCELLED_WITHIN, settled(&fleet, &run)).await.is_err() {
             fleet.world().violated(format!("{} was cancelled, but is not settled (P13)", run.id));
         }
+    }
+    if run.retried {
+        settled(&fleet, &run).await;
+        post(&fleet, nth, run.tenant, &format!("/v1/runs/{}/retry", run.id), r#"{"only": []}"#).await;
+    }
+}
+
+async fn settled(fleet: &Fleet, run: &RunPlan) {
+    while fleet.database().read(|tables| tables.runs.get(&run.id).is_none_or(|run| run.summary.outcome.is_none())) {
+        sleep(Duration::from_millis(200)).await;
     }
 }
 
 /// Sends a request to one coordinator after the other until one accepts it.
-pub async fn post(fleet: &Fleet, mut nth: usize, path: &str, body: &str) {
+pub async fn post(fleet: &Fleet, mut nth: usize, tenant: &str, path: &str, body: &str) {
     loop {
-        if let Some((status, text)) = post_once(fleet, nth, path, body).await {
+        if let Some((status, text)) = post_once(fleet, nth, tenant, path, body).await {
             fleet.world().note("answer", status.as_u16().into(), || format!("user: {path}: {status} {text}"));
-            if status.is_success() {
+            // A retry is refused if all has passed, or if its first answer was lost.
+            if status.is_success() || text.contains("nothing_to_retry") || text.contains("run_open") {
                 return;
             }
             if status.is_client_error() && status != StatusCode::CONFLICT {
@@ -59,10 +66,11 @@ pub async fn post(fleet: &Fleet, mut nth: usize, path: &str, body: &str) {
     }
 }
 
-async fn post_once(fleet: &Fleet, nth: usize, path: &str, body: &str) -> Option<(StatusCode, String)> {
+async fn post_once(fleet: &Fleet, nth: usize, tenant: &str, path: &str, body: &str) -> Option<(StatusCode, String)> {
     let (process, router) = fleet.api(nth)?;
     let request = Request::post(path)
         .header("content-type", "application/json")
+        .header("authorization", format!("Bearer {tenant}"))
         .body(Body::from(body.to_owned()))
         .expect("INVARIANT: the path is valid");
     // A task of the coordinator's process, which may be stopped or killed meanwhile.

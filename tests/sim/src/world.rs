@@ -85,10 +85,10 @@ impl World {
         }
     }
 
-    /// Counts a fault.
+    /// Counts one of the [`KINDS`](crate::plan::KINDS).
     pub fn count(&self, kind: &'static str) {
         *lock(&self.0.counts).entry(kind).or_default() += 1;
-        self.note(kind, 0, || format!("fault: {kind}"));
+        self.note(kind, 0, || format!("counted: {kind}"));
     }
 
     /// The number of faults by kind.

@@ -7,7 +7,7 @@ use longshore_protocol::{ExecutionId, WorkerId};
 
 use super::{Checker, Key};
 
-/// The concurrency group.
+/// The concurrency group. Each tenant has its own.
 struct Group {
     steps: BTreeSet<ExecutionId>,
     /// The attempts that were dispatched and have not ended.
@@ -23,6 +23,7 @@ impl Checker<'_> {
         for (seq, row) in &self.tables.journal {
             if row.by != row.epoch {
                 self.violated(format!("#{seq} was written by epoch {} when epoch {} led (P21)", row.by, row.epoch));
+                return; // what follows need not make sense
             }
             match &row.entry {
                 Entry::Dispatched { execution, attempt, .. } => {
@@ -34,6 +35,7 @@ impl Checker<'_> {
                 Entry::Ended { execution, attempt, end, .. } => {
                     group.running.remove(&(*execution, *attempt));
                     self.check_ended(*seq, (*execution, *attempt), end);
+                    self.check_result((*execution, *attempt));
                 }
                 Entry::LogClosed { execution, attempt, gap, .. } => {
                     self.check_log_closed(*seq, (*execution, *attempt), *gap);
@@ -42,7 +44,19 @@ impl Checker<'_> {
                     self.violated(format!("#{seq} {execution} is settled twice (promise 1)"));
                 }
                 Entry::Settled { execution, outcome, .. } => {
+                    self.check_settled(*execution, outcome);
                     self.settled.insert(*execution, outcome.clone());
+                }
+                Entry::Reused { execution, attempt, shared, .. } => {
+                    self.check_ended(*seq, (*execution, *attempt), &End::Finished(shared.result.clone()));
+                }
+                Entry::RebuildStarted { execution, rebuild, .. } => {
+                    self.steps.insert(*rebuild, self.steps[execution]);
+                }
+                Entry::RetryAsked { run, steps, .. } => {
+                    self.world.count("run retried");
+                    settled_runs.remove(run);
+                    self.settled.retain(|step, outcome| outcome.is_passed() || !steps.contains(step));
                 }
                 Entry::RunSettled { run, .. } if settled_runs.contains(run) => {
                     self.violated(format!("#{seq} {run} is settled twice (promise 1)"));
@@ -52,6 +66,8 @@ impl Checker<'_> {
                 }
                 _ => {}
             }
+            self.check_files(*seq, &row.entry);
+            self.check_sharing(*seq, row);
         }
         for run in &self.plan.runs {
             if !settled_runs.contains(&run.id) {
@@ -62,11 +78,12 @@ impl Checker<'_> {
 
     fn check_dispatched(&mut self, seq: u64, key: Key, group: &mut Group) {
         let execution = key.0;
+        self.attempts.entry(key).or_default();
         if self.settled.contains_key(&execution) {
             self.violated(format!("#{seq} {execution} is dispatched after it was settled (P11)"));
         }
         if group.steps.contains(&execution) {
-            if !group.running.is_empty() {
+            if group.running.iter().any(|other| self.steps[&other.0].0.tenant == self.steps[&execution].0.tenant) {
                 self.violated(format!("#{seq} {execution} is dispatched while {:?} of its group run", group.running));
             }
             group.running.insert(key);
@@ -82,7 +99,8 @@ impl Checker<'_> {
     }
 
     fn check_ended(&mut self, seq: u64, key: Key, end: &End) {
-        if self.plan.is_quiet() && !matches!(end, End::Finished(_) | End::Withdrawn) {
+        let follows = self.attempts.entry(key).or_default().follows.is_some();
+        if self.plan.is_quiet() && !follows && !matches!(end, End::Finished(_) | End::Withdrawn) {
             self.violated(format!("#{seq} {} {} is {end:?} without a fault", key.0, key.1));
         }
         if self.attempts.entry(key).or_default().end.replace(end.clone()).is_some() {

@@ -1,6 +1,6 @@
 //! Checks the stored logs: every line once and in order, or a gap of the stated size (promise 3).
 
-use longshore_coordinator::core::journal::{End, LogGap};
+use longshore_coordinator::core::journal::LogGap;
 use longshore_coordinator::store::StoreError;
 use longshore_coordinator::store::log_rows::{Selection, StoredContent};
 use longshore_coordinator::store::packed::unpack;
@@ -8,43 +8,43 @@ use longshore_protocol::event::AttemptResult;
 use longshore_protocol::output::{Offsets, Segment, Stream};
 use longshore_protocol::{Outcome, RunId};
 
-use super::{Checker, Key};
-use crate::plan::{ExpectedOutput, RunPlan};
+use super::{AttemptFacts, Checker, Key};
+use crate::plan::{ExpectedOutput, Files, Image};
 
 /// The stored output of an attempt.
 struct StoredOutput {
     stdout: String,
-    stderr: String,
+    bytes: Offsets,
     /// The lines on standard error that the step's command printed, and not Longshore.
     own_errors: String,
 }
 
 impl Checker<'_> {
-    pub(super) fn check_logs(&mut self) {
-        for run in &self.plan.runs {
-            let Some(state) = self.tables.run(run.id) else { continue };
-            for view in &state.view.steps {
-                let Some(at) = run.steps.iter().position(|step| step.name == view.step.as_str()) else { continue };
-                let rebuilds = view.rebuilds.iter().map(|rebuild| (rebuild.execution, &rebuild.attempts));
-                for (execution, attempts) in std::iter::once((view.execution, &view.attempts)).chain(rebuilds) {
-                    for attempt in attempts {
-                        self.check_log(run, at, (execution, attempt.attempt));
-                    }
-                }
-            }
+    pub(super) fn check_logs(&self) {
+        for (key, facts) in &self.attempts {
+            self.check_log(*key, facts);
         }
     }
 
-    fn check_log(&mut self, run: &RunPlan, at: usize, key: Key) {
-        let name = format!("{} of {}, {} attempt {}", run.steps[at].name, run.id, key.0.to_hex(), key.1);
-        let Some(facts) = self.attempts.get(&key) else { return };
-        let (end, closed, owner) = (facts.end.clone(), facts.closed, facts.owners.first().cloned());
+    fn check_log(&self, key: Key, facts: &AttemptFacts) {
+        let (run, step) = self.steps[&key.0];
+        let name = format!("{} of {}, {} attempt {}", step.name, run.id, key.0.to_hex(), key.1);
         let segments = match self.stored_segments(run.id, key) {
             Ok(segments) => segments,
             Err(error) => return self.violated(format!("{name}: {error}")),
         };
-        let stored = self.join(&name, segments, &run.steps[at].name);
-        let expected = run.expected_output(at, owner.as_ref());
+        let mut stored = self.join(&name, segments, &step.name);
+        let ran = facts.follows.map_or(facts, |ran| &self.attempts[&ran]);
+        let expected = if let Some(files) = &ran.files {
+            step.expected_output(files)
+        } else {
+            let image = Files::of_image((self.plan.image != Image::InRegistry).then_some(""));
+            let ancestors: Vec<_> = run.ancestors(step).collect();
+            let expected =
+                step.expected_output(&ancestors.iter().rfold(image, |files, step| files.after(run.id, step, key.1)));
+            stored.stdout = without_writers(&stored.stdout);
+            ExpectedOutput { stdout: without_writers(&expected.stdout), ..expected }
+        };
         if !expected.stdout.starts_with(&stored.stdout) {
             let (stdout, expected) = (&stored.stdout, &expected.stdout);
             self.violated(format!("{name}: its output is {stdout:?}, which is no beginning of {expected:?}"));
@@ -53,9 +53,12 @@ impl Checker<'_> {
             let (errors, expected) = (&stored.own_errors, &expected.stderr);
             self.violated(format!("{name}: its errors are {errors:?}, which is no beginning of {expected:?}"));
         }
-        match (&end, closed) {
-            (Some(End::Finished(result)), Some(gap)) => self.check_gap(&name, result, gap, &stored, &expected),
-            (Some(End::Finished(_) | End::Lost { .. }), None) if owner.is_some() => {
+        if ran.closed == Some(LogGap::None) && facts.closed.is_some_and(|gap| gap != LogGap::None) {
+            self.violated(format!("{name}: its log has a gap, but the one that it copies is whole (P26)"));
+        }
+        match (ran.result().filter(|_| facts.result().is_some()), facts.closed) {
+            (Some(result), Some(gap)) => self.check_gap(&name, result, gap, &stored, &expected),
+            (_, None) if facts.end.is_some() && (!facts.owners.is_empty() || facts.follows.is_some()) => {
                 self.violated(format!("{name}: its log is never closed (P14)"));
             }
             _ => {}
@@ -74,24 +77,24 @@ impl Checker<'_> {
     }
 
     /// Joins the segments of each stream, which must follow one another.
-    fn join(&mut self, name: &str, segments: Vec<Segment>, step: &str) -> StoredOutput {
+    fn join(&self, name: &str, segments: Vec<Segment>, step: &str) -> StoredOutput {
         let mut streams = [Vec::new(), Vec::new()];
         for Segment { stream, offset, bytes, .. } in segments {
             let stored = &mut streams[usize::from(stream == Stream::Stderr)];
             if offset != stored.len() as u64 {
                 let end = stored.len();
-                self.violations.push(format!("{name}: {stream:?} continues at {offset} after {end} bytes"));
+                self.violated(format!("{name}: {stream:?} continues at {offset} after {end} bytes"));
             }
             stored.extend(bytes);
         }
         let [stdout, stderr] = streams.map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
         let own_errors = stderr.split_inclusive('\n').filter(|line| line.starts_with(step)).collect();
-        StoredOutput { stdout, stderr, own_errors }
+        StoredOutput { bytes: Offsets { stdout: stdout.len() as u64, stderr: stderr.len() as u64 }, stdout, own_errors }
     }
 
     /// P14: the gap in a closed log has the stated size. Without a gap, the log of a finished command is complete.
     fn check_gap(
-        &mut self,
+        &self,
         name: &str,
         result: &AttemptResult,
         gap: LogGap,
@@ -99,8 +102,8 @@ impl Checker<'_> {
         expected: &ExpectedOutput,
     ) {
         let missing = Offsets {
-            stdout: result.output.stdout.saturating_sub(stored.stdout.len() as u64),
-            stderr: result.output.stderr.saturating_sub(stored.stderr.len() as u64),
+            stdout: result.output.stdout.saturating_sub(stored.bytes.stdout),
+            stderr: result.output.stderr.saturating_sub(stored.bytes.stderr),
         };
         let stated = match gap {
             LogGap::None => Offsets::default(),
@@ -120,4 +123,9 @@ impl Checker<'_> {
             self.violated(format!("{name}: {stated:?} bytes are lost without a fault"));
         }
     }
+}
+
+/// For files that a worker found in its own cache: the journal does not say which run wrote them.
+fn without_writers(output: &str) -> String {
+    output.split_inclusive('\n').map(|line| line.split_once(" @").map_or(line, |(what, _)| what)).collect()
 }

@@ -1,27 +1,43 @@
 //! The checks after a schedule. They use only the plan and the contents of the store, never the memory of a process.
 
+mod files;
 mod journal;
 mod logs;
+mod sharing;
 mod steps;
 
 use std::collections::BTreeMap;
 
-use longshore_coordinator::core::journal::{End, LogGap};
+use longshore_coordinator::core::journal::{End, LogGap, ResolvedImage};
 use longshore_coordinator::core::{Core, CoreConfig};
-use longshore_protocol::{Attempt, ExecutionId, Outcome, SnapshotId, WorkerId};
+use longshore_protocol::event::AttemptResult;
+use longshore_protocol::{Attempt, ExecutionId, Outcome, RunId, WorkerId};
 
-use crate::plan::{LEASE_TICKS, Plan};
+use self::files::Lineage;
+pub use self::files::may_stay;
+use self::sharing::Sharing;
+use crate::plan::{Files, LEASE_TICKS, Plan, RunPlan, StepPlan};
 use crate::store::Tables;
+use crate::world::World;
 
-/// Checks the store after a schedule. Returns the broken rules and promises.
-pub fn check(plan: &Plan, tables: &Tables) -> Vec<String> {
-    let mut checker =
-        Checker { plan, tables, violations: Vec::new(), attempts: BTreeMap::new(), settled: BTreeMap::new() };
+/// Checks the store after a schedule. Reports broken rules and promises to the world, and counts what the fleet did.
+pub fn check(plan: &Plan, tables: &Tables, world: &World) {
+    let steps = plan.runs.iter().flat_map(|run| run.steps.iter().map(move |step| (run.execution(step), (run, step))));
+    let mut checker = Checker {
+        plan,
+        tables,
+        world,
+        steps: steps.collect(),
+        attempts: BTreeMap::new(),
+        settled: BTreeMap::new(),
+        images: BTreeMap::new(),
+        lineage: Lineage::new(tables, world),
+        sharing: Sharing::default(),
+    };
     checker.check_journal();
-    checker.check_steps();
+    checker.check_shown();
     checker.check_logs();
     checker.check_replay();
-    checker.violations
 }
 
 type Key = (ExecutionId, Attempt);
@@ -29,11 +45,17 @@ type Key = (ExecutionId, Attempt);
 struct Checker<'a> {
     plan: &'a Plan,
     tables: &'a Tables,
-    violations: Vec<String>,
+    world: &'a World,
+    /// What each execution runs, rebuilds included.
+    steps: BTreeMap<ExecutionId, (&'a RunPlan, &'a StepPlan)>,
     /// What the journal says about each attempt.
     attempts: BTreeMap<Key, AttemptFacts>,
     /// The outcome of each settled step.
     settled: BTreeMap<ExecutionId, Outcome>,
+    /// The image that each run has resolved.
+    images: BTreeMap<RunId, ResolvedImage>,
+    lineage: Lineage,
+    sharing: Sharing,
 }
 
 #[derive(Default)]
@@ -42,15 +64,34 @@ struct AttemptFacts {
     end: Option<End>,
     /// How the log was closed.
     closed: Option<LogGap>,
+    /// The attempt that ran the command, if this one did not.
+    follows: Option<Key>,
+    /// The files that it starts from, if the journal says who wrote them.
+    files: Option<Files>,
+}
+
+impl AttemptFacts {
+    fn result(&self) -> Option<&AttemptResult> {
+        if let Some(End::Finished(result)) = &self.end { Some(result) } else { None }
+    }
 }
 
 impl Checker<'_> {
-    fn violated(&mut self, how: String) {
-        self.violations.push(how);
+    fn violated(&self, how: String) {
+        self.world.violated(how);
+    }
+
+    fn is_rebuild(&self, execution: ExecutionId) -> bool {
+        let (run, step) = self.steps[&execution];
+        run.execution(step) != execution
+    }
+
+    fn last_attempt(&self, execution: ExecutionId) -> Option<(&Key, &AttemptFacts)> {
+        self.attempts.range((execution, Attempt(0))..=(execution, Attempt(u32::MAX))).next_back()
     }
 
     /// Replaying the journal gives the runs as they are shown.
-    fn check_replay(&mut self) {
+    fn check_replay(&self) {
         let mut core = Core::new(CoreConfig { lease_ticks: LEASE_TICKS, ..CoreConfig::default() });
         for (seq, row) in &self.tables.journal {
             if let Err(illegal) = core.replay(&row.entry, row.at_ms) {
@@ -65,15 +106,4 @@ impl Checker<'_> {
             }
         }
     }
-}
-
-/// Whether a snapshot may stay: it is cached, or it belongs to a step with `snapshot: always`, which is for people.
-pub fn is_kept(plan: &Plan, snapshot: &str) -> bool {
-    let mut always = plan.runs.iter().flat_map(|run| run.executions(|step| step.always));
-    always.any(|execution| snapshot.contains(&execution.to_hex())) || is_cached(plan, snapshot)
-}
-
-/// Does not compare the cache key: it is enough that the plan has a cached step.
-fn is_cached(plan: &Plan, snapshot: &str) -> bool {
-    SnapshotId(snapshot.to_owned()).is_cached() && plan.runs.iter().any(|run| run.steps.iter().any(|step| step.cached))
 }

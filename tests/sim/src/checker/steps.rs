@@ -1,80 +1,85 @@
 //! Checks the outcome of each step and each attempt against the plan.
 
-use longshore_coordinator::core::journal::End;
 use longshore_protocol::event::AttemptResult;
-use longshore_protocol::outcome::CancelledBy;
-use longshore_protocol::{Attempt, Fence, Outcome, SnapshotId, WorkerId};
+use longshore_protocol::outcome::{CancelledBy, InfraCause};
+use longshore_protocol::{Attempt, ExecutionId, Fence, Outcome, SnapshotId};
 
-use super::Checker;
-use crate::plan::{RunPlan, StepPlan};
+use super::{Checker, Key};
+use crate::plan::{Image, RunPlan, StepPlan};
 
 impl Checker<'_> {
-    /// Promise 2: an outcome is one that the command can have. P12: a result is its owner's.
-    pub(super) fn check_steps(&mut self) {
+    /// Each step is shown as it was settled last.
+    pub(super) fn check_shown(&self) {
         for run in &self.plan.runs {
             let Some(state) = self.tables.run(run.id) else { continue };
             for view in &state.view.steps {
-                let Some(step) = run.steps.iter().find(|step| step.name == view.step.as_str()) else { continue };
-                let Some(settled) = self.settled.get(&run.execution(step)).cloned() else { continue };
-                if view.outcome.as_ref() != Some(&settled) {
-                    let shown = &view.outcome;
-                    self.violated(format!("{} of {} is shown as {shown:?}, settled as {settled}", step.name, run.id));
+                let (shown, settled) = (view.outcome.as_ref(), self.settled.get(&view.execution));
+                if shown != settled {
+                    self.violated(format!("{} of {} is shown as {shown:?}, settled as {settled:?}", view.step, run.id));
                 }
-                self.check_outcome(run, step, &settled, None);
-                self.check_attempts(run, step, &settled);
             }
         }
     }
 
-    fn check_attempts(&mut self, run: &RunPlan, step: &StepPlan, settled: &Outcome) {
-        let execution = run.execution(step);
-        let attempts: Vec<_> = self
-            .attempts
-            .range((execution, Attempt(0))..=(execution, Attempt(u32::MAX)))
-            .map(|((_, attempt), facts)| (*attempt, facts.end.clone(), facts.owners.last().cloned()))
-            .collect();
-        let last = attempts.iter().rev().find_map(|(_, end, _)| end.as_ref());
-        let passed = matches!(last, Some(End::Finished(AttemptResult { outcome: Outcome::Passed, .. })));
-        if *settled == Outcome::Passed && !passed {
-            let name = &step.name;
+    /// Promise 2: an outcome is one that the command can have.
+    pub(super) fn check_settled(&self, execution: ExecutionId, settled: &Outcome) {
+        if self.is_rebuild(execution) {
+            return;
+        }
+        let (run, step) = self.steps[&execution];
+        self.check_outcome(run, step, settled, None);
+        let last = self.last_attempt(execution).and_then(|(_, facts)| Some(&facts.result()?.outcome));
+        if settled.is_passed() && last != Some(settled) {
             self.violated(format!(
-                "{name} of {} is settled as passed, but its last attempt ended with {last:?}",
-                run.id
+                "{} of {} is settled as passed, but its last attempt ended with {last:?}",
+                step.name, run.id
             ));
         }
-        for (attempt, end, owner) in attempts {
-            if let Some(End::Finished(result)) = end {
-                self.check_result(run, step, (attempt, owner), &result);
-            }
-        }
     }
 
-    fn check_result(
-        &mut self,
-        run: &RunPlan,
-        step: &StepPlan,
-        (attempt, owner): (Attempt, Option<WorkerId>),
-        result: &AttemptResult,
-    ) {
-        let AttemptResult { outcome, cached, snapshot, .. } = result;
+    /// The same for an attempt that has ended. P12: a result is its owner's.
+    pub(super) fn check_result(&self, (execution, attempt): Key) {
+        let ((run, step), facts) = (self.steps[&execution], &self.attempts[&(execution, attempt)]);
+        let Some(AttemptResult { outcome, cached, snapshot, .. }) = facts.result() else { return };
         let name = format!("{} of {}, attempt {attempt}", step.name, run.id);
-        if owner.is_none() && !outcome.is_infra() {
+        let fence = facts.owners.last().map(|owner| Fence { execution, attempt, owner: owner.clone() });
+        if fence.is_none() && !outcome.is_infra() {
             self.violated(format!("{name}: {outcome} without an owner (P12)"));
         }
-        let fence = owner.map(|owner| Fence { execution: run.execution(step), attempt, owner });
         let is_owners = |snapshot: &SnapshotId| {
-            fence.as_ref().is_some_and(|fence| step.cached || *snapshot == SnapshotId::ephemeral(fence))
+            fence.as_ref().is_some_and(|fence| step.cache.is_some() || *snapshot == SnapshotId::ephemeral(fence))
         };
         if snapshot.as_ref().is_some_and(|snapshot| !is_owners(snapshot)) {
             self.violated(format!("{name}: {snapshot:?} is not its owner's (P12)"));
         }
-        if !(*cached && step.cached) {
+        let ran_for_its_step = !(self.is_rebuild(execution) || (*cached && step.cache.is_some()));
+        // The run of a detached attempt is settled: it keeps no files for it, and may be retried.
+        let was_left = self.sharing.is_detached((execution, attempt))
+            && (outcome.cause() == Some(InfraCause::SnapshotLost) || matches!(outcome, Outcome::Cancelled { .. }));
+        if ran_for_its_step && !was_left {
             self.check_outcome(run, step, outcome, Some(attempt));
         }
     }
 
+    /// Whether the plan gives the fleet a reason to fail an attempt, or a whole step.
+    fn may_be_infra(&self, run: &RunPlan, step: &StepPlan, cause: Option<InfraCause>, is_attempt: bool) -> bool {
+        let (quiet, built) = (self.plan.is_quiet(), self.plan.image != Image::InRegistry);
+        let may_not_repeat =
+            |step: &StepPlan| step.exclusive || step.fails > 0 || step.runs_ms >= step.timeout_s * 1_000;
+        // The one host that has the image may be down, or unable to export it.
+        let only_copy = matches!(self.plan.image, Image::OnHost(_)) && !quiet;
+        match cause {
+            _ if !self.plan.is_mild() || (is_attempt && !quiet) => true,
+            Some(InfraCause::ImageMissing) => only_copy || (is_attempt && built),
+            Some(InfraCause::Lineage) => {
+                only_copy || ((run.retried || !quiet) && run.ancestors(step).any(may_not_repeat))
+            }
+            _ => false,
+        }
+    }
+
     /// Checks the outcome of an attempt, or, without one, the outcome of the step.
-    fn check_outcome(&mut self, run: &RunPlan, step: &StepPlan, outcome: &Outcome, attempt: Option<Attempt>) {
+    fn check_outcome(&self, run: &RunPlan, step: &StepPlan, outcome: &Outcome, attempt: Option<Attempt>) {
         let fails = |attempt: Attempt| attempt.0 <= step.fails;
         let in_time = step.runs_ms < step.timeout_s * 1_000;
         let another_failed = run.steps.iter().any(|other| {
@@ -91,7 +96,9 @@ impl Checker<'_> {
                 another_failed || run.cancelled_ms.is_some() || run.timeout_s.is_some()
             }
             // P16: output that the supervisor may forget is on the worker's disk.
-            Outcome::Infra { reason, .. } => !self.plan.is_quiet() && !reason.contains("is not here from"),
+            Outcome::Infra { reason, .. } => {
+                self.may_be_infra(run, step, outcome.cause(), attempt.is_some()) && !reason.contains("is not here from")
+            }
             Outcome::Signaled { .. } | Outcome::OomKilled => false,
         };
         if !possible {

@@ -9,7 +9,7 @@ use crate::plan::Fault;
 use crate::world::lock;
 
 /// Calls of an Engine that may fail.
-const FAILING_CALLS: [&str; 11] = [
+const FAILING_CALLS: [&str; 16] = [
     "create",
     "start",
     "commit",
@@ -21,6 +21,11 @@ const FAILING_CALLS: [&str; 11] = [
     "snapshot_exists",
     "containers",
     "remove_snapshot",
+    "set_baseline",
+    "reset",
+    "ping",
+    "find_image",
+    "layers_present",
 ];
 
 /// Queues that may be emptied or deleted. The fleet must recover their messages.
@@ -73,6 +78,7 @@ impl Fleet {
                 engine(which).fail_next(FAILING_CALLS[call / 2 % FAILING_CALLS.len()], engine_error(call));
                 true
             }
+            Fault::Storage { which, fault } => self.inject_storage(which, fault).await,
             Fault::Drain { which, .. } => {
                 let running = lock(&self.0.workers[which].machine.running).as_ref().map(|it| it.shutdown.clone());
                 running.map(|shutdown| shutdown.cancel()).is_some()
@@ -94,7 +100,7 @@ impl Fleet {
         self.0.world.note("healed", 0, || "all faults end".to_owned());
     }
 
-    fn kill_for(&self, member: Member, ms: u64) -> bool {
+    pub(super) fn kill_for(&self, member: Member, ms: u64) -> bool {
         let runs = self.running(member).is_some();
         self.restart(member, ms);
         runs
@@ -141,7 +147,7 @@ impl Fleet {
     }
 
     /// Switches a fault on, waits, and switches it off.
-    async fn switch(&self, ms: u64, fault: impl Fn(bool)) -> bool {
+    pub(super) async fn switch(&self, ms: u64, fault: impl Fn(bool)) -> bool {
         fault(true);
         self.pass_tenths(ms.div_ceil(100)).await;
         fault(false);
@@ -149,7 +155,7 @@ impl Fleet {
     }
 }
 
-fn engine_error(call: usize) -> EngineError {
+pub(super) fn engine_error(call: usize) -> EngineError {
     if call.is_multiple_of(2) {
         EngineError::Unreachable { address: "sim".to_owned(), reason: "it was reset".to_owned() }
     } else {

@@ -1,39 +1,43 @@
 //! The machines of a schedule and the processes on them: coordinators, and workers beside simulated Engines. Processes
 //! that end or are killed start again.
 
+mod configs;
 mod faults;
+mod storage;
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::Router;
-use longshore_coordinator::core::CoreConfig;
-use longshore_coordinator::{Coordinator, StateLocation};
+use longshore_coordinator::Coordinator;
 use longshore_fake_engine::FakeEngine;
 use longshore_protocol::process::simulated::{Process, outside};
-use longshore_worker::{BlobSource, Worker};
+use longshore_worker::Worker;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::broker::SimBroker;
-use crate::plan::{LEASE_TICKS, Plan};
+use crate::plan::{Files, Image, Plan};
 use crate::store::SimDatabase;
 use crate::world::{World, lock};
-
-/// A sixth of the lease (P7).
-const HEARTBEAT: Duration = Duration::from_millis(2_500);
-
-/// How long a supervisor lives without its worker (P17): longer than any host is down here.
-const ORPHAN: Duration = Duration::from_mins(1);
 
 /// The time on every wall clock when the schedule starts.
 const WALL_MS: u64 = 1_800_000_000_000;
 
 /// How long each call of an Engine takes, in ms, as on the reference machine.
-const CALLS_MS: [(&str, u64); 6] =
-    [("create", 30), ("start", 70), ("commit", 60), ("destroy", 20), ("clean", 2), ("ensure_image", 5)];
+const CALLS_MS: [(&str, u64); 9] = [
+    ("create", 30),
+    ("start", 70),
+    ("commit", 60),
+    ("destroy", 20),
+    ("clean", 2),
+    ("ensure_image", 5),
+    ("reset", 3),
+    ("read_layers", 100),
+    ("load", 200),
+];
 
 /// All machines of one schedule. Clones refer to the same ones.
 #[derive(Clone)]
@@ -44,6 +48,7 @@ struct Inner {
     broker: SimBroker,
     database: SimDatabase,
     dir: PathBuf,
+    image: Image,
     workers: Vec<WorkerHost>,
     coordinators: Vec<Machine<Router>>,
     /// No more faults: whatever is down starts at once.
@@ -91,15 +96,18 @@ enum Member {
 impl Fleet {
     pub fn new(plan: &Plan, world: World, broker: SimBroker, database: SimDatabase, dir: PathBuf) -> Self {
         let workers = plan.workers.iter().enumerate().map(|(which, slots)| {
-            let engine = FakeEngine::new(format!("engine-{which}"));
+            let engine = FakeEngine::new(format!("engine-w{which}"));
             set_usual_speed(&engine);
-            engine.add_image("sim:latest", &[("/host", &format!("w{which}\n"))], &[]);
+            if plan.image == Image::OnEachHost || plan.image == Image::OnHost(which) {
+                let files = Files::of_image(Some(&format!("w{which}")));
+                engine.add_image(plan.image.reference(), &[("/host", &files.host)], &[]);
+            }
             WorkerHost { engine, slots: *slots, machine: Machine::default() }
         });
         let coordinators = (0..plan.coordinators).map(|_| Machine::default());
         let (workers, coordinators) = (workers.collect(), coordinators.collect());
         let (healed, killed) = (Mutex::default(), Notify::new());
-        Self(Arc::new(Inner { world, broker, database, dir, workers, coordinators, healed, killed }))
+        Self(Arc::new(Inner { world, broker, database, dir, image: plan.image, workers, coordinators, healed, killed }))
     }
 
     /// Starts all processes, and restarts those that noise kills.
@@ -159,20 +167,6 @@ impl Fleet {
         });
     }
 
-    fn coordinator_config(&self, process: &Process) -> longshore_coordinator::Config {
-        let store = Arc::new(self.0.database.connect(Some(process.clone())));
-        let mut config =
-            longshore_coordinator::Config::new("sim", StateLocation::Open(store), self.0.dir.join("blobs"));
-        config.core = CoreConfig {
-            lease_ticks: LEASE_TICKS,
-            accept_deadline_ticks: LEASE_TICKS,
-            resend_ticks: 4,
-            infra_backoff_max_ms: 4_000,
-            ..CoreConfig::default()
-        };
-        config
-    }
-
     fn start_worker(&self, which: usize) {
         let host = &self.0.workers[which];
         let process = self.new_process(&host.machine, Member::Worker(which));
@@ -191,18 +185,6 @@ impl Fleet {
             fleet.0.world.note("ended", which as u64, || format!("{} ended: {ended:?}", process.name()));
             fleet.restart(Member::Worker(which), 500);
         });
-    }
-
-    fn worker_config(&self, which: usize) -> longshore_worker::Config {
-        let blobs = BlobSource::Dir(self.0.dir.join("blobs"));
-        let mut config = longshore_worker::Config::new("sim", self.0.dir.join(format!("worker-{which}")), blobs);
-        config.slots = self.0.workers[which].slots;
-        config.worker_id = format!("w{which}").parse().ok();
-        config.heartbeat = HEARTBEAT;
-        config.lease = Duration::from_secs(u64::from(LEASE_TICKS));
-        config.orphan = ORPHAN;
-        config.drain = Duration::from_secs(5);
-        config
     }
 
     /// A process on this machine. Noise may kill it before and after each of its effects.
@@ -310,6 +292,10 @@ impl Fleet {
     /// Every Engine, with the name of its worker.
     pub fn engines(&self) -> impl Iterator<Item = (String, &FakeEngine)> {
         self.0.workers.iter().enumerate().map(|(which, host)| (format!("w{which}"), &host.engine))
+    }
+
+    pub fn image(&self) -> Image {
+        self.0.image
     }
 
     pub fn world(&self) -> &World {

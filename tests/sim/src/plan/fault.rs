@@ -1,5 +1,6 @@
 //! Faults: those that a plan schedules for a certain time, and noise, which strikes at random.
 
+use super::StorageFault;
 use crate::rng::Rng;
 
 /// Faults that strike at random. Each number is the probability in a thousand for one publish, ack, transaction or
@@ -110,10 +111,14 @@ pub enum Fault {
         which: usize,
         ms: u64,
     },
+    Storage {
+        which: usize,
+        fault: StorageFault,
+    },
 }
 
-/// Every kind of fault, noise included.
-pub const KINDS: [&str; 30] = [
+/// Every kind of fault, noise included, then what the fleet must have done at least once for the checks to mean anything.
+pub const KINDS: [&str; 47] = [
     "message lost before its confirm",
     "confirm lost",
     "message repeated",
@@ -143,7 +148,24 @@ pub const KINDS: [&str; 30] = [
     "queues emptied",
     "queues deleted",
     "worker drained",
+    "export or load failed",
+    "export damaged",
+    "host crashed in a transfer",
+    "blobs removed",
+    "snapshot removed",
+    "image removed",
+    "disk above its high mark",
+    "disk full",
     "run cancelled",
+    "run retried",
+    "snapshot moved",
+    "image moved",
+    "transfer failed",
+    "container reused by a sibling",
+    "cache hit",
+    "equal step followed",
+    "attempt detached",
+    "eviction allowed",
 ];
 
 impl Noise {
@@ -188,6 +210,7 @@ impl Fault {
             Self::Purge { .. } => "queues emptied",
             Self::Delete { .. } => "queues deleted",
             Self::Drain { .. } => "worker drained",
+            Self::Storage { fault, .. } => fault.kind(),
         }
     }
 

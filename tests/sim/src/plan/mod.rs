@@ -5,16 +5,16 @@
 
 mod fault;
 mod pipeline;
+mod random;
+mod storage;
 
 use std::fmt;
 
 use longshore_protocol::{ExecutionId, RunId, StepName};
-use uuid::Uuid;
-
-use crate::rng::Rng;
 
 pub use fault::{Fault, KINDS, Noise};
-pub use pipeline::ExpectedOutput;
+pub use pipeline::{ExpectedOutput, Files};
+pub use storage::StorageFault;
 
 /// Ticks of silence that end a lease. Few enough that leases end within a schedule, and more than a restart of the
 /// broker takes. This is the minimum for `exclusive`.
@@ -23,8 +23,8 @@ pub const LEASE_TICKS: u32 = 15;
 /// Faults stop after this time at the latest.
 pub const FAULTS_MS: u64 = 32_000;
 
-/// The last fault starts before this: early enough that a lease can end.
-const LAST_FAULT_MS: u64 = 18_000;
+/// Each one's name is its token too.
+pub const TENANTS: [&str; 2] = ["ours", "theirs"];
 
 /// One schedule.
 #[derive(Clone, Debug)]
@@ -35,15 +35,46 @@ pub struct Plan {
     pub coordinators: usize,
     /// The number of slots of each worker.
     pub workers: Vec<u32>,
+    pub image: Image,
     pub noise: Noise,
     /// Each fault with its start in ms.
     pub faults: Vec<(u64, Fault)>,
+}
+
+/// Where the image is that all steps name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Image {
+    /// Every host pulls the same one.
+    InRegistry,
+    /// Every host has built its own, which names the host.
+    OnEachHost,
+    /// Only this host has built it.
+    OnHost(usize),
+}
+
+impl Image {
+    /// The fake Engine's registry has no image whose name ends in `missing`.
+    pub fn reference(self) -> &'static str {
+        if self == Self::InRegistry { "sim:latest" } else { "missing:latest" }
+    }
+}
+
+/// A step's `cache`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cache {
+    Content,
+    Key,
+    Ttl { s: u64 },
 }
 
 /// A run, and what its user does.
 #[derive(Clone, Debug)]
 pub struct RunPlan {
     pub id: RunId,
+    pub tenant: &'static str,
+    pub no_cache: bool,
+    /// Whether the user retries it as soon as it is settled.
+    pub retried: bool,
     pub submitted_ms: u64,
     pub cancelled_ms: Option<u64>,
     pub timeout_s: Option<u64>,
@@ -70,7 +101,9 @@ pub struct StepPlan {
     pub retries: u32,
     pub keep_going: bool,
     pub always: bool,
-    pub cached: bool,
+    pub cache: Option<Cache>,
+    /// Whether it writes another file than most ancestors. If that is new, a sibling can reuse its container.
+    pub adds: bool,
     pub exclusive: bool,
     /// Whether it belongs to the concurrency group, of which one step at a time may run.
     pub grouped: bool,
@@ -78,24 +111,15 @@ pub struct StepPlan {
 }
 
 impl Plan {
-    /// The plan of a seed.
-    pub fn from_seed(seed: u64) -> Self {
-        let mut rng = Rng::new(seed);
-        let coordinators = 1 + rng.index(2);
-        let workers: Vec<u32> = (0..=rng.below(3)).map(|_| if rng.permille(600) { 1 } else { 2 }).collect();
-        let runs = (0..=rng.below(2)).map(|n| RunPlan::random(&mut rng, n)).collect();
-        // One schedule in eight has no faults. Then no step may fail because of the fleet.
-        let quiet = rng.permille(125);
-        let noise = if quiet { Noise::default() } else { Noise::random(&mut rng) };
-        let count = if quiet { 0 } else { rng.below(8) };
-        let mut faults: Vec<_> = (0..count)
-            .map(|_| {
-                let at = rng.below(LAST_FAULT_MS);
-                (at, Fault::random(&mut rng, coordinators as u64, workers.len() as u64))
-            })
-            .collect();
-        faults.sort_by_key(|(at, _)| *at);
-        Self { seed: rng.next_u64(), runs, coordinators, workers, noise, faults }
+    /// Whether every run must end as it would without faults: there is at most one, and another copy or a rebuild
+    /// repairs it.
+    pub fn is_mild(&self) -> bool {
+        self.noise == Noise::default()
+            && match self.faults[..] {
+                [(_, Fault::Storage { fault: StorageFault::RemoveImage, .. })] => self.image == Image::InRegistry,
+                [] | [(_, Fault::Storage { .. })] => true,
+                _ => false,
+            }
     }
 
     /// Whether the schedule has no faults.
@@ -106,12 +130,21 @@ impl Plan {
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} coordinators, workers with slots {:?}", self.coordinators, self.workers)?;
+        write!(f, "{} coordinators, workers with slots {:?}, image {:?}", self.coordinators, self.workers, self.image)?;
         for run in &self.runs {
-            write!(f, "\nrun {} submitted at {} ms", run.id, run.submitted_ms)?;
+            write!(f, "\nrun {} of {} submitted at {} ms", run.id, run.tenant, run.submitted_ms)?;
             if let Some(ms) = run.cancelled_ms {
                 write!(f, ", cancelled at {ms} ms")?;
             }
+            if let Some(s) = run.timeout_s {
+                write!(f, ", timeout {s} s")?;
+            }
+            write!(
+                f,
+                "{}{}",
+                if run.no_cache { ", no cache" } else { "" },
+                if run.retried { ", retried" } else { "" }
+            )?;
             for step in &run.steps {
                 write!(f, "\n  {step:?}")?;
             }
@@ -127,15 +160,14 @@ impl fmt::Display for Plan {
 }
 
 impl RunPlan {
-    fn random(rng: &mut Rng, n: u64) -> Self {
-        let count = 1 + rng.index(5);
-        let steps = (0..count).map(|at| StepPlan::random(rng, at)).collect();
-        let id =
-            RunId(Uuid::from_u64_pair(rng.next_u64() & 0xffff_ffff_ffff_0fff | 0x7000, rng.next_u64() >> 2 | 1 << 63));
-        let submitted_ms = if n == 0 { rng.below(2_000) } else { rng.below(8_000) };
-        let cancelled_ms = rng.permille(120).then(|| submitted_ms + rng.between(1, 20_000));
-        let timeout_s = rng.permille(80).then(|| rng.between(3, 20));
-        Self { id, submitted_ms, cancelled_ms, timeout_s, steps }
+    /// A step's parent, that one's parent, and so on.
+    pub fn ancestors(&self, step: &StepPlan) -> impl Iterator<Item = &StepPlan> {
+        std::iter::successors(step.from, |at| self.steps[*at].from).map(|at| &self.steps[at])
+    }
+
+    /// The steps that continue with a step's files.
+    pub fn children(&self, step: &StepPlan) -> impl Iterator<Item = &StepPlan> {
+        self.steps.iter().filter(|child| child.from.is_some_and(|at| self.steps[at].name == step.name))
     }
 
     /// The execution of a step.
@@ -146,34 +178,5 @@ impl RunPlan {
     /// The executions of the steps that fulfil a condition.
     pub fn executions(&self, condition: impl Fn(&StepPlan) -> bool) -> impl Iterator<Item = ExecutionId> {
         self.steps.iter().filter(move |step| condition(step)).map(move |step| self.execution(step))
-    }
-}
-
-impl StepPlan {
-    fn random(rng: &mut Rng, at: usize) -> Self {
-        // As many chains as forks, because only a step with one child is parked without a commit.
-        let from = (at > 0 && rng.permille(700)).then(|| if rng.permille(600) { at - 1 } else { rng.index(at as u64) });
-        let needs = (0..at).filter(|before| Some(*before) != from && rng.permille(150)).collect();
-        let exclusive = rng.permille(100);
-        let slow = rng.permille(if exclusive { 600 } else { 150 });
-        let fails = if rng.permille(200) { 1 + u32::try_from(rng.below(3)).unwrap_or(0) } else { 0 };
-        Self {
-            name: format!("s{at}"),
-            from,
-            needs,
-            lines: rng.below(4),
-            errors: rng.below(2),
-            runs_ms: if slow { rng.between(3_000, if exclusive { 20_000 } else { 10_000 }) } else { rng.below(2_000) },
-            fails,
-            code: u8::try_from(rng.between(3, 120)).unwrap_or(3),
-            // Also for steps that pass, so that a rebuild may fail where the step had passed (P20).
-            retries: if rng.permille(if fails > 0 { 600 } else { 150 }) { 2 } else { 0 },
-            keep_going: rng.permille(150),
-            always: rng.permille(100),
-            cached: !exclusive && rng.permille(100),
-            exclusive,
-            grouped: rng.permille(150),
-            timeout_s: if rng.permille(60) { 1 } else { 60 },
-        }
     }
 }

@@ -2,9 +2,9 @@
 
 use std::fmt::Write as _;
 
-use longshore_protocol::WorkerId;
+use longshore_protocol::{Attempt, RunId};
 
-use super::{RunPlan, StepPlan};
+use super::{Cache, Image, RunPlan, StepPlan};
 
 /// The only concurrency group.
 const GROUP: &str = "one at a time";
@@ -15,10 +15,34 @@ pub struct ExpectedOutput {
     pub stderr: String,
 }
 
+/// The contents of the files that commands print. Each line says after ` @` who wrote it.
+#[derive(Clone, Debug, Default)]
+pub struct Files {
+    /// Part of an image that a host has built.
+    pub host: String,
+    chain: String,
+    added: String,
+}
+
+impl Files {
+    /// The files of the image that this host has built, or of the registry's.
+    pub fn of_image(built_by: Option<&str>) -> Self {
+        Self { host: built_by.map(|host| format!("image @{host}\n")).unwrap_or_default(), ..Self::default() }
+    }
+
+    /// The files after an attempt of a step.
+    #[must_use]
+    pub fn after(mut self, run: RunId, step: &StepPlan, attempt: Attempt) -> Self {
+        let file = if step.adds { &mut self.added } else { &mut self.chain };
+        let _ = writeln!(file, "{} @{run} {attempt}", step.name);
+        self
+    }
+}
+
 impl RunPlan {
     /// The pipeline file.
-    pub fn file(&self) -> String {
-        let steps = self.steps.iter().map(|step| step.json(self)).collect::<Vec<_>>();
+    pub fn file(&self, image: Image) -> String {
+        let steps = self.steps.iter().map(|step| step.json(self, image)).collect::<Vec<_>>();
         let mut file = serde_json::json!({ "name": "sim", "steps": steps });
         if let Some(timeout_s) = self.timeout_s {
             file["timeout"] = format!("{timeout_s}s").into();
@@ -26,38 +50,35 @@ impl RunPlan {
         file.to_string()
     }
 
-    /// The output of a step's [script](StepPlan::script) on the host of `owner`.
-    pub fn expected_output(&self, at: usize, owner: Option<&WorkerId>) -> ExpectedOutput {
-        let step = &self.steps[at];
-        let name = &step.name;
-        let host = owner.map(|owner| format!("{owner}\n")).unwrap_or_default();
-        let mut stdout = format!("{host}{name} begins\n");
-        let mut ancestors = Vec::new();
-        let mut from = step.from;
-        while let Some(parent) = from {
-            ancestors.push(format!("{}\n", self.steps[parent].name));
-            from = self.steps[parent].from;
-        }
-        stdout.extend(ancestors.into_iter().rev());
-        stdout.extend((0..step.lines).map(|line| format!("{name} {line}\n")));
-        stdout.extend([name.as_str(), " ends\n"]);
-        let errors: Vec<String> = (0..step.errors).map(|line| format!("{name} error {line}\n")).collect();
-        ExpectedOutput { stdout, stderr: errors.concat() }
+    /// What two steps must have in common to share a result, beside their image.
+    pub fn recipe(&self, step: &StepPlan) -> Vec<(String, bool)> {
+        let lineage = std::iter::once(step).chain(self.ancestors(step));
+        lineage.map(|step| (step.script(), step.cache == Some(Cache::Key))).collect()
     }
 }
 
 impl StepPlan {
-    /// The command. It prints its host, its name and the files of its ancestors, adds its name to those files, prints
+    /// The output of its [script](Self::script) on these files.
+    pub fn expected_output(&self, Files { host, chain, added }: &Files) -> ExpectedOutput {
+        let name = &self.name;
+        let mut stdout = format!("{host}{name} begins\n{chain}{added}");
+        stdout.extend((0..self.lines).map(|line| format!("{name} {line}\n")));
+        stdout.extend([name.as_str(), " ends\n"]);
+        let errors: Vec<String> = (0..self.errors).map(|line| format!("{name} error {line}\n")).collect();
+        ExpectedOutput { stdout, stderr: errors.concat() }
+    }
+
+    /// The command. It prints its image, its name and the files of its ancestors, adds its name to those files, prints
     /// some lines, sleeps, and exits.
     fn script(&self) -> String {
         let mut script = String::new();
         let name = &self.name;
-        let _ = writeln!(script, "cat /host");
+        let _ = writeln!(script, "[ ! -e /host ] || cat /host");
         let _ = writeln!(script, "echo {name} begins");
-        if self.from.is_some() {
-            let _ = writeln!(script, "cat /chain");
-        }
-        let _ = writeln!(script, "echo {name} >> /chain");
+        let _ = writeln!(script, "[ ! -e /chain ] || cat /chain");
+        let _ = writeln!(script, "[ ! -e /added ] || cat /added");
+        let file = if self.adds { "/added" } else { "/chain" };
+        let _ = writeln!(script, "echo {name} @$LONGSHORE_RUN $LONGSHORE_ATTEMPT >> {file}");
         for line in 0..self.lines {
             let _ = writeln!(script, "echo {name} {line}");
         }
@@ -72,7 +93,7 @@ impl StepPlan {
         script
     }
 
-    fn json(&self, run: &RunPlan) -> serde_json::Value {
+    fn json(&self, run: &RunPlan, image: Image) -> serde_json::Value {
         let mut step = serde_json::json!({
             "name": self.name,
             "run": self.script(),
@@ -84,7 +105,7 @@ impl StepPlan {
         });
         match self.from {
             Some(from) => step["from"] = run.steps[from].name.as_str().into(),
-            None => step["image"] = "sim".into(),
+            None => step["image"] = image.reference().into(),
         }
         if self.exclusive {
             step["exclusive"] = true.into();
@@ -92,8 +113,12 @@ impl StepPlan {
         if self.grouped {
             step["concurrency"] = GROUP.into();
         }
-        if self.cached {
-            step["cache"] = serde_json::json!({ "key": format!("{}-{}", run.id, self.name) });
+        if let Some(cache) = self.cache {
+            step["cache"] = match cache {
+                Cache::Content => true.into(),
+                Cache::Key => serde_json::json!({ "key": self.name }),
+                Cache::Ttl { s } => serde_json::json!({ "ttl": format!("{s}s") }),
+            };
         }
         step
     }

@@ -1,6 +1,7 @@
 //! The database's tables as maps, and its queries.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use longshore_coordinator::core::journal::{CacheKey, CacheRecord, Entry, LogGap, Millis};
 use longshore_coordinator::core::view::{RunSummary, RunView, StepView};
@@ -73,6 +74,8 @@ pub struct Tables {
     chunks: BTreeMap<LogKey, BTreeMap<u64, u64>>,
     pub cache: BTreeMap<CacheKey, CacheRecord>,
     pub pins: BTreeSet<RunId>,
+    /// For the checker: every control message, with the numbers of the journal entries in its transaction.
+    pub orders: Vec<(Range<u64>, Vec<u8>)>,
 }
 
 impl Tables {
@@ -116,6 +119,10 @@ impl Tables {
         if let Some(row) = batch.outbox.iter().find(|row| self.outbox.contains_key(&row.id)).filter(|_| by == epoch) {
             return Err(StoreError::Failed(format!("the outbox has {} already", row.id).into()));
         }
+        let first = self.journal.last_key_value().map_or(0, |(seq, _)| seq + 1);
+        let entries = first..batch.entries.last().map_or(first, |row| row.seq + 1);
+        let orders = batch.outbox.iter().filter(|row| row.to.exchange.ends_with("control"));
+        self.orders.extend(orders.map(|row| (entries.clone(), row.body.clone())));
         for row in &batch.entries {
             if let Entry::EventsProcessed { worker, .. } = &row.entry
                 && let Some(before) = self.heard.insert(worker.clone(), row.seq)
