@@ -27,7 +27,7 @@ pub(super) fn of_steps(tenant: &str, pipeline: &Pipeline, graph: &Graph) -> Vec<
 
 fn recipe(tenant: &str, step: &PlannedStep, parent: Option<&RecipeHash>) -> RecipeHash {
     // A source without a blob makes the step fail before it begins.
-    let sources = step.sources.iter().filter_map(|source| Some((&source.blob.as_ref()?.0, source.target.as_str())));
+    let sources = step.sources.iter().filter_map(|source| Some((source.content_hash()?, source.target.as_str())));
     let recipe = Recipe::new(tenant, step.cache_key.as_deref(), parent, &step.spec, sources);
     recipe.with_files(step.cache.as_ref().and_then(|cache| cache.files_hash.as_ref())).hash()
 }
