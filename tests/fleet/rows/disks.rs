@@ -59,7 +59,7 @@ pub(super) async fn store() -> String {
     let scenario = Scenario::start(fleet, &["one", "two"]).await;
     disk.fill();
     let run = scenario.submit(MOVE).await;
-    let why = scenario.why_says(run, "child[n=1]", &["could not push"]).await;
+    let why = scenario.why_says(run, "child[n=1]", &["could not push", " 507"]).await;
     disk.free();
     nothing_ran_twice(&scenario.passes(run).await);
     scenario.finish(format!("passed once there was room; {why}")).await
