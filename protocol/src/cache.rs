@@ -6,7 +6,8 @@ use serde::Serialize;
 
 use crate::hashes::BlobHash;
 pub use crate::hashes::RecipeHash;
-use crate::job::{Command, StepSpec};
+use crate::ids::PoolName;
+use crate::job::{Command, Network, StepSpec};
 
 /// Everything that determines a step's files, except the image that they start from. The hash of this record is the
 /// first half of a cached snapshot's name, the [hash of the image](crate::ImageHash) the second.
@@ -26,11 +27,16 @@ pub struct Recipe<'a> {
     env: BTreeMap<&'a str, &'a str>,
     workdir: Option<&'a str>,
     user: Option<&'a str>,
-    /// Blob and target of each source, for a step without a key.
+    /// Content and target of each source. With a key, only the target.
     sources: Vec<(&'a str, &'a str)>,
     /// The hash of the files that the user named. It replaces the hashes of the sources too.
     #[serde(skip_serializing_if = "Option::is_none")]
     files: Option<&'a BlobHash>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    network: Option<Network>,
+    /// A test that passed on one kind of host says nothing about another.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pool: Option<&'a PoolName>,
 }
 
 impl<'a> Recipe<'a> {
@@ -42,7 +48,7 @@ impl<'a> Recipe<'a> {
         spec: &'a StepSpec,
         sources: impl Iterator<Item = (&'a BlobHash, &'a str)>,
     ) -> Self {
-        let sources = sources.map(|(blob, target)| (blob.as_str(), target));
+        let sources = sources.map(|(blob, target)| (if key.is_none() { blob.as_str() } else { "" }, target));
         Self {
             tenant,
             key,
@@ -51,8 +57,10 @@ impl<'a> Recipe<'a> {
             env: spec.env.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect(),
             workdir: spec.workdir.as_deref(),
             user: spec.user.as_deref(),
-            sources: if key.is_none() { sources.collect() } else { Vec::new() },
+            sources: sources.collect(),
             files: None,
+            network: (spec.network != Network::default()).then_some(spec.network),
+            pool: (spec.pool != PoolName::default()).then_some(&spec.pool),
         }
     }
 
@@ -111,6 +119,8 @@ mod tests {
             with(|spec| drop(spec.env.insert("A".to_owned(), "2".to_owned()))),
             with(|spec| spec.workdir = Some("/src".to_owned())),
             with(|spec| spec.user = Some("1000".to_owned())),
+            with(|spec| spec.network = Network::Bridge),
+            with(|spec| spec.pool = "gpu".parse().unwrap()),
         ];
         for (n, other) in others.iter().enumerate() {
             assert_ne!(*other, first, "change {n}");
@@ -127,11 +137,13 @@ mod tests {
     }
 
     #[test]
-    fn a_key_replaces_the_sources() {
-        let (plain, blob) = (spec("make"), BlobHash::of(b"tar"));
-        let with_source = |key| Recipe::new("t", key, None, &plain, [(&blob, "/src")].into_iter()).hash();
-        assert_eq!(with_source(Some("k")), hash(Some("k"), &plain));
-        assert_ne!(with_source(None), hash(None, &plain));
+    fn a_key_replaces_the_content_of_sources_but_not_their_targets() {
+        let with = |key, content, target| {
+            Recipe::new("t", key, None, &spec("make"), [(&BlobHash::of(content), target)].into_iter()).hash()
+        };
+        assert_eq!(with(Some("k"), b"a", "/src"), with(Some("k"), b"b", "/src"));
+        assert_ne!(with(Some("k"), b"a", "/src"), with(Some("k"), b"a", "/app"));
+        assert_ne!(with(None, b"a", "/src"), with(None, b"b", "/src"));
     }
 
     /// Snapshots outlive versions. If the record were written differently, none of them would be found.

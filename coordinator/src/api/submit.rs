@@ -53,6 +53,12 @@ fn hash(pipeline: &Pipeline) -> Result<String, ApiError> {
 async fn check_blobs(state: &ApiState, pipeline: &Pipeline) -> Result<(), ApiError> {
     let mut sizes = BTreeMap::new();
     for step in &pipeline.steps {
+        if step.cache.as_ref().is_some_and(|cache| !cache.files.is_empty() && cache.files_hash.is_none()) {
+            return Err(ApiError::InvalidPipeline(format!(
+                "step {}: the files of its cache were not hashed",
+                step.name
+            )));
+        }
         for source in &step.sources {
             let Some((hash, bytes)) = &source.blob else {
                 let message = format!("step {}: the source {} was not packed", step.name, source.path);

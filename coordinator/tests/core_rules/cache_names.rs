@@ -36,7 +36,8 @@ fn steps_with_the_same_key_share_cached_files_if_tenant_and_command_are_the_same
     let keyed = |step| [with_cache_key(step)];
     let name = cache_name("t", &keyed(step("s")));
     assert_eq!(cache_name("t", &keyed(step("another"))), name, "the step's name does not matter");
-    assert_eq!(cache_name("t", &keyed(with_source(b"a", step("s")))), name, "the key stands for the sources");
+    let [a, b] = [b"a", b"b"].map(|content| cache_name("t", &keyed(with_source(content, step("s")))));
+    assert_eq!(a, b, "the key stands for the content of sources");
     assert_ne!(cache_name("u", &keyed(step("s"))), name);
     assert_ne!(cache_name("t", &keyed(with_command("else", step("s")))), name);
 }

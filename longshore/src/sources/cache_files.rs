@@ -15,6 +15,8 @@ use walkdir::WalkDir;
 use super::error::SourceError;
 
 /// Fills in the hash of each step's files. Patterns are relative to `base`, and each is read once. Blocks on the disk.
+///
+/// A second call fails if the files have changed since the first.
 pub(super) fn hash_all(pipeline: &mut Pipeline, base: &Path) -> Result<(), SourceError> {
     let mut known: BTreeMap<String, BlobHash> = BTreeMap::new();
     for step in &mut pipeline.steps {
@@ -28,7 +30,11 @@ pub(super) fn hash_all(pipeline: &mut Pipeline, base: &Path) -> Result<(), Sourc
             }
             hasher.update(known[pattern].as_str().as_bytes());
         }
-        cache.files_hash = Some(BlobHash::finish(&hasher));
+        let hash = BlobHash::finish(&hasher);
+        if cache.files_hash.replace(hash.clone()).is_some_and(|before| before != hash) {
+            let reason = "a file changed while the sources were packed".to_owned();
+            return Err(SourceError::CacheFiles { step: step.name.clone(), pattern: cache.files.join(", "), reason });
+        }
     }
     Ok(())
 }
@@ -57,8 +63,9 @@ fn hash(pattern: &str, base: &Path) -> Result<BlobHash, String> {
     };
 
     let mut hasher = blake3::Hasher::new();
-    for entry in WalkDir::new(&root).sort_by_file_name().into_iter().filter_entry(is_wanted) {
+    for entry in WalkDir::new(&root).follow_links(true).sort_by_file_name().into_iter().filter_entry(is_wanted) {
         let file = match entry {
+            Err(error) if error.loop_ancestor().is_some() => continue,
             Err(error) if error.io_error().is_some_and(|error| error.kind() == io::ErrorKind::NotFound) => continue,
             entry => entry.map_err(|error| error.to_string())?.into_path(),
         };
@@ -96,6 +103,7 @@ mod tests {
             fs::create_dir_all(file.parent().unwrap()).unwrap();
             fs::write(file, "old").unwrap();
         }
+        std::os::unix::fs::symlink("../sub/deep", dir.path().join(".git/link")).unwrap();
         let changes = |file: &&str| {
             let before = hash(pattern, dir.path()).unwrap();
             fs::write(dir.path().join(file), "new").unwrap();
@@ -112,6 +120,7 @@ mod tests {
         for pattern in ["sub", "sub/", "s*/", "sub/**"] {
             assert_eq!(counted(pattern), ["sub/c.lock", "sub/deep/d.lock"], "{pattern}");
         }
+        assert_eq!(counted(".git/*/d.lock"), ["sub/deep/d.lock"], "links are followed");
         assert_eq!(counted("*/*.lock"), ["sub/c.lock"]);
         assert_eq!(counted("**/*.lock"), ["a.lock", "sub/c.lock", "sub/deep/d.lock"]);
         assert_eq!(counted("*.{lock,txt}"), ["a.lock", "b.txt"]);

@@ -46,6 +46,8 @@ impl Sources {
             source.blob = Some((found.hash.clone(), found.bytes));
             source.content = contents.get(&path).cloned();
         }
+        // Otherwise the result of new files could be cached under the hash of the old ones.
+        cache_files::hash_all(pipeline, base)?;
         Ok(Self { packed })
     }
 
