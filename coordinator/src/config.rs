@@ -94,20 +94,24 @@ pub enum StateLocation {
 }
 
 impl StateLocation {
-    /// Opens the store and migrates its tables. `blob_dir` or `bucket` is where blobs and sealed logs are.
+    /// Opens the store and migrates its tables. `blob_dir` or `bucket` is where blobs and sealed logs are. Returns the id of
+    /// its database too.
     pub(crate) async fn open(
         &self,
         blob_dir: &Path,
         bucket: Option<&Bucket>,
-    ) -> Result<Arc<dyn Store>, CoordinatorError> {
+    ) -> Result<(Option<String>, Arc<dyn Store>), CoordinatorError> {
         match self {
-            Self::Sqlite(file) => Ok(Arc::new(SqliteStore::open(file).await?)),
+            Self::Sqlite(file) => {
+                let store = SqliteStore::open(file).await?;
+                Ok((Some(store.id().await?), Arc::new(store)))
+            }
             Self::Postgres(address) => {
                 let store = PostgresStore::open(address).await?;
                 shared_dir::check(&store, blob_dir, bucket).await?;
-                Ok(Arc::new(store))
+                Ok((Some(store.id().await?), Arc::new(store)))
             }
-            Self::Open(store) => Ok(Arc::clone(store)),
+            Self::Open(store) => Ok((None, Arc::clone(store))),
         }
     }
 }

@@ -61,10 +61,19 @@ impl Coordinator {
         Self::bind_and_open(config, broker).boxed()
     }
 
-    async fn bind_and_open(config: Config, broker: Arc<dyn Broker>) -> Result<Self, CoordinatorError> {
+    async fn bind_and_open(mut config: Config, broker: Arc<dyn Broker>) -> Result<Self, CoordinatorError> {
         let listener = bind(&config).await?;
         let blobs = Blobs::open(&config.blob_dir, config.bucket.clone(), config.blob_bytes_max).await?;
-        let store = config.state.open(&config.blob_dir, config.bucket.as_ref()).await?;
+        let (id, store) = config.state.open(&config.blob_dir, config.bucket.as_ref()).await?;
+        if let (Some(id), Some(retention)) = (id, &mut config.retention)
+            && !blobs.claim(&id).await?
+        {
+            tracing::warn!(
+                "the blobs belong to another database, so none is deleted; give each database its own, or delete the \
+                 file `owner` among them if the other one is gone"
+            );
+            retention.uploads_ms = u64::MAX;
+        }
         let chunks = ChunkFiles::in_blobs(&config.blob_dir).with_bucket(config.bucket.clone());
         let feed = Arc::new(Feed::default());
         let (command_sender, commands) = mpsc::channel(REQUESTS_MAX);

@@ -154,7 +154,7 @@ pub(crate) fn entry_saved(entry: &Entry) {
             }
         }
         Entry::Reused { shared, .. } => {
-            metrics::counter!("longshore_steps_cached_total").increment(u64::from(shared.result.cached))
+            metrics::counter!("longshore_steps_cached_total").increment(u64::from(shared.result.cached));
         }
         Entry::Submitted { .. }
         | Entry::CancelAsked { .. }

@@ -8,7 +8,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-use longshore_coordinator::blobs::{Blobs, Listed};
+use longshore_coordinator::blobs::{BlobError, Blobs, Listed};
 use longshore_coordinator::retention::{Garbage, KeptRun, Retention};
 use longshore_protocol::{BlobHash, RunId};
 use serde_json::json;
@@ -97,4 +97,14 @@ async fn a_deleted_source_comes_back_and_a_damaged_blob_goes() {
     fs::write(&file, "test").unwrap();
     blobs.verify(&hash("text")).await.unwrap();
     assert_eq!(blobs.renew(&hash("text")).await.unwrap(), None);
+}
+
+#[tokio::test]
+async fn blobs_have_one_owner_and_layers_cannot_fill_the_disk() {
+    let dir = tempfile::tempdir().unwrap();
+    let (blobs, _) = upload(dir.path()).await;
+    for (database, owns) in [("first", true), ("second", false), ("first", true)] {
+        assert_eq!(blobs.claim(database).await.unwrap(), owns);
+    }
+    assert!(matches!(blobs.check_room_for_layer(1 << 60).await, Err(BlobError::NoRoom)));
 }

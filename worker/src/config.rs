@@ -70,6 +70,8 @@ pub struct Config {
     pub disk_high: u8,
     /// P27: eviction ends below so many percent, or below `disk_high` if that is less.
     pub disk_low: u8,
+    /// Whether it evicts snapshots by those marks, and takes no jobs while the disk is nearly full.
+    pub watches_disk: bool,
     /// Where `/metrics`, `/healthz` and `/readyz` are served, if anywhere.
     pub metrics_listen: Option<SocketAddr>,
     /// Renders `/metrics`. The process installs its one recorder, the worker only reads it.
@@ -122,6 +124,7 @@ impl Config {
             registry: None,
             disk_high: DISK_HIGH,
             disk_low: DISK_LOW,
+            watches_disk: true,
             metrics_listen: None,
             metrics_render: None,
             starts_before: 0,

@@ -1,3 +1,5 @@
+-- Format 2.
+
 -- What cache keys lead to (P25). A record is deleted with the run that has its log.
 CREATE TABLE cache (
     key    TEXT    PRIMARY KEY,
@@ -12,3 +14,9 @@ CREATE INDEX cache_pushed ON cache (key) WHERE pushed;
 CREATE TABLE pins (
     run TEXT PRIMARY KEY
 );
+
+-- One row. Blobs are deleted only if their store names this id as its owner.
+CREATE TABLE store_id (
+    id TEXT NOT NULL
+);
+INSERT INTO store_id (id) VALUES (md5(random()::text || clock_timestamp()::text));

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::body::Body;
+use axum::body::{Body, HttpBody as _};
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
@@ -18,6 +18,9 @@ pub(super) struct Options {
     /// The client got other bytes than the name says. If the stored ones are damaged, they are removed first.
     #[serde(default)]
     verify: bool,
+    /// The upload is part of a snapshot, which the fleet can do without.
+    #[serde(default)]
+    layer: bool,
 }
 
 pub(super) async fn get(
@@ -50,11 +53,15 @@ fn answer(bytes: u64, body: Body) -> Response {
 pub(super) async fn put(
     State(state): State<Arc<ApiState>>,
     hash: Result<Path<BlobHash>, PathRejection>,
+    options: Result<Query<Options>, QueryRejection>,
     body: Body,
 ) -> Result<StatusCode, ApiError> {
     let Path(hash) = hash?;
     if state.live.is_none() {
         return Err(ApiError::ReadOnly);
+    }
+    if options?.layer {
+        state.blobs.check_room_for_layer(body.size_hint().lower()).await?;
     }
     let new = state.blobs.put(&hash, body.into_data_stream()).await?;
     Ok(if new { StatusCode::CREATED } else { StatusCode::OK })

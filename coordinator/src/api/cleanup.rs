@@ -16,7 +16,7 @@ use super::{ApiError, ApiState};
 use crate::driver::request::Request;
 use crate::retention::{CleanupError, Collector, Garbage};
 
-/// The snapshots on all hosts. Run and step are named only for the caller's own.
+/// The snapshots on all hosts. A token sees those of its tenant's runs.
 pub(super) async fn snapshots(
     State(state): State<Arc<ApiState>>,
     Extension(caller): Extension<Caller>,
@@ -24,8 +24,8 @@ pub(super) async fn snapshots(
     let views = state.command(|reply| Request::Snapshots { reply }).await?;
     let oldest_first = collector(&state)?.runs().await?.into_iter().rev().filter(|run| caller.sees(&run.summary));
     let mut kept: BTreeMap<_, _> = oldest_first.flat_map(|run| run.snapshots).collect();
-    let snapshots =
-        views.into_iter().map(|view| ListedSnapshot { kept_by: kept.remove(&view.snapshot), view }).collect();
+    let snapshots = views.into_iter().map(|view| ListedSnapshot { kept_by: kept.remove(&view.snapshot), view });
+    let snapshots = snapshots.filter(|listed| listed.kept_by.is_some() || caller.only().is_none()).collect();
     Ok(Json(SnapshotList { snapshots }))
 }
 

@@ -158,7 +158,7 @@ impl From<BlobError> for ApiError {
     fn from(error: BlobError) -> Self {
         match error {
             BlobError::Mismatch { .. } => Self::HashMismatch(error.to_string()),
-            BlobError::TooLarge { .. } => Self::TooLarge(error.to_string()),
+            BlobError::TooLarge { .. } | BlobError::NoRoom => Self::TooLarge(error.to_string()),
             BlobError::CutOff(_) => Self::BadRequest(error.to_string()),
             BlobError::Io(_) => Self::Internal(error.to_string()),
         }

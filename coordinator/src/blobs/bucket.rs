@@ -10,7 +10,6 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 use longshore_protocol::BlobHash;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::buffered::BufWriter;
-use object_store::path::Path;
 use object_store::prefix::PrefixStore;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _, PutPayload, RetryConfig};
 use tokio::io::{AsyncBufRead, AsyncWriteExt as _};
@@ -66,10 +65,10 @@ impl Bucket {
         &self.url
     }
 
-    /// Fails if nothing can be written. A missing bucket would otherwise look like missing blobs.
+    /// Fails if it cannot be listed. A missing bucket would otherwise look like missing blobs.
     pub(super) async fn check(&self) -> io::Result<()> {
-        let written = self.store.put(&Path::from("used-by-longshore"), PutPayload::new()).await;
-        written.map(drop).map_err(|error| io::Error::other(format!("{}: {error}", self.url)))
+        let listed = self.store.list_with_delimiter(None).await;
+        listed.map(drop).map_err(|error| io::Error::other(format!("{}: {error}", self.url)))
     }
 
     /// An object's bytes and size.
@@ -79,6 +78,12 @@ impl Bucket {
         };
         let bytes = found.meta.size;
         Ok(Some((found.into_stream().map_err(io::Error::from).boxed(), bytes)))
+    }
+
+    /// The bytes of a small object.
+    pub(crate) async fn read_whole(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
+        let Some((pieces, _)) = self.read(name).await? else { return Ok(None) };
+        Ok(Some(pieces.try_collect::<Vec<_>>().await?.concat()))
     }
 
     /// Nobody sees the object before it is whole.

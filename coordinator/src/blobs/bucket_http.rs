@@ -15,14 +15,22 @@ use object_store::client::{
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// A whole download has no limit, because a layer may have gigabytes.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// Sending counts as silence. This is enough for the parts of an upload at 1 Mbit/s.
+const UPLOAD_MAX: Duration = Duration::from_mins(6);
 
 #[derive(Clone, Debug)]
-pub(super) struct Connector(reqwest::Client);
+pub(super) struct Connector {
+    downloads: reqwest::Client,
+    uploads: reqwest::Client,
+}
 
 impl Connector {
     pub(super) fn new(tls: bool) -> io::Result<Self> {
-        let client = if tls { http::with_tls(&[])? } else { http::plain() };
-        client.connect_timeout(CONNECT_MAX).read_timeout(SILENCE_MAX).build().map(Self).map_err(io::Error::other)
+        let client = |silence| {
+            let client = if tls { http::with_tls(&[])? } else { http::plain() };
+            client.connect_timeout(CONNECT_MAX).read_timeout(silence).build().map_err(io::Error::other)
+        };
+        Ok(Self { downloads: client(SILENCE_MAX)?, uploads: client(UPLOAD_MAX)? })
     }
 }
 
@@ -35,8 +43,9 @@ impl HttpConnector for Connector {
 impl HttpService for Connector {
     fn call<'a: 'call, 'call>(&'a self, request: HttpRequest) -> BoxFuture<'call, Result<HttpResponse, HttpError>> {
         Box::pin(async move {
+            let client = if request.body().is_empty() { &self.downloads } else { &self.uploads };
             let request = request.map(reqwest::Body::wrap).try_into().map_err(classified)?;
-            let response = axum::http::Response::from(self.0.execute(request).await.map_err(classified)?);
+            let response = axum::http::Response::from(client.execute(request).await.map_err(classified)?);
             Ok(response.map(|body| HttpResponseBody::new(body.map_err(classified))))
         })
     }

@@ -12,6 +12,15 @@ use super::listed::{Listed, name};
 /// Second names of the sources that runs refer to. Nothing could rebuild a source that somebody deletes.
 const HELD: &str = "held";
 
+/// Layers leave a tenth of the disk free, and of a large one this much.
+const RESERVE_BYTES_MAX: u64 = 4 << 30;
+
+pub(super) fn has_room(dir: &Path, bytes: u64) -> io::Result<bool> {
+    let disk = rustix::fs::statvfs(dir)?;
+    let reserve = (disk.f_blocks / 10).saturating_mul(disk.f_frsize).min(RESERVE_BYTES_MAX);
+    Ok(disk.f_bavail.saturating_mul(disk.f_frsize) >= reserve.saturating_add(bytes))
+}
+
 /// Opens a blob. One that was deleted while a run holds it gets its name back.
 pub(super) fn open(dir: &Path, hash: &BlobHash) -> io::Result<Option<File>> {
     let file = dir.join(name(hash));

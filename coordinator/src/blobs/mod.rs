@@ -34,6 +34,9 @@ use self::listed::name;
 /// bytes.
 const PIECE_BYTES: usize = 256 * 1024;
 
+/// Holds the id of the database whose runs refer to the blobs.
+const OWNER: &str = "owner";
+
 /// Why a blob cannot be stored or read.
 #[derive(Debug, thiserror::Error)]
 pub enum BlobError {
@@ -51,6 +54,9 @@ pub enum BlobError {
         /// The limit.
         bytes_max: u64,
     },
+    /// Layers must leave room for the journal, logs and sources.
+    #[error("the coordinator's disk has no room for more layers; add some, or use --blobs or the workers' --registry")]
+    NoRoom,
     /// The client went away.
     #[error("the upload was cut off: {0}")]
     CutOff(String),
@@ -83,6 +89,27 @@ impl Blobs {
     /// Opens a directory to read and remove blobs.
     pub fn without_uploads(dir: &Path) -> Self {
         Self { dir: dir.to_owned(), bucket: None, bytes_max: 0, removing: Arc::default() }
+    }
+
+    /// Makes a database the owner of the blobs if they have none. Returns whether it is. Another one does not know which
+    /// of them are in use.
+    pub async fn claim(&self, id: &str) -> Result<bool, BlobError> {
+        let owner = match &self.bucket {
+            Some(bucket) => bucket.read_whole(OWNER).await?,
+            None => unless_missing(tokio::fs::read(self.dir.join(OWNER)).await)?,
+        };
+        match (owner.filter(|owner| !owner.is_empty()), &self.bucket) {
+            (Some(owner), _) => return Ok(owner == id.as_bytes()),
+            (None, Some(bucket)) => bucket.write(OWNER, &mut id.as_bytes()).await?,
+            (None, None) => tokio::fs::write(self.dir.join(OWNER), id).await?,
+        }
+        Ok(true)
+    }
+
+    /// Fails if a layer of this size would take the disk's reserve. A coordinator with a full disk could not even clean up.
+    pub async fn check_room_for_layer(&self, bytes: u64) -> Result<(), BlobError> {
+        let dir = self.dir.clone();
+        blocking(move || dir::has_room(&dir, bytes)).await?.then_some(()).ok_or(BlobError::NoRoom)
     }
 
     async fn in_dir<T: Send + 'static>(

@@ -4,7 +4,6 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use futures_util::TryStreamExt as _;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::{Offsets, Segment};
 use longshore_protocol::process::blocking;
@@ -153,12 +152,6 @@ impl ChunkFiles {
         self.bucket.as_ref().map_or(self.blob_dir.as_path(), |bucket| Path::new(bucket.url())).join(name)
     }
 
-    async fn download(&self, name: &str) -> std::io::Result<Option<Vec<u8>>> {
-        let Some(bucket) = &self.bucket else { return Ok(None) };
-        let Some((pieces, _)) = bucket.read(name).await? else { return Ok(None) };
-        Ok(Some(pieces.try_collect::<Vec<_>>().await?.concat()))
-    }
-
     /// The output of a chunk.
     pub async fn open(
         &self,
@@ -197,7 +190,10 @@ impl ChunkFiles {
     ) -> Result<T, ChunkError> {
         let name = name(run, execution, attempt, first_line);
         let (file, dir, has_bucket) = (self.shown(&name), self.blob_dir.clone(), self.bucket.is_some());
-        let downloaded = self.download(&name).await.transpose();
+        let downloaded = match &self.bucket {
+            Some(bucket) => bucket.read_whole(&name).await.transpose(),
+            None => None,
+        };
         let read = move || {
             let packed = match downloaded.unwrap_or_else(|| std::fs::read(dir.join(name))) {
                 Ok(packed) => packed,

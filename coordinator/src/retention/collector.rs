@@ -8,7 +8,7 @@ use longshore_protocol::transfer::Location;
 use longshore_protocol::{BlobHash, RunId, WorkerId};
 use tokio::sync::{Mutex, mpsc, oneshot};
 
-use super::inventory::KeptRun;
+use super::inventory::{Engines, KeptRun};
 use super::plan::{Garbage, Retention};
 use super::queues;
 use crate::blobs::{BlobError, Blobs};
@@ -42,8 +42,10 @@ pub(crate) struct Collector {
     blobs: Blobs,
     driver: mpsc::Sender<Request>,
     leading: watch::Receiver<bool>,
-    /// Locked for a whole cleanup, so that no run is pinned between the plan and its deletion.
+    /// Locked for a whole cleanup.
     known: Mutex<Known>,
+    /// No run is pinned between the look at its pin and its deletion.
+    deleting: Mutex<()>,
 }
 
 /// What need not be done again.
@@ -63,7 +65,7 @@ impl Collector {
         driver: mpsc::Sender<Request>,
         leading: watch::Receiver<bool>,
     ) -> Self {
-        Self { retention, shared, blobs, driver, leading, known: Mutex::default() }
+        Self { retention, shared, blobs, driver, leading, known: Mutex::default(), deleting: Mutex::default() }
     }
 
     /// Cleans up from time to time while this process leads. Never returns.
@@ -90,16 +92,22 @@ impl Collector {
         let now = wall_ms();
         let mut blobs = self.blobs.list().await?;
         let in_use = self.ask(|reply| Request::BlobsInUse { reply }).await?;
-        let runs = self.inventory(&mut known).await?;
+        let (runs, all_read) = self.inventory(&mut known).await?;
         let pins: BTreeSet<RunId> = self.shared.store.pinned().await?.into_iter().collect();
         let is_protected = |run: &RunSummary| run.outcome.is_none() || run.detached || pins.contains(&run.run);
         let mut deleted = BTreeSet::new();
         for run in self.retention.expired(&runs, is_protected, &blobs, now) {
-            if dry_run || self.delete(run).await? {
-                deleted.insert(run);
+            match if dry_run { Ok(true) } else { self.delete(run).await } {
+                Ok(is_gone) => deleted.extend(is_gone.then_some(run)),
+                // What the deleted ones kept must still go: nothing else knows of their snapshots.
+                Err(error) if !deleted.is_empty() => {
+                    tracing::warn!(%run, %error, "cannot delete a run");
+                    break;
+                }
+                Err(error) => return Err(error),
             }
         }
-        blobs.retain(|blob, _| !in_use.contains(blob));
+        blobs.retain(|blob, _| all_read && !in_use.contains(blob));
         let before = self.retention.uploaded_before(now);
         let (garbage, blobs) = Garbage::of(&runs, &deleted, blobs, before);
         if !dry_run {
@@ -111,7 +119,7 @@ impl Collector {
 
     /// Returns `false` if the run was deleted meanwhile.
     pub(crate) async fn pin(&self, run: RunId, pinned: bool) -> Result<bool, CleanupError> {
-        let _no_cleanup = self.known.lock().await;
+        let _no_deletion = self.deleting.lock().await;
         let exists = self.shared.store.summary(run).await?.is_some();
         if exists {
             self.ask(|reply| Request::Pin { run, pinned, reply }).await?;
@@ -121,49 +129,67 @@ impl Collector {
 
     /// All runs, newest first.
     pub(crate) async fn runs(&self) -> Result<Vec<KeptRun>, StoreError> {
-        self.inventory(&mut *self.known.lock().await).await
+        Ok(self.inventory(&mut *self.known.lock().await).await?.0)
     }
 
-    async fn inventory(&self, known: &mut Known) -> Result<Vec<KeptRun>, StoreError> {
+    /// The runs that can be read, and whether those are all. Any blob may belong to another one.
+    async fn inventory(&self, known: &mut Known) -> Result<(Vec<KeptRun>, bool), StoreError> {
         let store = &*self.shared.store;
         let mut layers: BTreeMap<RunId, Vec<BlobHash>> = BTreeMap::new();
         for record in store.pushed_records().await? {
             layers.entry(record.log.run).or_default().extend(record.pushed.iter().flat_map(Location::blobs));
         }
-        let mut runs: Vec<KeptRun> = Vec::new();
+        let engines = Engines::read(store).await?;
+        let (mut runs, mut last, mut all_read) = (Vec::new(), None, true);
         loop {
-            let page = store.list_runs(None, runs.last().map(|run| run.summary.run), PAGE).await?;
+            let page = store.list_runs(None, last, PAGE).await?;
             if page.is_empty() {
                 break;
             }
             for summary in page {
-                let mut run = self.read(known, summary).await?;
+                let id = *last.insert(summary.run);
+                let mut run = match self.read(known, summary, &engines).await {
+                    Err(error @ StoreError::Unreadable { .. }) => {
+                        tracing::warn!(run = %id, %error, "no blob is deleted while this run cannot be read");
+                        all_read = false;
+                        continue;
+                    }
+                    run => run?,
+                };
                 run.blobs.extend(layers.remove(&run.summary.run).unwrap_or_default());
                 runs.push(run);
             }
         }
         let listed: BTreeSet<RunId> = runs.iter().map(|run| run.summary.run).collect();
         known.runs.retain(|run, _| listed.contains(run));
-        Ok(runs)
+        Ok((runs, all_read))
     }
 
-    async fn read(&self, known: &mut Known, summary: RunSummary) -> Result<KeptRun, StoreError> {
+    async fn read(&self, known: &mut Known, summary: RunSummary, engines: &Engines) -> Result<KeptRun, StoreError> {
         if let Some(run) = known.runs.get(&summary.run).filter(|run| run.summary == summary) {
             return Ok(run.clone());
         }
         // Logs may still grow after a run has settled.
         let is_done = self.shared.store.summary(summary.run).await?.is_some_and(|(_, done)| done);
-        let run = KeptRun::read(&*self.shared.store, summary).await?;
+        let run = KeptRun::read(&*self.shared.store, summary, engines).await?;
         known.runs.extend(is_done.then(|| (run.summary.run, run.clone())));
         Ok(run)
     }
 
     async fn delete(&self, run: RunId) -> Result<bool, CleanupError> {
-        let deleted = self.ask(|reply| Request::Delete { run, reply }).await?;
-        if deleted && let Err(error) = self.shared.chunks.remove(run).await {
+        let _no_pin = self.deleting.lock().await;
+        if self.shared.store.pinned().await?.contains(&run) {
+            return Ok(false);
+        }
+        while self.shared.store.summary(run).await?.is_some() {
+            if !self.ask(|reply| Request::Delete { run, reply }).await? {
+                return Ok(false);
+            }
+        }
+        if let Err(error) = self.shared.chunks.remove(run).await {
             tracing::warn!(%run, %error, "cannot remove the log files of a deleted run");
         }
-        Ok(deleted)
+        Ok(true)
     }
 
     async fn remove(&self, garbage: &Garbage, blobs: &[BlobHash], before_ms: u64) -> Result<(), CleanupError> {

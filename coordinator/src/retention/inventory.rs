@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use longshore_protocol::event::AttemptResult;
-use longshore_protocol::{BlobHash, EngineId, ExecutionId, RunId, SnapshotId, StepName};
+use longshore_protocol::transfer::TransferEnd;
+use longshore_protocol::{BlobHash, EngineId, ExecutionId, RunId, SnapshotId, StepName, WorkerId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -29,21 +30,34 @@ pub struct KeptRun {
 pub struct KeptSnapshot {
     /// The run.
     pub run: RunId,
-    /// The step.
-    pub step: StepName,
+    /// The step; `None` for a copy of the run's image.
+    pub step: Option<StepName>,
     /// The Engine that committed it.
     pub engine: EngineId,
     /// The size of its own layer, if that was reported.
     pub bytes: Option<u64>,
 }
 
+/// The Engine of each worker that has ever joined.
+#[derive(Debug)]
+pub struct Engines(BTreeMap<WorkerId, EngineId>);
+
+impl Engines {
+    /// Reads the workers' journal.
+    pub async fn read(store: &dyn Store) -> Result<Self, StoreError> {
+        let joined =
+            |entry| if let Entry::Joined { worker, hello, .. } = entry { Some((worker, hello.engine)) } else { None };
+        Ok(Self(store.journal_of_workers().await?.into_iter().filter_map(|row| joined(row.entry)).collect()))
+    }
+}
+
 impl KeptRun {
     /// Reads a run's journal.
-    pub async fn read(store: &dyn Store, summary: RunSummary) -> Result<Self, StoreError> {
-        let (bytes, entries) = (store.run_bytes(summary.run).await?, store.entries_to_recall(summary.run).await?);
+    pub async fn read(store: &dyn Store, summary: RunSummary, Engines(engines): &Engines) -> Result<Self, StoreError> {
+        let (bytes, entries) = (store.run_bytes(summary.run).await?, store.entries_of(summary.run).await?);
         let mut kept = Self { summary, bytes, blobs: BTreeSet::new(), snapshots: BTreeMap::new() };
-        let (mut names, mut engines, mut ran_on) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        for (_, entry) in &entries {
+        let (mut names, mut ran_on) = (BTreeMap::new(), BTreeMap::new());
+        for entry in &entries {
             match entry {
                 Entry::Submitted { run, pipeline, .. } => {
                     names
@@ -52,23 +66,30 @@ impl KeptRun {
                     kept.blobs.extend(sources.filter_map(|source| Some(source.blob.clone()?.0)));
                 }
                 Entry::RebuildStarted { execution, rebuild, .. } => {
-                    names.extend(names.get(execution).map(|name| (*rebuild, *name)))
+                    names.extend(names.get(execution).map(|name| (*rebuild, *name)));
                 }
-                Entry::Joined { worker, hello, .. } => drop(engines.insert(worker, &hello.engine)),
+                Entry::Transferred { run, execution: None, worker, transfer }
+                    if transfer.end == TransferEnd::Fetched =>
+                {
+                    let image = |engine| KeptSnapshot { run: *run, step: None, engine, bytes: Some(transfer.bytes) };
+                    kept.snapshots
+                        .extend(engines.get(worker).map(|engine| (transfer.snapshot.clone(), image(engine.clone()))));
+                }
                 Entry::Accepted { execution, worker, .. } => {
-                    ran_on.extend(engines.get(worker).map(|engine| (execution, *engine)))
+                    ran_on.extend(engines.get(worker).map(|engine| (execution, engine)));
                 }
                 Entry::Ended { execution, end: End::Finished(result), .. } => {
-                    kept.add(result, names.get(execution).copied(), ran_on.get(execution).copied())
+                    kept.add(result, names.get(execution).copied(), ran_on.get(execution).copied());
                 }
                 Entry::Reused { execution, shared, .. } => {
-                    kept.add(&shared.result, names.get(execution).copied(), Some(&shared.engine))
+                    kept.add(&shared.result, names.get(execution).copied(), Some(&shared.engine));
                 }
                 Entry::SnapshotDropped { snapshot, .. } => drop(kept.snapshots.remove(snapshot)),
                 Entry::CancelAsked { .. }
                 | Entry::StepCancelAsked { .. }
                 | Entry::RetryAsked { .. }
                 | Entry::EventsProcessed { .. }
+                | Entry::Joined { .. }
                 | Entry::WorkerReturned { .. }
                 | Entry::LeaseEnded { .. }
                 | Entry::Dispatched { .. }
@@ -90,7 +111,7 @@ impl KeptRun {
     }
 
     fn add(&mut self, result: &AttemptResult, step: Option<&StepName>, engine: Option<&EngineId>) {
-        if let (Some(snapshot), Some(step), Some(engine)) = (result.snapshot.clone(), step.cloned(), engine.cloned()) {
+        if let (Some(snapshot), step, Some(engine)) = (result.snapshot.clone(), step.cloned(), engine.cloned()) {
             self.snapshots
                 .insert(snapshot, KeptSnapshot { run: self.summary.run, step, engine, bytes: result.snapshot_bytes });
         }

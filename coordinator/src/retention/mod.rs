@@ -9,5 +9,5 @@ mod plan;
 mod queues;
 
 pub(crate) use collector::{CleanupError, Collector};
-pub use inventory::{KeptRun, KeptSnapshot};
+pub use inventory::{Engines, KeptRun, KeptSnapshot};
 pub use plan::{Garbage, Retention};

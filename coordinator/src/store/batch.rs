@@ -38,6 +38,7 @@ pub struct Batch {
     /// Runs that are pinned (`true`) or no longer.
     pub pins: BTreeMap<RunId, bool>,
     /// Runs that are deleted, after all of the above: journal entries, views, logs, and the cache records of those logs.
+    /// One with very long logs may only lose its records and some rows: delete it again until it is unknown.
     pub deleted: Vec<RunId>,
 }
 

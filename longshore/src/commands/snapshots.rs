@@ -50,7 +50,7 @@ fn table(snapshots: &[ListedSnapshot]) -> String {
         };
         table.row([
             kept.map(|kept| kept.run.to_string()).unwrap_or_default(),
-            kept.map(|kept| kept.step.to_string()).unwrap_or_default(),
+            kept.and_then(|kept| kept.step.as_ref()).map(ToString::to_string).unwrap_or_default(),
             kept.and_then(|kept| kept.bytes).map(bytes).unwrap_or_default(),
             state.to_owned(),
             on,

@@ -150,6 +150,8 @@ fn worker_config(state: &StateDir, run: RunId, slots: u32, starts_before: u64) -
         leaving: Duration::ZERO,
         // Whoever stops a run does not want to wait for its steps.
         drain: Duration::ZERO,
+        // No other host could take its steps, and it does not know what other runs need. Snapshots go with their runs.
+        watches_disk: false,
         ..WorkerConfig::new(PREFIX, state.worker_dir(run), BlobSource::Dir(state.blobs()))
     }
 }

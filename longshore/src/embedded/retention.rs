@@ -7,7 +7,7 @@ use longshore_coordinator::api::types::ListedSnapshot;
 use longshore_coordinator::blobs::Blobs;
 use longshore_coordinator::core::view::{RunSummary, SnapshotView};
 use longshore_coordinator::logs::chunks::ChunkFiles;
-use longshore_coordinator::retention::{Garbage, KeptRun, Retention};
+use longshore_coordinator::retention::{Engines, Garbage, KeptRun, Retention};
 use longshore_coordinator::store::sqlite::SqliteStore;
 use longshore_coordinator::store::{Store, StoreError};
 use longshore_protocol::RunId;
@@ -51,11 +51,12 @@ pub(crate) async fn collect(
     };
     let (now, store) = (wall_ms(), Blobs::without_uploads(&state.blobs()));
     let before = retention.uploaded_before(now);
-    let listed = store.list().await.map_err(|error| Failure::infra(error.to_string()))?;
-    let runs = inventory(state).await?;
+    let mut listed = store.list().await.map_err(|error| Failure::infra(error.to_string()))?;
+    let (runs, all_read) = inventory(state).await?;
     let is_protected =
         |run: &RunSummary| state.is_pinned(run.run) || state.is_locked(run.run) || spared == Some(run.run);
-    let expired = retention.expired(&runs, is_protected, &listed, now).into_iter().collect();
+    let mut expired: BTreeSet<RunId> = retention.expired(&runs, is_protected, &listed, now).into_iter().collect();
+    listed.retain(|_, _| all_read);
     let pinned = runs.iter().map(|run| run.summary.clone()).filter(|run| state.is_pinned(run.run)).collect();
     let (planned, _) = Garbage::of(&runs, &expired, listed.clone(), before);
     if dry_run {
@@ -63,9 +64,14 @@ pub(crate) async fn collect(
     }
     // First, because only their runs know that they are ours.
     if !planned.snapshots.is_empty() {
-        let engine = find_engine(docker).await?.engine;
-        for snapshot in planned.snapshots.keys() {
-            engine.remove_snapshot(snapshot).await.map_err(|error| engine_failure(&error))?;
+        let found = find_engine(docker).await?;
+        for (snapshot, kept) in &planned.snapshots {
+            if let Err(error) = found.engine.remove_snapshot(snapshot).await {
+                tracing::warn!(%snapshot, %error, "cannot remove a snapshot, so its run stays");
+                expired.remove(&kept.run);
+            } else if kept.engine != found.info.id {
+                tracing::warn!(%snapshot, engine = %kept.engine, "a snapshot may be left on another Engine");
+            }
         }
     }
     let deleted = delete(state, expired).await.map_err(|error| unusable(state.root(), &error))?;
@@ -92,7 +98,7 @@ async fn delete(state: &StateDir, runs: BTreeSet<RunId>) -> std::io::Result<BTre
 /// All snapshots on the Engine, also those of fleets and of other state directories.
 pub(crate) async fn snapshots(state: &StateDir, docker: Option<&str>) -> Result<Vec<ListedSnapshot>, Failure> {
     let here = find_engine(docker).await?.engine.snapshots().await.map_err(|error| engine_failure(&error))?;
-    let mut kept: BTreeMap<_, _> = inventory(state).await?.into_iter().rev().flat_map(|run| run.snapshots).collect();
+    let mut kept: BTreeMap<_, _> = inventory(state).await?.0.into_iter().rev().flat_map(|run| run.snapshots).collect();
     let listed = here.into_iter().map(|snapshot| {
         let kept_by = kept.remove(&snapshot);
         let needed = kept_by.as_ref().is_some_and(|kept| state.is_running(kept.run));
@@ -101,22 +107,25 @@ pub(crate) async fn snapshots(state: &StateDir, docker: Option<&str>) -> Result<
     Ok(listed.collect())
 }
 
-/// The runs, newest first. A store that cannot be read stays as it is.
-async fn inventory(state: &StateDir) -> Result<Vec<KeptRun>, Failure> {
-    let mut runs = Vec::new();
+/// The runs that can be read, newest first, and whether those are all. Any blob may belong to another one.
+async fn inventory(state: &StateDir) -> Result<(Vec<KeptRun>, bool), Failure> {
+    let (mut runs, mut all_read) = (Vec::new(), true);
     for run in state.runs().map_err(|error| unusable(state.root(), &error))? {
         match read(state, run).await {
             Ok(kept) => runs.extend(kept),
-            Err(error) => tracing::warn!(%run, %error, "cannot read the store of a run"),
+            Err(error) => {
+                tracing::warn!(store = %state.store(run).display(), %error, "no blob is deleted while this cannot be read");
+                all_read = false;
+            }
         }
     }
-    Ok(runs)
+    Ok((runs, all_read))
 }
 
 async fn read(state: &StateDir, run: RunId) -> Result<Option<KeptRun>, StoreError> {
     let store = SqliteStore::open_to_read(&state.store(run))?;
     let Some((summary, _)) = store.summary(run).await? else { return Ok(None) };
-    let kept = KeptRun::read(&store, summary).await?;
+    let kept = KeptRun::read(&store, summary, &Engines::read(&store).await?).await?;
     store.close().await;
     // Even a store with few rows has a page for each table and index.
     let file_bytes = std::fs::metadata(state.store(run)).map_or(0, |file| file.len());

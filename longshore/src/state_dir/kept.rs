@@ -27,8 +27,11 @@ impl StateDir {
         self.locks().join(lock_name(run)).exists()
     }
 
-    /// Deletes a run's store. `false` if a retry has just taken it.
+    /// Deletes a run's store. `false` if a retry has just taken it, or somebody has pinned it.
     pub(crate) fn delete(&self, run: RunId) -> io::Result<bool> {
+        if self.is_pinned(run) {
+            return Ok(false);
+        }
         let lock = match self.lock(run, &LockNote { engine: String::new().into(), keeps: Vec::new() }) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(false),
             lock => lock?,

@@ -76,10 +76,8 @@ impl Layers for FakeEngine {
         let state = self.enter("describe_snapshots").await?;
         let mut used: Vec<_> = state.used.iter().collect();
         used.sort_by_key(|(_, (order, _))| *order);
-        let described = used.into_iter().map(|(name, &(_, used_at_ms))| {
-            let top = state.image(name).and_then(|image| image.layers.last());
-            SnapshotInfo { id: SnapshotId(name.clone()), bytes: top.map_or(0, Bytes::len) as u64, used_at_ms }
-        });
+        let described =
+            used.into_iter().map(|(name, &(_, used_at_ms))| SnapshotInfo { id: SnapshotId(name.clone()), used_at_ms });
         Ok(described.collect())
     }
 

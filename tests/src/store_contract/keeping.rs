@@ -73,7 +73,12 @@ pub async fn p27_a_deleted_run_leaves_nothing_and_others_stay_whole(database: &i
         };
         store.commit(epoch, &batch).await.unwrap();
     }
-    store.commit(epoch, &Batch { deleted: vec![gone], ..Batch::default() }).await.unwrap();
+    // More rows than one transaction deletes.
+    let log_rows = (100..10_200).map(|line| log_row(line, &claim(gone), line, line, "\n")).collect();
+    store.commit(epoch, &Batch { log_rows, ..Batch::default() }).await.unwrap();
+    while store.is_known(gone).await.unwrap() {
+        store.commit(epoch, &Batch { deleted: vec![gone], ..Batch::default() }).await.unwrap();
+    }
 
     for (run, exists) in [(gone, false), (stays, true)] {
         let log = claim(run);

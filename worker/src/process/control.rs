@@ -25,9 +25,9 @@ use crate::transfer::{Order, Orders};
 /// Messages are handled one after the other. More than one only saves round trips.
 const PREFETCH: u16 = 16;
 
-/// How many removals may wait for the Engine, at some tens of bytes each. What does not fit is not removed now and
-/// stays in the heartbeats, where the coordinator sees it. A dead Engine must not delay an `abandon`.
-const REMOVALS_MAX: usize = 1024;
+/// How many removals may wait for the Engine, at some hundred bytes each: a first cleanup may order thousands. What
+/// does not fit stays until the disk needs room. A dead Engine must not delay an `abandon`.
+const REMOVALS_MAX: usize = 65_536;
 
 /// What is to be removed from the Engine.
 enum Removal {

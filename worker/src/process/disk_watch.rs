@@ -13,7 +13,7 @@ use crate::metrics::{DISK_FULL, EVICTIONS};
 use crate::state::context::Context;
 use crate::step::snapshot;
 
-/// A ranking asks the Engine about every image. The pause after it is so many times as long as it took.
+/// A ranking asks the Engine about every snapshot. The pause after it is so many times as long as it took.
 const RANKING_PAUSE: u32 = 20;
 
 /// Measures the disk. If the Engine does not answer, the last result stays.
@@ -22,6 +22,7 @@ pub(super) async fn measure<E: Engine>(context: &Context<E>) {
     let (disk, config) = (&context.host_disk, &context.config);
     let free_bytes = usage.map(|usage| usage.available);
     disk.free_bytes.send_replace(free_bytes);
+    let usage = usage.filter(|_| config.watches_disk);
     let mark = if *disk.pressure.borrow() { config.disk_low.min(config.disk_high) } else { config.disk_high };
     set(&disk.pressure, usage.is_some_and(|usage| usage.reaches(mark)));
     let full = usage.is_some_and(DiskUsage::is_nearly_full);

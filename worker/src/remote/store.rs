@@ -18,6 +18,9 @@ use crate::scratch::Section;
 /// The directory of unfinished uploads. The coordinator removes those that a killed process left.
 const INCOMING: &str = "incoming";
 
+/// The directory in which sources have a second name, in case somebody deletes the first.
+const HELD: &str = "held";
+
 /// Blobs by their blake3 hash.
 pub(crate) struct BlobStore {
     source: BlobSource,
@@ -53,8 +56,11 @@ impl BlobStore {
     pub(crate) async fn get(&self, hash: &BlobHash) -> Result<Download, RemoteError> {
         match self.place(Method::GET, hash) {
             Place::Request(request) => http::download(http::send(*request, None).await?),
-            Place::File { path, .. } => {
-                let file = blocking(move || Section::of(File::open(path)?)).await?;
+            Place::File { path, incoming } => {
+                let held = incoming.with_file_name(HELD).join(hash.as_str());
+                let file =
+                    blocking(move || Section::of(File::open(path).or_else(|error| File::open(held).or(Err(error)))?))
+                        .await?;
                 Ok(file.chunks().err_into().boxed())
             }
         }
@@ -62,7 +68,9 @@ impl BlobStore {
 
     pub(crate) async fn put(&self, hash: &BlobHash, content: &Content) -> Result<(), RemoteError> {
         match self.place(Method::PUT, hash) {
-            Place::Request(request) => http::check(http::send(*request, Some(content)).await?).map(drop),
+            Place::Request(request) => {
+                http::check(http::send(request.query(&[("layer", true)]), Some(content)).await?).map(drop)
+            }
             Place::File { path, incoming } => {
                 let content = content.clone();
                 Ok(blocking(move || write(&incoming, &path, content)).await?)

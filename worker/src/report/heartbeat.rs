@@ -64,7 +64,7 @@ fn messages<E: Engine>(context: &Context<E>) -> Vec<Outgoing> {
         last_event,
         disk_free_bytes,
         disk_full,
-        evictable: context.host_disk.evictable(),
+        evictable: context.host_disk.offer(),
         transfers: true,
     }));
     let to = |shard| context.topology.heartbeats(shard).address();

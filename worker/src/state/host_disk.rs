@@ -14,6 +14,9 @@ use crate::engine::layers::SnapshotInfo;
 /// The Engine hears of a snapshot's use once in this time, however many steps start from it.
 const TOUCH_EVERY_MS: u64 = 60_000;
 
+/// An answer comes within one heartbeat. After so many without an eviction, the next snapshots are offered.
+const OFFERS_MAX: u32 = 3;
+
 #[derive(Default)]
 pub(crate) struct HostDisk {
     /// `None` if the worker cannot see the disk.
@@ -36,6 +39,10 @@ struct State {
     untouched: BTreeSet<SnapshotId>,
     /// Under pressure: all snapshots, least recently used first.
     ranked: Vec<SnapshotId>,
+    /// How many of them are passed over, because none of those could go.
+    skipped: usize,
+    /// Heartbeats since the last eviction, or since more were passed over.
+    offers: u32,
 }
 
 impl State {
@@ -100,19 +107,59 @@ impl HostDisk {
 
     /// Stops offering a snapshot, until the next ranking finds it.
     pub(crate) fn unrank(&self, snapshot: &SnapshotId) {
-        self.lock().ranked.retain(|other| other != snapshot);
+        let mut state = self.lock();
+        state.ranked.retain(|other| other != snapshot);
+        state.offers = 0;
     }
 
-    /// What a heartbeat offers.
+    /// What the next heartbeat offers. The oldest snapshots may all be needed, or belong to another fleet.
+    pub(crate) fn offer(&self) -> Vec<SnapshotId> {
+        let mut state = self.lock();
+        state.offers += 1;
+        if state.offers > OFFERS_MAX {
+            (state.offers, state.skipped) = (1, state.skipped + EVICTABLE_MAX);
+        }
+        if state.skipped >= state.ranked.len() {
+            state.skipped = 0;
+        }
+        if state.ranked.is_empty() {
+            state.offers = 0;
+        }
+        drop(state);
+        self.evictable()
+    }
+
+    /// What is on offer.
     pub(crate) fn evictable(&self) -> Vec<SnapshotId> {
         if !*self.pressure.borrow() {
             return Vec::new();
         }
         let state = self.lock();
-        state.ranked.iter().filter(|snapshot| !state.is_held(snapshot)).take(EVICTABLE_MAX).cloned().collect()
+        state
+            .ranked
+            .iter()
+            .skip(state.skipped)
+            .filter(|snapshot| !state.is_held(snapshot))
+            .take(EVICTABLE_MAX)
+            .cloned()
+            .collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn snapshots_that_may_not_go_do_not_hide_the_others() {
+        let disk = HostDisk::default();
+        disk.pressure.send_replace(true);
+        disk.rank((0..300).map(|n| SnapshotInfo { id: SnapshotId(n.to_string()), used_at_ms: n }).collect());
+        let firsts: Vec<String> = (0..7).map(|_| disk.offer().remove(0).0).collect();
+        assert_eq!(firsts, ["0", "0", "0", "256", "256", "256", "0"]);
     }
 }

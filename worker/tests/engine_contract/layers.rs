@@ -97,7 +97,7 @@ pub async fn p27_snapshots_are_described_in_the_order_of_their_use<E: Engine>(be
     bench.engine.touch_snapshot(&bench.snapshot()).await.unwrap();
     let mut found = bench.engine.describe_snapshots().await.unwrap();
     found.retain(|info| info.id.owner() == first.owner());
-    assert!(found.iter().all(|info| (1..100_000).contains(&info.bytes) && info.used_at_ms > 0), "{found:?}");
+    assert!(found.iter().all(|info| info.used_at_ms > 0), "{found:?}");
     let is_containerd = bench.engine.info().await.unwrap().storage_driver == "overlayfs";
     let expected = if is_containerd { [first, second] } else { [second, first] };
     assert_eq!(found.into_iter().map(|info| info.id).collect::<Vec<_>>(), expected);

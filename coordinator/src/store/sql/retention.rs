@@ -6,11 +6,14 @@ use super::{Connection, SqlStore};
 use crate::store::batch::Batch;
 use crate::store::{StoreError, count, from_text};
 
-const DELETE_RUN: [&str; 8] = [
+/// Rows of logs that one transaction deletes: far less than a second, so that the epoch does not lapse (P21).
+const LOG_ROWS_MAX: u32 = 10_000;
+
+const DELETE_LOG_ROWS: &str =
+    "DELETE FROM log_rows WHERE change IN (SELECT change FROM log_rows WHERE run = $1 LIMIT $2)";
+const DELETE_REST: [&str; 6] = [
     "DELETE FROM log_chunks WHERE execution IN (SELECT execution FROM logs WHERE run = $1)",
-    "DELETE FROM log_rows WHERE run = $1",
     "DELETE FROM logs WHERE run = $1",
-    "DELETE FROM cache WHERE run = $1",
     "DELETE FROM steps WHERE run = $1",
     "DELETE FROM journal WHERE run = $1",
     UNPIN,
@@ -24,7 +27,12 @@ pub(super) async fn write(batch: &Batch, to: &mut Connection) -> Result<(), Stor
         sqlx::query(if *pinned { PIN } else { UNPIN }).bind(run.to_string()).execute(&mut *to).await?;
     }
     for run in &batch.deleted {
-        for statement in DELETE_RUN {
+        sqlx::query("DELETE FROM cache WHERE run = $1").bind(run.to_string()).execute(&mut *to).await?;
+        let page = sqlx::query(DELETE_LOG_ROWS).bind(run.to_string()).bind(i64::from(LOG_ROWS_MAX));
+        if page.execute(&mut *to).await?.rows_affected() == u64::from(LOG_ROWS_MAX) {
+            continue;
+        }
+        for statement in DELETE_REST {
             sqlx::query(statement).bind(run.to_string()).execute(&mut *to).await?;
         }
     }
@@ -32,6 +40,11 @@ pub(super) async fn write(batch: &Batch, to: &mut Connection) -> Result<(), Stor
 }
 
 impl SqlStore {
+    /// A random text that this database got with its tables.
+    pub(crate) async fn id(&self) -> Result<String, StoreError> {
+        Ok(sqlx::query_scalar("SELECT id FROM store_id").fetch_one(&self.writer).await?)
+    }
+
     pub(super) async fn pinned(&self) -> Result<Vec<RunId>, StoreError> {
         let rows: Vec<(String,)> = sqlx::query_as("SELECT run FROM pins ORDER BY run").fetch_all(&self.readers).await?;
         rows.iter().map(|(run,)| from_text("a run's id", run)).collect()

@@ -48,7 +48,7 @@ pub trait Layers {
     /// ignores it.
     fn touch_snapshot(&self, snapshot: &SnapshotId) -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// All snapshots, least recently used first. Costs a call to the Engine for each image.
+    /// All snapshots, least recently used first. Costs a call to the Engine for each.
     fn describe_snapshots(&self) -> impl Future<Output = Result<Vec<SnapshotInfo>, EngineError>> + Send;
 
     /// How full the disk with the Engine's images is; `None` if this process cannot see it.
@@ -116,13 +116,11 @@ pub enum LayerPiece {
     End,
 }
 
-/// A snapshot's size and last use.
+/// A snapshot's last use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotInfo {
     /// Its name.
     pub id: SnapshotId,
-    /// What it adds to the nearest image below it on this Engine.
-    pub bytes: u64,
     /// When it was last committed, loaded or used, ms since the Unix epoch.
     pub used_at_ms: u64,
 }

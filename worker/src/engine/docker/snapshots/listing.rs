@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bollard::errors::Error as ClientError;
 use bollard::models::{EventMessage, ImageInspect, ImageSummary};
-use bollard::query_parameters::{EventsOptionsBuilder, ListImagesOptions, ListImagesOptionsBuilder};
+use bollard::query_parameters::{EventsOptionsBuilder, ListImagesOptionsBuilder};
 use futures_util::stream::{BoxStream, StreamExt};
 use longshore_protocol::SnapshotId;
 use tokio::sync::mpsc;
@@ -41,14 +41,7 @@ type Events = BoxStream<'static, Vec<Result<EventMessage, ClientError>>>;
 /// The images with names that match a pattern.
 pub(crate) async fn images(api: &Api, reference: &str) -> Result<Vec<ImageSummary>, EngineError> {
     let filters = HashMap::from([("reference", vec![reference])]);
-    list_images(api, ListImagesOptionsBuilder::new().filters(&filters).build()).await
-}
-
-pub(super) async fn all_images(api: &Api) -> Result<Vec<ImageSummary>, EngineError> {
-    list_images(api, ListImagesOptions::default()).await
-}
-
-async fn list_images(api: &Api, options: ListImagesOptions) -> Result<Vec<ImageSummary>, EngineError> {
+    let options = ListImagesOptionsBuilder::new().filters(&filters).build();
     let mut tries = 1;
     loop {
         let call = api.client().list_images(Some(options.clone()));

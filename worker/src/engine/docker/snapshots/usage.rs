@@ -1,7 +1,5 @@
-//! When snapshots were last used, and how large they are (P27). The Engine notes when an image was last tagged. That
+//! When snapshots were last used (P27). The Engine notes when an image was last tagged. That
 //! time stands for its use: it survives a worker, and all workers of the Engine see it.
-
-use std::collections::BTreeMap;
 
 use bollard::query_parameters::TagImageOptionsBuilder;
 use longshore_protocol::SnapshotId;
@@ -26,28 +24,13 @@ impl Snapshots {
 
     /// Least recently used first.
     pub(crate) async fn describe(&self) -> Result<Vec<SnapshotInfo>, EngineError> {
-        let (mut sizes, mut found) = (BTreeMap::new(), Vec::new());
-        // Other images too: snapshots share their layers.
-        let mut images = listing::all_images(&self.api).await?;
-        images.sort_by_key(|image| image.created);
-        for listed in images {
+        let mut found = Vec::new();
+        for listed in listing::images(&self.api, "longshore/*").await? {
             let Some(image) = self.api.inspect_image(&listed.id).await? else { continue };
-            let layers = image.root_fs.and_then(|root| root.layers).unwrap_or_default();
-            let bytes = u64::try_from(listed.size).unwrap_or(0);
             let times = [image.metadata.and_then(|metadata| metadata.last_tag_time), image.created];
             let used_at_ms = times.iter().flatten().find_map(|time| unix_ms(time)).unwrap_or(0);
-            for id in listing::snapshots(listed.repo_tags) {
-                // A commit without changes has the layers of an older image, and adds nothing.
-                let bytes = if sizes.insert(layers.clone(), bytes).is_some() { 0 } else { bytes };
-                found.push((SnapshotInfo { id, bytes, used_at_ms }, layers.clone()));
-            }
-            sizes.insert(layers, bytes);
+            found.extend(listing::snapshots(listed.repo_tags).map(|id| SnapshotInfo { id, used_at_ms }));
         }
-        let own = |(info, layers): (SnapshotInfo, Vec<String>)| {
-            let below = (1..layers.len()).rev().find_map(|count| sizes.get(&layers[..count]));
-            SnapshotInfo { bytes: info.bytes.saturating_sub(below.copied().unwrap_or(0)), ..info }
-        };
-        let mut found: Vec<_> = found.into_iter().map(own).collect();
         found.sort_by_key(|info| info.used_at_ms);
         Ok(found)
     }
