@@ -104,7 +104,6 @@ impl LiveChecks {
             Event::Accepted(claim) => {
                 self.accepted.insert(key(&claim));
             }
-            Event::Transfer(_) | Event::Resolved { .. } => {}
             Event::Hello(Hello { records, .. }) | Event::Records { records } => {
                 self.accepted.extend(records.iter().map(|record| key(&record.claim)));
             }
@@ -115,7 +114,7 @@ impl LiveChecks {
                 return not_held
                     .then(|| format!("{:?} was declared lost, but its worker had it (P7, P10)", finished.claim));
             }
-            Event::Started(_) => {}
+            Event::Started(_) | Event::Transfer(_) | Event::Resolved { .. } => {}
         }
         None
     }

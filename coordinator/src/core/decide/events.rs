@@ -53,7 +53,7 @@ impl Core {
             Event::Finished(finished) => self.on_finished(sender, finished, now, out),
             Event::Transfer(transfer) => self.on_transfer(sender.worker, transfer, now, out),
             Event::Resolved { run, reference, image } => {
-                self.on_resolved(sender.worker, (*run, reference), *image, now, out)
+                self.on_resolved(sender.worker, (*run, reference), *image, now, out);
             }
             Event::Records { records } | Event::Hello(Hello { records, .. }) => {
                 self.on_all_records(sender, records, now, out);

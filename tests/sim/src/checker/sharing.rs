@@ -58,10 +58,10 @@ impl Checker<'_> {
                 self.check_may_follow(seq, *execution, ran, row.at_ms);
             }
             Entry::Reused { execution, attempt, shared, .. } => {
-                self.check_reused(seq, (*execution, *attempt), &shared.result)
+                self.check_reused(seq, (*execution, *attempt), &shared.result);
             }
             Entry::Ended { execution, attempt, end, .. } => {
-                self.check_left(seq, (*execution, *attempt), end, row.at_ms)
+                self.check_left(seq, (*execution, *attempt), end, row.at_ms);
             }
             Entry::Detached { execution, attempt, .. } => {
                 self.world.count("attempt detached");
