@@ -33,8 +33,15 @@ impl Plan {
             .map(|_| (rng.below(LAST_FAULT_MS), Fault::random(&mut rng, coordinators as u64, hosts)))
             .collect();
         faults.extend((0..storage).map(|_| StorageFault::random(&mut rng, hosts)));
+        let seed = rng.next_u64();
+        // Consumers declare a deleted queue again at once. So the broker returns a job only while they are down (P2).
+        if general > 0 && runs.len() > 1 && rng.permille(60) {
+            let at = runs[1].submitted_ms.saturating_sub(10);
+            faults.extend((0..workers.len()).map(|which| (at, Fault::KillWorker { which, ms: 3_000 })));
+            faults.push((at + 5, Fault::Delete { kind: 0 }));
+        }
         faults.sort_by_key(|(at, _)| *at);
-        Self { seed: rng.next_u64(), runs, coordinators, workers, image, noise, faults }
+        Self { seed, runs, coordinators, workers, image, noise, faults }
     }
 }
 
