@@ -166,3 +166,15 @@ fn a_parked_container_on_a_full_host_is_given_up_when_another_host_joins() {
     core.join_host("b", 1, "default");
     assert_eq!(reports_full_disk(&mut core, "a").dispatched(), [rebuild(run, "p", 1, 1)]);
 }
+
+#[test]
+fn a_retried_step_is_not_sent_to_a_copy_that_was_just_removed() {
+    let mut core = TestCore::with_two_hosts(1);
+    let always = PlannedStep { snapshot: SnapshotRule::Always, ..step("p") };
+    let (run, submitted) = core.submit(vec![always, child("c", "p")]);
+    core.pass_first("b", &submitted);
+    core.has_snapshot("a", core.snapshot_of(run, "p"));
+    core.heartbeat("a", Vec::new());
+    assert_eq!(orders(&core.run("b", &claim(run, "c", 1), FAILED)), ["a: remove"]);
+    assert_eq!(core.retry(run, &[]).queues(), [own_queue("b")]);
+}

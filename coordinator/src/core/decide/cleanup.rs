@@ -86,17 +86,18 @@ impl Core {
     }
 
     /// Removes a fetched copy of an ephemeral snapshot, if no step needs it any more.
-    pub(super) fn remove_stale_copy(&self, worker: &WorkerId, snapshot: &SnapshotId, out: &mut Decision) {
+    pub(super) fn remove_stale_copy(&mut self, worker: &WorkerId, snapshot: &SnapshotId, out: &mut Decision) {
         let engine = &self.state.workers[worker].hello.engine;
         if self.committer(snapshot).is_some_and(|owner| owner.hello.engine != *engine) && !self.needs_snapshot(snapshot)
         {
             self.tell(worker, Control::RemoveSnapshot { snapshot: snapshot.clone() }, out);
+            self.fleet.forget_copy(worker, snapshot);
         }
     }
 
-    pub(super) fn remove_stale_copies(&self, snapshot: &SnapshotId, out: &mut Decision) {
-        for worker in self.fleet.with_copy(snapshot).collect::<BTreeSet<_>>() {
-            self.remove_stale_copy(worker, snapshot, out);
+    pub(super) fn remove_stale_copies(&mut self, snapshot: &SnapshotId, out: &mut Decision) {
+        for worker in self.fleet.with_copy(snapshot).cloned().collect::<BTreeSet<_>>() {
+            self.remove_stale_copy(&worker, snapshot, out);
         }
     }
 

@@ -115,6 +115,17 @@ impl Fleet {
         new
     }
 
+    /// A worker was told to remove its copy. If a later heartbeat still lists it, it counts as new.
+    pub(crate) fn forget_copy(&mut self, worker: &WorkerId, snapshot: &SnapshotId) {
+        self.status(worker).snapshots.remove(snapshot);
+        if self.held_by.get_mut(snapshot).is_some_and(|workers| workers.remove(worker) && workers.is_empty()) {
+            self.held_by.remove(snapshot);
+        }
+        if let Some(copies) = self.transfers.get_mut(snapshot) {
+            copies.fetched.remove(worker);
+        }
+    }
+
     /// Every snapshot that a worker has listed, with those workers.
     pub(crate) fn snapshots(&self) -> impl Iterator<Item = (&SnapshotId, &BTreeSet<WorkerId>)> {
         self.held_by.iter()
