@@ -70,10 +70,10 @@ pub enum Base {
 }
 
 impl Base {
-    /// The image that a parent's files started from, if it is known.
+    /// The image that the files start from, if it is known.
     pub fn image(&self) -> Option<ImageHash> {
         match self {
-            Self::Image { .. } => None,
+            Self::Image { pinned, .. } => *pinned,
             Self::Parent { image, .. } => *image,
         }
     }

@@ -45,6 +45,9 @@ pub enum ApiError {
     /// `too_large` (413).
     #[error("{0}")]
     TooLarge(String),
+    /// `disk_full` (507).
+    #[error("{0}")]
+    DiskFull(String),
     /// `invalid_pipeline` (422).
     #[error("the pipeline is invalid: {0}")]
     InvalidPipeline(String),
@@ -80,6 +83,7 @@ impl ApiError {
                 StatusCode::CONFLICT
             }
             Self::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::DiskFull(_) => StatusCode::INSUFFICIENT_STORAGE,
             Self::InvalidPipeline(_) | Self::HashMismatch(_) => StatusCode::UNPROCESSABLE_ENTITY,
             Self::NotLeading => StatusCode::SERVICE_UNAVAILABLE,
             Self::Internal(_) => StatusCode::INTERNAL_SERVER_ERROR,
@@ -98,6 +102,7 @@ impl ApiError {
             Self::NothingToRetry(_) => "nothing_to_retry",
             Self::BlobsMissing(_) => "blobs_missing",
             Self::TooLarge(_) => "too_large",
+            Self::DiskFull(_) => "disk_full",
             Self::InvalidPipeline(_) => "invalid_pipeline",
             Self::HashMismatch(_) => "hash_mismatch",
             Self::ReadOnly => "read_only",
@@ -158,7 +163,9 @@ impl From<BlobError> for ApiError {
     fn from(error: BlobError) -> Self {
         match error {
             BlobError::Mismatch { .. } => Self::HashMismatch(error.to_string()),
-            BlobError::TooLarge { .. } | BlobError::NoRoom => Self::TooLarge(error.to_string()),
+            BlobError::NoRoom => Self::DiskFull(error.to_string()),
+            BlobError::Io(ref io) if io.kind() == std::io::ErrorKind::StorageFull => Self::DiskFull(error.to_string()),
+            BlobError::TooLarge { .. } => Self::TooLarge(error.to_string()),
             BlobError::CutOff(_) => Self::BadRequest(error.to_string()),
             BlobError::Io(_) => Self::Internal(error.to_string()),
         }

@@ -3,13 +3,18 @@
 use longshore_coordinator::core::journal::{CacheKey, CacheRecord, Origin, SharedResult};
 use longshore_coordinator::core::view::StepPhase;
 use longshore_coordinator::store::batch::{Batch, ChunkRow};
-use longshore_protocol::event::AttemptResult;
+use longshore_protocol::event::{AttemptId, AttemptResult};
 use longshore_protocol::output::Offsets;
 use longshore_protocol::transfer::Location;
-use longshore_protocol::{Outcome, RunId};
+use longshore_protocol::{Attempt, ExecutionId, Outcome, RunId};
 
 use super::TestDatabase;
-use super::rows::{claim, log_end, log_row, new_log, run_row, settled, step_row};
+use super::rows::{log_end, log_row, new_log, run_row, settled, step_row};
+
+/// The same attempt each time.
+fn claim(run: RunId) -> AttemptId {
+    AttemptId { run, execution: ExecutionId::of_step(run, &"s".into()), attempt: Attempt(1) }
+}
 
 fn key(number: u64) -> CacheKey {
     serde_json::from_value(number.to_string().into()).unwrap()

@@ -2,6 +2,7 @@
 //! (P19) or a spare one of a sibling, and puts the sources into it.
 
 use std::future::Future;
+use std::sync::OnceLock;
 
 use longshore_protocol::job::{Base, Keep, Source};
 use longshore_protocol::outcome::InfraCause;
@@ -239,11 +240,13 @@ async fn inject<E: Engine>(
     user: Option<&str>,
     source: &Source,
 ) -> Result<(), End> {
+    // The first error wins: a damaged blob is dropped, so later tries only find it missing.
+    let first = OnceLock::new();
     let call = || async {
         let (sink, tar) = tokio::io::duplex(PIPE_BYTES);
         let copied = async {
             let copied = context.blobs.copy(source, sink).await;
-            copied.map_err(|error| EngineError::Input { reason: error.to_string() })
+            copied.map_err(|error| EngineError::Input { reason: first.get_or_init(|| error.to_string()).clone() })
         };
         // Both must succeed: a truncated tar may look whole to the Engine.
         tokio::try_join!(copied, context.engine.inject(container, user, &source.target, tar)).map(|_| ())

@@ -5,6 +5,7 @@ use std::path::Path;
 use longshore_protocol::SnapshotId;
 use tokio::sync::mpsc;
 
+use super::api::errors::lacks_layer;
 use super::{DockerEngine, layers};
 use crate::engine::EngineError;
 use crate::engine::layers::{
@@ -13,7 +14,11 @@ use crate::engine::layers::{
 
 impl Layers for DockerEngine {
     async fn find_image(&self, reference: &str) -> Result<Option<Layered>, EngineError> {
-        self.parts.images.find(reference).await
+        match self.parts.images.find(reference).await {
+            // It can be neither pushed nor run.
+            Err(error) if lacks_layer(&error) => Ok(None),
+            found => found,
+        }
     }
 
     async fn read_layers(

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bollard::models::ImageInspect;
 use longshore_protocol::job::Network;
 
+use super::api::errors::lacks_layer;
 use super::parts::Parts;
 use super::supervised::volumes_of;
 use super::{containers, direct};
@@ -18,13 +19,6 @@ pub(super) async fn create(parts: &Parts, spec: &ContainerSpec) -> Result<Create
             error
         }
     })
-}
-
-/// Whether an image's layer is gone from the Engine's disk. The Engine has no status for that, but names the mount or a
-/// path of its storage driver.
-pub(super) fn lacks_layer(error: &EngineError) -> bool {
-    matches!(error, EngineError::Refused { operation: "inspect image" | "create", status: 500, reason }
-        if reason.contains("overlay") && reason.contains("no such file or directory"))
 }
 
 async fn create_container(parts: &Parts, spec: &ContainerSpec) -> Result<Created, EngineError> {

@@ -191,7 +191,7 @@ impl Engine for DockerEngine {
 
     async fn snapshot_exists(&self, snapshot: &SnapshotId) -> Result<bool, EngineError> {
         match self.parts.api.inspect_image(snapshot.as_str()).await {
-            Err(error) if lifecycle::lacks_layer(&error) => Ok(true),
+            Err(error) if api::errors::lacks_layer(&error) => Ok(true),
             found => Ok(found?.is_some()),
         }
     }

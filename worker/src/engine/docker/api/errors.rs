@@ -100,6 +100,13 @@ pub(crate) fn start_refused(error: EngineError, container: &ContainerName) -> En
     EngineError::CannotStart { reason, exit }
 }
 
+/// Whether an image's layer is gone from the Engine's disk. The Engine has no status for that, but names the mount or a
+/// path of its storage driver.
+pub(crate) fn lacks_layer(error: &EngineError) -> bool {
+    matches!(error, EngineError::Refused { operation: "inspect image" | "create", status: 500, reason }
+        if reason.contains("overlay") && reason.contains("no such file or directory"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,6 +1,7 @@
 //! When snapshots were last used (P27). The Engine notes when an image was last tagged. That
 //! time stands for its use: it survives a worker, and all workers of the Engine see it.
 
+use bollard::models::ImageInspect;
 use bollard::query_parameters::TagImageOptionsBuilder;
 use longshore_protocol::SnapshotId;
 
@@ -8,6 +9,7 @@ use super::listing;
 use super::remove::Snapshots;
 use crate::engine::EngineError;
 use crate::engine::docker::api::QUESTION;
+use crate::engine::docker::api::errors::lacks_layer;
 use crate::engine::layers::SnapshotInfo;
 
 impl Snapshots {
@@ -26,7 +28,12 @@ impl Snapshots {
     pub(crate) async fn describe(&self) -> Result<Vec<SnapshotInfo>, EngineError> {
         let mut found = Vec::new();
         for listed in listing::images(&self.api, "longshore/*").await? {
-            let Some(image) = self.api.inspect_image(&listed.id).await? else { continue };
+            let image = match self.api.inspect_image(&listed.id).await {
+                // Without times, a damaged one goes first.
+                Err(error) if lacks_layer(&error) => Some(ImageInspect::default()),
+                image => image?,
+            };
+            let Some(image) = image else { continue };
             let times = [image.metadata.and_then(|metadata| metadata.last_tag_time), image.created];
             let used_at_ms = times.iter().flatten().find_map(|time| unix_ms(time)).unwrap_or(0);
             found.extend(listing::snapshots(listed.repo_tags).map(|id| SnapshotInfo { id, used_at_ms }));
