@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::serve::ListenerExt as _;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use longshore_protocol::Epoch;
@@ -212,6 +213,8 @@ async fn bind(config: &Config) -> Result<Option<TcpListener>, CoordinatorError> 
 }
 
 async fn serve(listener: TcpListener, router: Router, closing: CancellationToken) -> std::io::Result<()> {
+    // Otherwise a small body waits until the client has acknowledged the headers, up to 40 ms.
+    let listener = listener.tap_io(|stream| drop(stream.set_nodelay(true)));
     axum::serve(listener, router).with_graceful_shutdown(closing.cancelled_owned()).await
 }
 

@@ -8,7 +8,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-use longshore_coordinator::blobs::{BlobError, Blobs, Listed};
+use longshore_coordinator::blobs::{BlobError, BlobKind, Blobs, Listed};
 use longshore_coordinator::retention::{Garbage, KeptRun, Retention};
 use longshore_protocol::{BlobHash, RunId};
 use serde_json::json;
@@ -66,7 +66,7 @@ fn a_blob_goes_only_without_a_run_and_without_a_recent_upload() {
 /// Uploads the blob `text`, and returns its file.
 async fn upload(dir: &Path) -> (Blobs, PathBuf) {
     let (blobs, hash) = (Blobs::open(dir, None, 100).await.unwrap(), hash("text"));
-    blobs.put(&hash, futures_util::stream::iter([Ok::<_, Infallible>("text".into())])).await.unwrap();
+    blobs.put(&hash, BlobKind::Source, futures_util::stream::iter([Ok::<_, Infallible>("text".into())])).await.unwrap();
     (blobs, dir.join(&hash.as_str()[..2]).join(hash.as_str()))
 }
 

@@ -12,6 +12,7 @@ use longshore_protocol::BlobHash;
 use serde::Deserialize;
 
 use super::{ApiError, ApiState};
+use crate::blobs::BlobKind;
 
 #[derive(Debug, Deserialize)]
 pub(super) struct Options {
@@ -49,7 +50,7 @@ fn answer(bytes: u64, body: Body) -> Response {
     ([(CONTENT_TYPE, "application/octet-stream".to_owned()), (CONTENT_LENGTH, bytes.to_string())], body).into_response()
 }
 
-/// 201 once the blob is on disk, 200 if it was there before, 422 if its content has another hash.
+/// 201 once the blob is stored, 200 if it was there before, 422 if its content has another hash.
 pub(super) async fn put(
     State(state): State<Arc<ApiState>>,
     hash: Result<Path<BlobHash>, PathRejection>,
@@ -60,9 +61,10 @@ pub(super) async fn put(
     if state.live.is_none() {
         return Err(ApiError::ReadOnly);
     }
-    if options?.layer {
+    let kind = if options?.layer { BlobKind::Layer } else { BlobKind::Source };
+    if kind == BlobKind::Layer {
         state.blobs.check_room_for_layer(body.size_hint().lower()).await?;
     }
-    let new = state.blobs.put(&hash, body.into_data_stream()).await?;
+    let new = state.blobs.put(&hash, kind, body.into_data_stream()).await?;
     Ok(if new { StatusCode::CREATED } else { StatusCode::OK })
 }

@@ -65,6 +65,15 @@ pub enum BlobError {
     Io(#[from] io::Error),
 }
 
+/// What an upload is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BlobKind {
+    /// Nothing can rebuild it, so it is on disk before it is confirmed.
+    Source,
+    /// Part of a snapshot. Readers check its hash, and a damaged one is pushed again (P23).
+    Layer,
+}
+
 /// The blob store.
 #[derive(Clone, Debug)]
 pub struct Blobs {
@@ -151,11 +160,12 @@ impl Blobs {
         }
     }
 
-    /// Stores a blob, in constant memory. It gets its name once it is complete, on disk and has the right hash. `false`
+    /// Stores a blob, in constant memory. It gets its name once it is complete and has the right hash. `false`
     /// if it existed before.
     pub async fn put<E: std::fmt::Display>(
         &self,
         hash: &BlobHash,
+        kind: BlobKind,
         mut bytes: impl Stream<Item = Result<Bytes, E>> + Unpin,
     ) -> Result<bool, BlobError> {
         if self.renew(hash).await?.is_some() {
@@ -183,6 +193,7 @@ impl Blobs {
                 file.rewind().await?;
                 bucket.write(&name(hash), &mut BufReader::with_capacity(PIECE_BYTES, file)).await?;
             }
+            None if kind == BlobKind::Layer => incoming.rename(file, &self.dir.join(name(hash))).await?,
             None => incoming.place(file, &self.dir.join(name(hash))).await?,
         }
         Ok(true)
