@@ -193,7 +193,11 @@ impl Collector {
     }
 
     async fn remove(&self, garbage: &Garbage, blobs: &[BlobHash], before_ms: u64) -> Result<(), CleanupError> {
-        let snapshots: Vec<_> = garbage.snapshots.iter().map(|(id, kept)| (id.clone(), kept.engine.clone())).collect();
+        let snapshots: Vec<_> = garbage
+            .snapshots
+            .iter()
+            .flat_map(|(id, kept)| kept.copies.iter().chain([&kept.engine]).map(|engine| (id.clone(), engine.clone())))
+            .collect();
         for snapshots in snapshots.chunks(PAGE as usize) {
             self.ask(|reply| Request::RemoveSnapshots { snapshots: snapshots.to_vec(), reply }).await?;
         }

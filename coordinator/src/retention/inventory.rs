@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use longshore_protocol::event::AttemptResult;
-use longshore_protocol::transfer::TransferEnd;
+use longshore_protocol::transfer::{Transfer, TransferEnd};
 use longshore_protocol::{BlobHash, EngineId, ExecutionId, RunId, SnapshotId, StepName, WorkerId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -34,6 +34,8 @@ pub struct KeptSnapshot {
     pub step: Option<StepName>,
     /// The Engine that committed it.
     pub engine: EngineId,
+    /// The Engines that fetched it for the run. No heartbeat may have listed those copies yet.
+    pub copies: BTreeSet<EngineId>,
     /// The size of its own layer, if that was reported.
     pub bytes: Option<u64>,
 }
@@ -68,12 +70,10 @@ impl KeptRun {
                 Entry::RebuildStarted { execution, rebuild, .. } => {
                     names.extend(names.get(execution).map(|name| (*rebuild, *name)));
                 }
-                Entry::Transferred { run, execution: None, worker, transfer }
-                    if transfer.end == TransferEnd::Fetched =>
-                {
-                    let image = |engine| KeptSnapshot { run: *run, step: None, engine, bytes: Some(transfer.bytes) };
-                    kept.snapshots
-                        .extend(engines.get(worker).map(|engine| (transfer.snapshot.clone(), image(engine.clone()))));
+                Entry::Transferred { execution, worker, transfer, .. } if transfer.end == TransferEnd::Fetched => {
+                    if let Some(engine) = engines.get(worker) {
+                        kept.add_copy(transfer, engine, execution.is_none());
+                    }
                 }
                 Entry::Accepted { execution, worker, .. } => {
                     ran_on.extend(engines.get(worker).map(|engine| (execution, engine)));
@@ -112,8 +112,31 @@ impl KeptRun {
 
     fn add(&mut self, result: &AttemptResult, step: Option<&StepName>, engine: Option<&EngineId>) {
         if let (Some(snapshot), step, Some(engine)) = (result.snapshot.clone(), step.cloned(), engine.cloned()) {
-            self.snapshots
-                .insert(snapshot, KeptSnapshot { run: self.summary.run, step, engine, bytes: result.snapshot_bytes });
+            self.snapshots.insert(
+                snapshot,
+                KeptSnapshot {
+                    run: self.summary.run,
+                    step,
+                    engine,
+                    copies: BTreeSet::new(),
+                    bytes: result.snapshot_bytes,
+                },
+            );
+        }
+    }
+
+    fn add_copy(&mut self, transfer: &Transfer, engine: &EngineId, is_image: bool) {
+        if let Some(kept) = self.snapshots.get_mut(&transfer.snapshot) {
+            kept.copies.insert(engine.clone());
+        } else if is_image {
+            let kept = KeptSnapshot {
+                run: self.summary.run,
+                step: None,
+                engine: engine.clone(),
+                copies: BTreeSet::new(),
+                bytes: Some(transfer.bytes),
+            };
+            self.snapshots.insert(transfer.snapshot.clone(), kept);
         }
     }
 

@@ -57,7 +57,7 @@ pub(super) fn check(answer: Response) -> Result<Response, RemoteError> {
     Err(match status.as_u16() {
         404 => RemoteError::Missing(reason),
         // 401: a token may have expired on the way.
-        401 | 408 | 429 | 500 | 502..=504 | 507 => {
+        401 | 408 | 429 | 500 | 502..=504 => {
             let wait = header(&answer, &RETRY_AFTER).and_then(|text| retry_after(text, wall_ms()));
             RemoteError::Transient { reason, wait: wait.unwrap_or_default() }
         }

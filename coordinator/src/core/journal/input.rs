@@ -113,7 +113,7 @@ pub enum Input {
     },
     /// The runs that kept these snapshots were deleted (P27). Those that an open run needs stay.
     RemoveSnapshots {
-        /// Each with the Engine that committed it.
+        /// Each with an Engine that has it, whatever heartbeats have listed.
         snapshots: Vec<(SnapshotId, EngineId)>,
     },
     /// Time passed: a backoff or a deadline may be over.
