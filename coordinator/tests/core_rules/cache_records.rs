@@ -1,6 +1,6 @@
 //! A step whose key has a record passes without a worker (P24, P25).
 
-use longshore_coordinator::core::journal::RunOutcome;
+use longshore_coordinator::core::journal::{Input, RunOutcome};
 use longshore_coordinator::pipeline::{CacheRule, Pipeline, PlannedStep};
 use longshore_protocol::job::{Base, Keep};
 use longshore_protocol::{ImageHash, RunId};
@@ -97,4 +97,17 @@ fn p25_a_record_remembers_where_its_snapshot_was_pushed() {
     core.cancel(run);
     assert!(core.records.values().any(|record| record.pushed == Some(location())));
     assert_eq!(orders(&core.submit_resolved(steps()).1), ["b: fetch"]);
+}
+
+#[test]
+fn p25_a_result_without_files_will_do_once_no_child_is_left() {
+    let mut core = TestCore::new();
+    core.join_host("a", 1, "default");
+    let (_, first) = core.submit_resolved(vec![cached(step("s"))]);
+    core.pass_first("a", &first);
+    core.submit(vec![step("takes the slot")]);
+    let (run, _) = core.submit_resolved(chain());
+    assert_eq!(core.outcome(run, "s"), None);
+    core.input(&Input::CancelSteps { run, steps: vec![claim(run, "t", 1).execution] });
+    assert!(core.view(run, "s").cached);
 }

@@ -206,6 +206,16 @@ impl Core {
         self.equal.stop_waiting((id, step));
     }
 
+    /// P25: a step whose last child has settled needs no files any more, so a result without them will do.
+    fn look_up_parent_again(&mut self, id: RunId, child: usize) {
+        let run = &self.state.runs[&id];
+        let Some(parent) = run.parent(child).filter(|parent| run.steps[*parent].children == 0) else { return };
+        if run.cache_key(parent).is_some_and(|key| self.equal.has_missed(&key, (id, parent))) {
+            self.stop_waiting(id, parent);
+            self.changed.insert((id, parent));
+        }
+    }
+
     fn log_closed(&mut self, key: AttemptKey) -> Shown {
         self.fleet.logs.close(key);
         self.equal.close(key);
@@ -282,6 +292,7 @@ impl Core {
         let step = self.state.runs[&id].index(execution);
         self.stop_waiting(id, step);
         self.use_files(id, self.state.runs[&id].original(step));
+        self.look_up_parent_again(id, step);
         let run = &self.state.runs[&id];
         if let Some(of) = run.steps[step].rebuild_of {
             // P20: either the files are back, or they cannot be rebuilt.
