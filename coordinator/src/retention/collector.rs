@@ -95,9 +95,10 @@ impl Collector {
         let (runs, all_read) = self.inventory(&mut known).await?;
         let pins: BTreeSet<RunId> = self.shared.store.pinned().await?.into_iter().collect();
         let is_protected = |run: &RunSummary| run.outcome.is_none() || run.detached || pins.contains(&run.run);
+        let planned: BTreeMap<_, _> = runs.iter().map(|run| (run.summary.run, &run.summary)).collect();
         let mut deleted = BTreeSet::new();
         for run in self.retention.expired(&runs, is_protected, &blobs, now) {
-            match if dry_run { Ok(true) } else { self.delete(run).await } {
+            match if dry_run { Ok(true) } else { self.delete(planned[&run]).await } {
                 Ok(is_gone) => deleted.extend(is_gone.then_some(run)),
                 // What the deleted ones kept must still go: nothing else knows of their snapshots.
                 Err(error) if !deleted.is_empty() => {
@@ -176,9 +177,11 @@ impl Collector {
         Ok(run)
     }
 
-    async fn delete(&self, run: RunId) -> Result<bool, CleanupError> {
-        let _no_pin = self.deleting.lock().await;
-        if self.shared.store.pinned().await?.contains(&run) {
+    /// Returns `false` if the run was pinned or retried since the plan was made.
+    async fn delete(&self, planned: &RunSummary) -> Result<bool, CleanupError> {
+        let (run, _no_pin) = (planned.run, self.deleting.lock().await);
+        let has_changed = self.shared.store.summary(run).await?.is_some_and(|(now, _)| now != *planned);
+        if has_changed || self.shared.store.pinned().await?.contains(&run) {
             return Ok(false);
         }
         while self.shared.store.summary(run).await?.is_some() {
