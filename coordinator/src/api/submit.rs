@@ -77,7 +77,7 @@ async fn check_blobs(state: &ApiState, pipeline: &Pipeline) -> Result<(), ApiErr
             }
         }
     }
-    for hash in sizes.keys() {
+    for (hash, _) in sizes.iter().filter(|(_, found)| found.is_some()) {
         state.blobs.hold(hash).await;
     }
     let missing: Vec<BlobHash> =

@@ -21,6 +21,9 @@ use super::listed::{Listed, name};
 /// The time of an object cannot be set. So an empty one with this ending says when a blob was renewed.
 const RENEWED: &str = ".renewed";
 
+/// The ending of a source's second copy. Nothing could rebuild a source that somebody deletes.
+const HELD: &str = ".held";
+
 /// Less than the minute for which workers and clients wait for an answer.
 const RETRY_FOR: Duration = Duration::from_secs(20);
 
@@ -112,13 +115,40 @@ impl Bucket {
         Ok(Some(found.bytes))
     }
 
-    /// Every blob; one that was renewed comes twice. Logs are not listed.
+    /// Has the server make a second copy of a source, once.
+    pub(super) async fn hold(&self, hash: &BlobHash) -> io::Result<()> {
+        let held = name(hash) + HELD;
+        if self.head(&held).await?.is_none() {
+            self.store.copy(&name(hash).into(), &held.into()).await?;
+        }
+        Ok(())
+    }
+
+    /// A blob's bytes and size. One that was deleted while a run holds it is copied back.
+    pub(super) async fn read_blob(
+        &self,
+        hash: &BlobHash,
+    ) -> io::Result<Option<(BoxStream<'static, io::Result<Bytes>>, u64)>> {
+        let (name, held) = (name(hash), name(hash) + HELD);
+        let found = self.read(&name).await?;
+        if found.is_some() || self.head(&held).await?.is_none() {
+            return Ok(found);
+        }
+        tracing::warn!(blob = %hash, "restores a source that was deleted while a run needs it");
+        self.store.copy(&held.into(), &name.as_str().into()).await?;
+        self.read(&name).await
+    }
+
+    /// Every blob; one that was renewed or is held comes more than once. Logs are not listed.
     pub(super) async fn list(&self) -> io::Result<Vec<(BlobHash, Listed)>> {
         let mut blobs = Vec::new();
         let folders = self.store.list_with_delimiter(None).await?.common_prefixes;
         for folder in folders.iter().filter(|folder| folder.as_ref().len() == 2) {
             for object in self.store.list_with_delimiter(Some(folder)).await?.objects {
-                let hash = object.location.filename().and_then(|name| name.trim_end_matches(RENEWED).parse().ok());
+                let hash = object
+                    .location
+                    .filename()
+                    .and_then(|name| name.trim_end_matches(RENEWED).trim_end_matches(HELD).parse().ok());
                 blobs.extend(hash.map(|hash| (hash, listed(&object))));
             }
         }
@@ -127,7 +157,7 @@ impl Bucket {
 
     /// Removes a blob unless it was renewed after this moment.
     pub(super) async fn remove(&self, hash: &BlobHash, before_ms: u64) -> io::Result<()> {
-        for name in [name(hash) + RENEWED, name(hash)] {
+        for name in [name(hash) + RENEWED, name(hash) + HELD, name(hash)] {
             match self.head(&name).await? {
                 Some(found) if found.uploaded_at_ms > before_ms => break,
                 Some(_) => self.store.delete(&name.into()).await?,

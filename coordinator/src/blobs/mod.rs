@@ -140,9 +140,12 @@ impl Blobs {
         }
     }
 
-    /// Protects a source in the directory from being deleted by hand.
+    /// Protects a source from being deleted by hand.
     pub async fn hold(&self, hash: &BlobHash) {
-        self.in_dir(hash, dir::hold).await;
+        let Some(bucket) = &self.bucket else { return self.in_dir(hash, dir::hold).await };
+        if let Err(error) = bucket.hold(hash).await {
+            tracing::warn!(blob = %hash, %error, "cannot make a second copy of a source");
+        }
     }
 
     /// A blob's bytes and size; `None` if it does not exist.
@@ -155,7 +158,7 @@ impl Blobs {
                 let bytes = file.metadata().await?.len();
                 Ok(Some((ReaderStream::with_capacity(file, PIECE_BYTES).boxed(), bytes)))
             }
-            (None, Some(bucket)) => Ok(bucket.read(&name(hash)).await?),
+            (None, Some(bucket)) => Ok(bucket.read_blob(hash).await?),
             (None, None) => Ok(None),
         }
     }

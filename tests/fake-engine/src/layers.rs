@@ -5,10 +5,10 @@ use std::path::Path;
 
 use bytes::Bytes;
 use longshore_protocol::SnapshotId;
-use longshore_worker::engine::EngineError;
 use longshore_worker::engine::layers::{
     Digest, DiskUsage, LayerPiece, LayerReader, Layered, Layers, Load, Present, RegistryAccess, Route, SnapshotInfo,
 };
+use longshore_worker::engine::{ContainerName, EngineError};
 use serde_json::{Map, Value, json};
 use tokio::sync::mpsc;
 
@@ -65,6 +65,11 @@ impl Layers for FakeEngine {
         let volumes = config["config"]["Volumes"].as_object().into_iter().flat_map(Map::keys).cloned().collect();
         state.add_image(load.snapshot.to_string(), Image::of_layers(layers, volumes));
         Ok(())
+    }
+
+    /// A fake container has its own copy of all files.
+    async fn lost_layer(&self, _: &ContainerName) -> Option<String> {
+        None
     }
 
     async fn touch_snapshot(&self, snapshot: &SnapshotId) -> Result<(), EngineError> {

@@ -45,8 +45,11 @@ pub(crate) const ROWS: &[Row] = &[
     row("eviction", "an Engine's disk passes its high mark", || Box::pin(disks::eviction())),
     row("remove-layer", "a layer's directory is removed before a start", || Box::pin(removed::layer())),
     row("remove-sent-layer", "a layer's directory is removed before a push", || Box::pin(removed::sent_layer())),
+    row("remove-used-layer", "a layer's directory is removed under commands", || Box::pin(removed::layer_in_use()))
+        .short(),
     row("remove-blob", "a layer's blob is removed before a fetch", || Box::pin(removed::blob())).short(),
     row("remove-source", "a source's blob is removed before its step", || Box::pin(removed::source())),
+    row("remove-s3-source", "a source is removed from S3 before its step", || Box::pin(s3::removed_source())).short(),
     row("remove-image", "the only copy of a snapshot is removed", || Box::pin(removed::image())),
     row("remove-in-use", "a host loses all images while children run", || Box::pin(removed::images_in_use())),
     row("lost-queues", "a worker never returns", || Box::pin(killed::queues())),

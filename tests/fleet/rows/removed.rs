@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use longshore_coordinator::core::view::RunOutcome;
+use longshore_coordinator::core::view::{RunOutcome, StepView};
+use longshore_protocol::RunId;
 use longshore_tests::engine::docker;
 use longshore_tests::fan_out::{BUSYBOX, FanOut, nothing_ran_twice, starts_by_worker};
 use longshore_tests::gate::GATE;
@@ -36,6 +37,40 @@ async fn is_rebuilt_after(damage: fn(&str, &str), pool: &str) -> String {
     scenario.finish(why).await
 }
 
+pub(super) async fn layer_in_use() -> String {
+    let scenario = Scenario::with_pools(&["default"], NOTHING_PARKED).await;
+    let pipeline = format!(
+        r"
+name: layer
+steps:
+  - name: prepare
+    image: {BUSYBOX}
+    run: mkdir /tests; touch /tests/one
+  - name: passes-without
+    from: prepare
+    run: if [ $LONGSHORE_ATTEMPT = 1 ]; then {GATE}; fi; ls /tests || true
+  - name: fails-without
+    from: prepare
+    run: if [ $LONGSHORE_ATTEMPT = 1 ]; then {GATE}; fi; ls /tests
+"
+    );
+    let children = ["passes-without", "fails-without"];
+    let run = scenario.fleet.submit(&pipeline).await;
+    let (holder, snapshot) = scenario.prepared(run.id).await;
+    let has_started = |step: &StepView| step.attempts.iter().any(|attempt| attempt.started_at_ms.is_some());
+    run.until("both children run", |view| view.steps.iter().all(has_started)).await;
+    remove_top_layer(scenario.fleet.engine_of(holder), &snapshot);
+    for child in children {
+        run.open_gate(child).await;
+    }
+    run.settles(RunOutcome::Passed).await;
+    for child in children {
+        assert_eq!(run.log_of(&run.step(child).await).await, "one\n", "{child}");
+    }
+    let why = scenario.why_says(run.id, children[0], &["lost its layer"]).await;
+    scenario.finish(why).await
+}
+
 pub(super) async fn images_in_use() -> String {
     let scenario = Scenario::with_pools(&["default"; 2], NOTHING_PARKED).await;
     let run = scenario.submit(FanOut::of(24, 1)).await;
@@ -65,7 +100,14 @@ pub(super) async fn blob() -> String {
 }
 
 pub(super) async fn source() -> String {
-    let mut scenario = Scenario::with_pools(&["default"], &[]).await;
+    let scenario = Scenario::with_pools(&["default"], &[]).await;
+    let run = submit_with_source(&scenario).await;
+    remove_largest_blob(&scenario);
+    source_is_restored(scenario, run).await
+}
+
+/// A run whose step with a source waits behind a gate.
+pub(super) async fn submit_with_source(scenario: &Scenario) -> RunId {
     files::write_source(&scenario.fleet, "source", "only the client had this\n");
     let pipeline = format!(
         r"
@@ -80,8 +122,11 @@ steps:
     run: cat /src/text
 "
     );
-    let run = scenario.fleet.run(scenario.submit_file(&pipeline, &[]).await);
-    remove_largest_blob(&scenario);
+    scenario.submit_file(&pipeline, &[]).await
+}
+
+pub(super) async fn source_is_restored(mut scenario: Scenario, run: RunId) -> String {
+    let run = scenario.fleet.run(run);
     run.open_gate("gate").await;
     nothing_ran_twice(&run.settles(RunOutcome::Passed).await);
     assert_eq!(run.log("read").await, "only the client had this\n");

@@ -7,6 +7,7 @@ use longshore_tests::fan_out::BUSYBOX;
 use longshore_tests::services;
 use reqwest::Method;
 
+use super::removed::{source_is_restored, submit_with_source};
 use super::travel::thirty_on_three_hosts;
 use crate::files;
 use crate::scenario::{HOSTS, Scenario, hosts, until};
@@ -15,15 +16,7 @@ use crate::scenario::{HOSTS, Scenario, hosts, until};
 const LINES: usize = 52_000;
 
 pub(super) async fn fan_out() -> String {
-    bucket(Method::PUT, "").await;
-    let fleet = hosts(&["default"; 3], &[])
-        .coordinator_args(&["--blobs", "s3://longshore/fleet"])
-        .env("AWS_ENDPOINT", &services::env("LONGSHORE_TEST_S3"))
-        .env("AWS_REGION", "us-east-1")
-        // Without keys, the coordinator would ask a cloud's metadata service for some.
-        .env("AWS_ACCESS_KEY_ID", "tester")
-        .env("AWS_SECRET_ACCESS_KEY", "secret");
-    let mut scenario = Scenario::start(fleet.prepare(), &HOSTS).await;
+    let mut scenario = start(&HOSTS).await;
     let (_, evidence) = thirty_on_three_hosts(&scenario, &[]).await;
     let blobs = objects().await.len();
     assert!(blobs >= 3 && files::blobs(&scenario.fleet).is_empty(), "the bucket has {:?}", objects().await);
@@ -48,6 +41,31 @@ pub(super) async fn fan_out() -> String {
     scenario
         .finish(format!("{evidence}; {bytes} bytes of log read back; gc removed {blobs} blobs, {chunks} chunks"))
         .await
+}
+
+pub(super) async fn removed_source() -> String {
+    let scenario = start(&HOSTS[..1]).await;
+    let run = submit_with_source(&scenario).await;
+    let source = objects().await.into_iter().find(|name| !name.contains('.')).expect("it was uploaded");
+    bucket(Method::DELETE, &format!("/{source}")).await;
+    source_is_restored(scenario, run).await
+}
+
+/// Starts these hosts, and a coordinator with an empty bucket.
+async fn start(names: &[&'static str]) -> Scenario {
+    bucket(Method::PUT, "").await;
+    // An earlier row's database owns the bucket.
+    for name in objects().await.into_iter().chain(["fleet/owner".to_owned()]) {
+        bucket(Method::DELETE, &format!("/{name}")).await;
+    }
+    let fleet = hosts(&vec!["default"; names.len()], &[])
+        .coordinator_args(&["--blobs", "s3://longshore/fleet"])
+        .env("AWS_ENDPOINT", &services::env("LONGSHORE_TEST_S3"))
+        .env("AWS_REGION", "us-east-1")
+        // Without keys, the coordinator would ask a cloud's metadata service for some.
+        .env("AWS_ACCESS_KEY_ID", "tester")
+        .env("AWS_SECRET_ACCESS_KEY", "secret");
+    Scenario::start(fleet.prepare(), names).await
 }
 
 /// A run whose log is in the bucket.

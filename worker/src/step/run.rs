@@ -110,5 +110,18 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
             return End { may_still_run: task.job.spec.exclusive, ..end };
         }
     };
+    let end = unless_files_lost(context, task, end).await;
     snapshot::snapshot(context, task, end).await
+}
+
+/// A command that ran without some of its files has neither passed nor failed: the fleet retries it.
+async fn unless_files_lost<E: Engine>(context: &Context<E>, task: &mut Task, end: End) -> End {
+    if !end.outcome.is_passed() && !end.outcome.is_users_failure() {
+        return end;
+    }
+    let Some(lost) = context.engine.lost_layer(&task.container).await else { return end };
+    let reason = format!("the container lost {lost}");
+    task.note(&reason).await;
+    // The container goes before the retry comes: the Engine keeps its record of the layer until then.
+    End { may_still_run: true, usage: end.usage, ..End::infra(InfraStage::Exec, reason) }
 }

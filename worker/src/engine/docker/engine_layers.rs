@@ -7,10 +7,10 @@ use tokio::sync::mpsc;
 
 use super::api::errors::lacks_layer;
 use super::{DockerEngine, layers};
-use crate::engine::EngineError;
 use crate::engine::layers::{
     Digest, DiskUsage, LayerPiece, LayerReader, Layered, Layers, Load, Present, RegistryAccess, Route, SnapshotInfo,
 };
+use crate::engine::{ContainerName, EngineError};
 
 impl Layers for DockerEngine {
     async fn find_image(&self, reference: &str) -> Result<Option<Layered>, EngineError> {
@@ -36,6 +36,10 @@ impl Layers for DockerEngine {
 
     async fn load(&self, load: Load<'_>, pieces: mpsc::Receiver<LayerPiece>) -> Result<(), EngineError> {
         layers::load(&self.parts.api, &self.parts.snapshots, load, pieces).await
+    }
+
+    async fn lost_layer(&self, container: &ContainerName) -> Option<String> {
+        self.parts.supervisors.lost_layer(container).await
     }
 
     async fn touch_snapshot(&self, snapshot: &SnapshotId) -> Result<(), EngineError> {

@@ -10,7 +10,7 @@ use longshore_protocol::SnapshotId;
 use tokio::sync::mpsc;
 
 pub use self::digest::Digest;
-use super::{EngineError, Image};
+use super::{ContainerName, EngineError, Image};
 
 /// Reads and loads images layer by layer, in constant memory. Every method may run at the same time as any other, and
 /// may be dropped half-way. `scratch` is a directory for temporary files, of which none stays behind.
@@ -43,6 +43,10 @@ pub trait Layers {
         load: Load<'_>,
         pieces: mpsc::Receiver<LayerPiece>,
     ) -> impl Future<Output = Result<(), EngineError>> + Send;
+
+    /// Says which layer of a container was deleted behind the Engine's back: its commands run on without those files.
+    /// `None` also if this process cannot see the layers. Does not call the Engine.
+    fn lost_layer(&self, container: &ContainerName) -> impl Future<Output = Option<String>> + Send;
 
     /// Notes on the Engine that a snapshot is used now. `Ok` also if it is not here. Docker's containerd store
     /// ignores it.

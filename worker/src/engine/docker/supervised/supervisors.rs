@@ -109,6 +109,12 @@ impl Supervisors {
         }
     }
 
+    /// Says which of a container's layers is gone, if the worker sees them.
+    pub(crate) async fn lost_layer(&self, container: &ContainerName) -> Option<String> {
+        let overlay = self.find(container.as_str())?.overlay?;
+        blocking(move || overlay.check_layers()).await.err().map(|error| error.to_string())
+    }
+
     /// Unpacks the supervisor for a worker. `false`: that was done before. `Err` says why there are no supervisors.
     pub(crate) async fn begin(&self, duty: WorkerSetup) -> Result<bool, String> {
         if duty.direct {
