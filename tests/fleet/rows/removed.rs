@@ -65,7 +65,7 @@ steps:
     }
     run.settles(RunOutcome::Passed).await;
     for child in children {
-        assert_eq!(run.log_of(&run.step(child).await).await, "one\n", "{child}");
+        assert_eq!(run.log(child).await, "one\n", "{child}");
     }
     let why = scenario.why_says(run.id, children[0], &["lost its layer"]).await;
     scenario.finish(why).await

@@ -88,5 +88,8 @@ async fn objects() -> Vec<String> {
 
 async fn bucket(method: Method, query: &str) -> String {
     let client = longshore_protocol::http::plain().no_proxy().build().expect("no TLS to set up");
-    body_of(client.request(method, format!("{}/longshore{query}", services::env("LONGSHORE_TEST_S3")))).await
+    let request = client.request(method, format!("{}/longshore{query}", services::env("LONGSHORE_TEST_S3")));
+    // Objects are private. moto wants the key's name, and checks no signature.
+    let key = "AWS4-HMAC-SHA256 Credential=tester/19700101/us-east-1/s3/aws4_request, SignedHeaders=host, Signature=0";
+    body_of(request.header("authorization", key)).await
 }
