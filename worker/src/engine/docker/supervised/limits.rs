@@ -2,7 +2,6 @@
 
 use bollard::models::{ContainerUpdateBody, HostConfig};
 use longshore_protocol::job::Resources;
-use longshore_protocol::process::blocking;
 
 use super::supervisors::Supervisors;
 use crate::engine::docker::api::{QUESTION, errors};
@@ -24,9 +23,8 @@ impl Supervisors {
     /// Changes a container's limits. The call takes about 11 ms, so it is made only if something differs.
     pub(crate) async fn set_limits(&self, container: &ContainerName, resources: &Resources) -> Result<(), EngineError> {
         let supervised = self.require(container).await?;
-        if let Some(overlay) = supervised.overlay.clone() {
-            let damaged = |error| EngineError::Refused { operation: "reuse", status: 410, reason: format!("{error}") };
-            blocking(move || overlay.check_layers()).await.map_err(damaged)?;
+        if let Some(reason) = self.lost_layer(container).await {
+            return Err(EngineError::Refused { operation: "reuse", status: 410, reason });
         }
         if supervised.resources == *resources {
             return Ok(());
