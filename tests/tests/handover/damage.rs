@@ -1,4 +1,4 @@
-//! A snapshot whose layer is deleted from the Engine's disk while its children run.
+//! A snapshot whose layer is deleted from the Engine's disk between two of its children.
 
 use std::path::Path;
 
@@ -6,13 +6,17 @@ use longshore_coordinator::core::view::RunOutcome;
 use longshore_tests::Fleet;
 use longshore_tests::engine::docker;
 
-/// `changes` spoils the parent's own container, so `waits` gets one from the snapshot and offers it to `last`.
+/// `changes` spoils the parent's own container, so `reads` gets one from the snapshot and leaves it for `last`.
 const PIPELINE: &str = r#"
 name: damage
 steps:
   - {name: parent, image: "longshore-test/busybox:latest", run: "echo parent > /f; head -c 16 /dev/urandom > /unique"}
   - {name: changes, from: parent, run: "rm /f"}
-  - {name: waits, from: parent, needs: [changes], run: "mkfifo /dev/shm/go; echo waiting; cat /dev/shm/go"}
+  - {name: reads, from: parent, needs: [changes], run: "cat /unique > /dev/null"}
+  - name: waits
+    image: longshore-test/busybox:latest
+    needs: [reads]
+    run: mkfifo /dev/shm/go; echo waiting; cat /dev/shm/go
   - {name: last, from: parent, needs: [waits], run: "cat /f"}
 "#;
 
