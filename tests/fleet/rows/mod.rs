@@ -47,6 +47,8 @@ pub(crate) const ROWS: &[Row] = &[
     row("remove-sent-layer", "a layer's directory is removed before a push", || Box::pin(removed::sent_layer())),
     row("remove-used-layer", "a layer's directory is removed under commands", || Box::pin(removed::layer_in_use()))
         .short(),
+    row("remove-fetched-layer", "a copy loses its layer under a long command", || Box::pin(removed::fetched_layer())),
+    row("remove-base-layer", "one host's base image loses its files", || Box::pin(removed::base_layer())),
     row("remove-blob", "a layer's blob is removed before a fetch", || Box::pin(removed::blob())).short(),
     row("remove-source", "a source's blob is removed before its step", || Box::pin(removed::source())),
     row("remove-s3-source", "a source is removed from S3 before its step", || Box::pin(s3::removed_source())).short(),

@@ -1,8 +1,8 @@
 //! Somebody removes a layer, a blob or an image while a run needs it.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use longshore_coordinator::core::view::{RunOutcome, StepView};
+use longshore_coordinator::core::view::RunOutcome;
 use longshore_protocol::RunId;
 use longshore_tests::engine::docker;
 use longshore_tests::fan_out::{BUSYBOX, FanOut, nothing_ran_twice, starts_by_worker};
@@ -39,36 +39,76 @@ async fn is_rebuilt_after(damage: fn(&str, &str), pool: &str) -> String {
 
 pub(super) async fn layer_in_use() -> String {
     let scenario = Scenario::with_pools(&["default"], NOTHING_PARKED).await;
-    let pipeline = format!(
-        r"
+    let mut why = String::new();
+    // Without the layer one command passes and the other fails. Neither result counts.
+    for command in ["ls /tests || true", "ls /tests"] {
+        let pipeline = format!(
+            r"
 name: layer
 steps:
   - name: prepare
     image: {BUSYBOX}
-    run: mkdir /tests; touch /tests/one
-  - name: passes-without
+    run: mkdir /tests; echo $LONGSHORE_RUN > /tests/one
+  - name: child
     from: prepare
-    run: if [ $LONGSHORE_ATTEMPT = 1 ]; then {GATE}; fi; ls /tests || true
-  - name: fails-without
+    run: if [ $LONGSHORE_ATTEMPT = 1 ]; then {GATE}; fi; {command}
+"
+        );
+        let run = scenario.fleet.submit(&pipeline).await;
+        let (holder, snapshot) = scenario.prepared(run.id).await;
+        run.until_running("child").await;
+        remove_top_layer(scenario.fleet.engine_of(holder), &snapshot);
+        run.open_gate("child").await;
+        run.settles(RunOutcome::Passed).await;
+        assert_eq!(run.log("child").await, "one\n", "{command}");
+        why = scenario.why_says(run.id, "child", &["lost its layer"]).await;
+    }
+    scenario.finish(why).await
+}
+
+pub(super) async fn fetched_layer() -> String {
+    let scenario = Scenario::with_pools(&["default", "other"], NOTHING_PARKED).await;
+    let pipeline = format!(
+        r"
+name: fetched
+steps:
+  - {{name: prepare, image: '{BUSYBOX}', run: echo one > /file}}
+  - {{name: gate, image: '{BUSYBOX}', run: '{GATE}'}}
+  - name: long
     from: prepare
-    run: if [ $LONGSHORE_ATTEMPT = 1 ]; then {GATE}; fi; ls /tests
+    pool: other
+    run: if [ $LONGSHORE_ATTEMPT = 1 ]; then {GATE}; fi; cat /file
+  - {{name: later, from: prepare, pool: other, needs: [gate], run: cat /file}}
 "
     );
-    let children = ["passes-without", "fails-without"];
     let run = scenario.fleet.submit(&pipeline).await;
-    let (holder, snapshot) = scenario.prepared(run.id).await;
-    let has_started = |step: &StepView| step.attempts.iter().any(|attempt| attempt.started_at_ms.is_some());
-    run.until("both children run", |view| view.steps.iter().all(has_started)).await;
-    remove_top_layer(scenario.fleet.engine_of(holder), &snapshot);
-    for child in children {
-        run.open_gate(child).await;
-    }
+    let (_, snapshot) = scenario.prepared(run.id).await;
+    run.until_running("long").await;
+    remove_top_layer(scenario.fleet.engine_of("two"), &snapshot);
+    // The gate of `long` stays shut: only its worker can end the first attempt.
+    run.open_gate("gate").await;
     run.settles(RunOutcome::Passed).await;
-    for child in children {
-        assert_eq!(run.log(child).await, "one\n", "{child}");
-    }
-    let why = scenario.why_says(run.id, children[0], &["lost its layer"]).await;
-    scenario.finish(why).await
+    assert_eq!([run.log("long").await, run.log("later").await], ["one\n"; 2]);
+    assert_eq!(run.step("prepare").await.rebuilds.len(), 0);
+    let why = scenario.why_says(run.id, "long", &["lost its layer"]).await;
+    scenario.finish(format!("fetched again; {why}")).await
+}
+
+pub(super) async fn base_layer() -> String {
+    let scenario = Scenario::with_pools(&["default"; 2], &[]).await;
+    // The first worker by id is asked first what the image's name stands for.
+    let (host, _) = scenario.ids.iter().min_by_key(|(_, id)| *id).expect("two hosts");
+    let engine = scenario.fleet.engine_of(host).to_owned();
+    std::fs::remove_dir_all(top_layer(&engine, BUSYBOX).join("diff")).expect("the Engine named it");
+    let pipeline = format!(
+        "{{name: base, steps: [{{name: s, image: '{BUSYBOX}', run: sleep 1, matrix: {{n: [1, 2, 3, 4, 5, 6, 7, 8]}}}}]}}"
+    );
+    let run = scenario.fleet.submit(&pipeline).await;
+    let view = run.settles(RunOutcome::Passed).await;
+    let retried = view.steps.iter().find(|step| step.attempts.len() > 1).expect("a step met the damaged image");
+    let why = scenario.why_says(run.id, retried.step.as_str(), &["a layer is missing"]).await;
+    remove_image(&engine, BUSYBOX);
+    scenario.finish(format!("the other host ran every step; {why}")).await
 }
 
 pub(super) async fn images_in_use() -> String {
@@ -146,7 +186,11 @@ fn remove_image(engine: &str, image: &str) {
 
 /// Behind the Engine's back: it still lists the image.
 fn remove_top_layer(engine: &str, image: &str) {
+    std::fs::remove_dir_all(top_layer(engine, image)).expect("the Engine named it");
+}
+
+fn top_layer(engine: &str, image: &str) -> PathBuf {
     let files = docker(engine, &["image", "inspect", "--format", "{{.GraphDriver.Data.UpperDir}}", image]);
     let layer = Path::new(&files).parent().filter(|layer| layer.starts_with(services::dir()));
-    std::fs::remove_dir_all(layer.expect("a layer of this suite's Engine")).expect("the Engine named it");
+    layer.expect("a layer of this suite's Engine").to_owned()
 }

@@ -52,6 +52,12 @@ pub enum EngineError {
         /// Its name.
         name: String,
     },
+    /// A layer of a container was deleted behind the Engine's back.
+    #[error("the container lost {layer}")]
+    LayerLost {
+        /// Which one, and how that shows.
+        layer: String,
+    },
     /// The disk is full.
     #[error("no space left on the Engine's disk: {reason}")]
     DiskFull {
@@ -111,6 +117,7 @@ impl EngineError {
             Self::Unusable { .. }
             | Self::DiskFull { .. }
             | Self::Gone { .. }
+            | Self::LayerLost { .. }
             | Self::Exists { .. }
             | Self::Refused { status: 410, .. } => ErrorClass::Host,
             Self::NoImage { .. } | Self::CannotStart { .. } | Self::ReservedNames { .. } | Self::Refused { .. } => {

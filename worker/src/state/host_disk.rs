@@ -25,6 +25,8 @@ pub(crate) struct HostDisk {
     pub(crate) pressure: watch::Sender<bool>,
     /// The disk is nearly full.
     pub(crate) full: watch::Sender<bool>,
+    /// Changes whenever an image turns out to be gone or damaged.
+    pub(crate) image_lost: watch::Sender<()>,
     state: Mutex<State>,
     touches: Notify,
 }

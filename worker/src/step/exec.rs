@@ -169,6 +169,7 @@ impl Watcher {
             ended = &mut exit => Ended::Exited(exit_of(ended)),
             reason = stop.requested() => Ended::Stopped(reason),
             () = tokio::time::sleep_until(self.deadline) => Ended::TimedOut(None),
+            lost = layer_is_lost(context, &self.container) => Ended::Exited(Err(lost)),
         };
         if let Ended::Exited(exit) = &ended {
             // Without an exit status nobody knows whether the command still runs, or whether more output comes.
@@ -211,6 +212,19 @@ impl Watcher {
             // Nobody reads its last output.
             Ended::Stopped(StopReason::Abandoned) => Duration::ZERO,
             Ended::TimedOut(_) | Ended::Exited(_) => self.grace,
+        }
+    }
+}
+
+/// Waits until another step has noticed the loss of a layer that this container has too. Its command's result would not
+/// count, and the Engine takes no new copy of the layer while the container exists.
+async fn layer_is_lost<E: Engine>(context: &Context<E>, container: &ContainerName) -> EngineError {
+    let mut news = context.host_disk.image_lost.subscribe();
+    loop {
+        // Cannot fail: `context` holds the sender.
+        let _ = news.changed().await;
+        if let Some(layer) = context.engine.lost_layer(container).await {
+            return EngineError::LayerLost { layer };
         }
     }
 }

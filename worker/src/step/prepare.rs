@@ -201,6 +201,7 @@ async fn create<E: Engine>(context: &Context<E>, spec: &ContainerSpec) -> Result
 /// The step's image or snapshot is gone or damaged. Removes what is left of it under a name of Longshore's, so that it is
 /// fetched or rebuilt.
 async fn image_lost<E: Engine>(context: &Context<E>, task: &mut Task, image: String, error: EngineError) -> End {
+    context.host_disk.image_lost.send_replace(());
     if matches!(task.job.base, Base::Parent { .. }) {
         task.note(&error.to_string()).await;
         snapshot::remove(context, &SnapshotId(image)).await;

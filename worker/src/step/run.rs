@@ -15,7 +15,7 @@ use super::task::{End, Found, FoundState, Task};
 use super::{exclusive, exec, snapshot};
 use crate::disk::records::CommandResult;
 use crate::disk::spool::Position;
-use crate::engine::{ContainerName, Engine};
+use crate::engine::{ContainerName, Engine, EngineError};
 use crate::keep::Chain;
 use crate::output::writer::{OutputLimits, SpoolWriter};
 use crate::state::context::Context;
@@ -119,8 +119,8 @@ async fn unless_files_lost<E: Engine>(context: &Context<E>, task: &mut Task, end
     if !end.outcome.is_passed() && !end.outcome.is_users_failure() {
         return end;
     }
-    let Some(lost) = context.engine.lost_layer(&task.container).await else { return end };
-    let reason = format!("the container lost {lost}");
+    let Some(layer) = context.engine.lost_layer(&task.container).await else { return end };
+    let reason = EngineError::LayerLost { layer }.to_string();
     task.note(&reason).await;
     // The container goes before the retry comes: the Engine keeps its record of the layer until then.
     End { may_still_run: true, usage: end.usage, ..End::infra(InfraStage::Exec, reason) }

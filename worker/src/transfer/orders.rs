@@ -131,10 +131,15 @@ fn foreign(snapshot: &SnapshotId, fault: TransferFault) -> TransferEnd {
 
 /// P24: what a name stands for on this Engine.
 async fn resolve<E: Engine>(context: &Context<E>, reference: &str, pull: bool) -> Option<ImageHash> {
-    let found = if pull {
-        context.retrying("ensure_image", || context.engine.ensure_image(reference)).await.map(Some)
-    } else {
-        context.find_image(reference).await
+    let found = async {
+        match context.find_image(reference).await? {
+            None if pull => {
+                context.retrying("ensure_image", || context.engine.ensure_image(reference)).await?;
+                // A pull does not repair an image that lost a layer.
+                context.find_image(reference).await
+            }
+            found => Ok(found),
+        }
     };
-    Some(found.inspect_err(|error| tracing::info!(reference, %error, "cannot resolve an image")).ok()??.hash)
+    Some(found.await.inspect_err(|error| tracing::info!(reference, %error, "cannot resolve an image")).ok()??.hash)
 }

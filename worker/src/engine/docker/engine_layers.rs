@@ -14,9 +14,10 @@ use crate::engine::{ContainerName, EngineError};
 
 impl Layers for DockerEngine {
     async fn find_image(&self, reference: &str) -> Result<Option<Layered>, EngineError> {
+        // An image that lost a layer can be neither pushed nor run.
         match self.parts.images.find(reference).await {
-            // It can be neither pushed nor run.
             Err(error) if lacks_layer(&error) => Ok(None),
+            Ok(Some(image)) => Ok(self.parts.storage.lost(&image.layers).await?.is_none().then_some(image)),
             found => found,
         }
     }

@@ -29,12 +29,23 @@ impl Overlay {
         self.record(chain_id).exists()
     }
 
+    /// The directory of one of these layers, if it was deleted and the Engine still has its record.
+    pub(super) fn lost(&self, chain: &[Digest]) -> Option<PathBuf> {
+        // A worker in a container may see the records and no layer at all.
+        fs::metadata(self.0.join("overlay2")).ok()?;
+        chain.iter().filter_map(|id| self.files(id).ok()).find(|files| matches!(files.try_exists(), Ok(false)))
+    }
+
     pub(super) fn read(&self, chain_id: &Digest) -> io::Result<LayerReader> {
-        let record = self.record(chain_id);
-        let files = self.0.join("overlay2").join(fs::read_to_string(record.join("cache-id"))?.trim()).join("diff");
+        let files = self.files(chain_id)?;
         fs::read_dir(&files)?;
-        let split = record.join("tar-split.json.gz");
+        let split = self.record(chain_id).join("tar-split.json.gz");
         Ok(Box::new(Assembly { files, split, entries: None, current: Box::new(io::empty()) }))
+    }
+
+    fn files(&self, chain_id: &Digest) -> io::Result<PathBuf> {
+        let name = fs::read_to_string(self.record(chain_id).join("cache-id"))?;
+        Ok(self.0.join("overlay2").join(name.trim()).join("diff"))
     }
 
     fn record(&self, chain_id: &Digest) -> PathBuf {

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::overlay::Overlay;
 use super::saved;
 use crate::engine::EngineError;
-use crate::engine::docker::api::{Api, QUESTION};
+use crate::engine::docker::api::{Api, QUESTION, errors};
 use crate::engine::docker::images::Images;
 use crate::engine::layers::{Digest, DiskUsage, LayerReader, Layered, Present, Route};
 
@@ -54,6 +54,12 @@ impl Storage {
         blocking(move || layers.into_iter().map(saved::uncompressed).collect()).await
     }
 
+    /// The directory of one of these layers that was deleted behind the Engine's back, as far as this process sees.
+    pub(crate) async fn lost(&self, layers: &[Digest]) -> Result<Option<PathBuf>, EngineError> {
+        let (overlay, chain) = (self.layout(Route::Quick).await?.overlay, Digest::chain(layers));
+        Ok(blocking(move || overlay?.lost(&chain)).await)
+    }
+
     pub(crate) async fn present(
         &self,
         images: &Images,
@@ -61,6 +67,11 @@ impl Storage {
         hints: &[String],
         route: Route,
     ) -> Result<Present, EngineError> {
+        if let Some(files) = self.lost(layers).await? {
+            // A load would succeed, and build on the layer's record.
+            let reason = format!("{} was deleted; remove the images that have this layer", files.display());
+            return Err(errors::refused("find layers", 410, reason));
+        }
         let Layout { overlay, needs_whole, .. } = self.layout(route).await?;
         if let Some(overlay) = overlay {
             let chain = Digest::chain(layers);

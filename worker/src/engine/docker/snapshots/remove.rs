@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::listing;
 use crate::engine::EngineError;
-use crate::engine::docker::api::{Api, QUESTION};
+use crate::engine::docker::api::{Api, QUESTION, errors};
 use crate::locks::Locks;
 
 /// Removing an image removes its layers from the disk.
@@ -72,13 +72,22 @@ impl Snapshots {
                 Err(EngineError::Refused { status: 409, .. }) => {} // a container uses it
                 Err(error) => return Err(error),
             }
-            let image = self.api.inspect_image(snapshot.as_str()).await?;
-            let Some(id) = image.and_then(|image| image.id) else { return Ok(()) };
+            let Some(id) = self.image_id(snapshot).await? else { return Ok(()) };
             // With two names, the Engine removes one without asking who uses the image.
             self.name_removed(&id).await?;
         }
         self.remove_image(snapshot.as_str()).await?;
         self.remove_unused().await
+    }
+
+    async fn image_id(&self, snapshot: &SnapshotId) -> Result<Option<String>, EngineError> {
+        match self.api.inspect_image(snapshot.as_str()).await {
+            // A listing is slower, but does not look at the layers.
+            Err(error) if errors::lacks_layer(&error) => {
+                Ok(listing::images(&self.api, snapshot.as_str()).await?.pop().map(|image| image.id))
+            }
+            found => Ok(found?.and_then(|image| image.id)),
+        }
     }
 
     /// Gives an image the name by which it is removed after its last container.

@@ -23,8 +23,8 @@ impl Supervisors {
     /// Changes a container's limits. The call takes about 11 ms, so it is made only if something differs.
     pub(crate) async fn set_limits(&self, container: &ContainerName, resources: &Resources) -> Result<(), EngineError> {
         let supervised = self.require(container).await?;
-        if let Some(reason) = self.lost_layer(container).await {
-            return Err(EngineError::Refused { operation: "reuse", status: 410, reason });
+        if let Some(layer) = self.lost_layer(container).await {
+            return Err(EngineError::LayerLost { layer });
         }
         if supervised.resources == *resources {
             return Ok(());
