@@ -295,6 +295,24 @@ async fn blobs_are_stored_only_complete_and_with_the_right_hash() {
 }
 
 #[tokio::test]
+async fn a_layer_is_named_by_what_arrives_unless_it_is_cut_off_or_too_large() {
+    let fleet = Fleet::start_with(|config| config.blob_bytes_max = 8).await;
+    let post = async |pieces: [Result<&'static str, &'static str>; 2]| {
+        let body = Body::from_stream(futures_util::stream::iter(pieces));
+        fleet.router.clone().oneshot(Request::post("/v1/blobs/layers").body(body).unwrap()).await.unwrap()
+    };
+    let path = format!("/v1/blobs/{}", BlobHash::of(b"a layer"));
+    assert_eq!(post([Ok("a layer"), Err("cut")]).await.status(), StatusCode::BAD_REQUEST);
+    assert_eq!(post([Ok("a layer"), Ok(" and more")]).await.status(), StatusCode::PAYLOAD_TOO_LARGE);
+    assert_eq!(fleet.get(&path).await.0, StatusCode::NOT_FOUND);
+    for _ in 0..2 {
+        assert_eq!(post([Ok("a "), Ok("layer")]).await.headers()["location"], path);
+        assert_eq!(fleet.text(&path).await, b"a layer");
+    }
+    assert_eq!(std::fs::read_dir(fleet.blob_dir().join("incoming")).unwrap().count(), 0);
+}
+
+#[tokio::test]
 async fn an_upload_whose_client_disconnects_leaves_no_file() {
     let fleet = Fleet::start().await;
     let hash = BlobHash::of(b"never comes");

@@ -1,18 +1,25 @@
 //! Blobs: check, download, upload.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::{Body, HttpBody as _};
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
-use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, LOCATION};
 use axum::response::{IntoResponse, Response};
+use futures_util::StreamExt as _;
 use longshore_protocol::BlobHash;
+use longshore_protocol::process::spawn;
 use serde::Deserialize;
+use tokio::time::timeout;
 
 use super::{ApiError, ApiState};
 use crate::blobs::BlobKind;
+
+/// How long a refused layer is still read. Closing the connection at once would lose the answer, which says why.
+const LINGER: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Deserialize)]
 pub(super) struct Options {
@@ -67,4 +74,19 @@ pub(super) async fn put(
     }
     let new = state.blobs.put(&hash, kind, body.into_data_stream()).await?;
     Ok(if new { StatusCode::CREATED } else { StatusCode::OK })
+}
+
+/// 201 once the layer is stored, under the hash of what arrived. `Location` has that name.
+pub(super) async fn post_layer(State(state): State<Arc<ApiState>>, body: Body) -> Result<Response, ApiError> {
+    if state.live.is_none() {
+        return Err(ApiError::ReadOnly);
+    }
+    let mut bytes = body.into_data_stream();
+    match state.blobs.add_layer(&mut bytes).await {
+        Ok(hash) => Ok((StatusCode::CREATED, [(LOCATION, format!("/v1/blobs/{hash}"))]).into_response()),
+        Err(error) => {
+            spawn(timeout(LINGER, async move { while let Some(Ok(_)) = bytes.next().await {} }));
+            Err(error.into())
+        }
+    }
 }

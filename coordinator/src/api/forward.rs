@@ -75,8 +75,11 @@ enum SendError {
 
 /// Runs after authentication, so that no body is read without a valid token. The leader checks the token again.
 pub(super) async fn forward(State(state): State<Arc<ApiState>>, request: Request, next: Next) -> Response {
-    let needs_leader =
-        request.method() == Method::POST || matches!(request.uri().path(), "/v1/workers" | "/v1/snapshots");
+    let needs_leader = match request.uri().path() {
+        "/v1/workers" | "/v1/snapshots" => true,
+        "/v1/blobs/layers" => false,
+        _ => request.method() == Method::POST,
+    };
     if !needs_leader || request.headers().contains_key(FORWARDED) {
         return next.run(request).await;
     }

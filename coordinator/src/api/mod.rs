@@ -10,7 +10,7 @@
 //! | `GET /v1/runs/{run}/logs` | [`logs`]: raw bytes; SSE, or [`parts`], with `Last-Event-ID` |
 //! | `GET /v1/workers` | [`runs::workers`] |
 //! | `GET /v1/snapshots`, `POST /v1/gc`, `POST /v1/runs/{run}/pin`, `…/unpin` | [`cleanup`] |
-//! | `HEAD`, `GET`, `PUT /v1/blobs/{hash}` | [`blobs`] |
+//! | `HEAD`, `GET`, `PUT /v1/blobs/{hash}`, `POST /v1/blobs/layers` | [`blobs`] |
 //! | `GET /healthz`, `/readyz`, `/metrics` | [`health`] |
 //!
 //! A token sees the runs of its tenant; runs of others are `not_found`. Every token sees what the fleet shares:
@@ -72,6 +72,7 @@ pub(crate) fn router(state: ApiState) -> Router {
         .route("/v1/workers", get(runs::workers))
         // A blob is streamed to disk and has a limit of its own.
         .route("/v1/blobs/{hash}", get(blobs::get).head(blobs::head).put(blobs::put).layer(DefaultBodyLimit::disable()))
+        .route("/v1/blobs/layers", post(blobs::post_layer).layer(DefaultBodyLimit::disable()))
         .route("/metrics", get(health::metrics))
         .layer(from_fn_with_state(state.clone(), forward::forward))
         .layer(from_fn_with_state(state.clone(), auth::authenticate))

@@ -9,6 +9,7 @@ mod bucket_http;
 mod dir;
 mod incoming;
 mod listed;
+mod upload;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,11 +17,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
-use futures_util::{Stream, StreamExt};
 use longshore_protocol::BlobHash;
 use longshore_protocol::process::{blocking, wall_ms};
-use tokio::io::{AsyncSeekExt, AsyncWriteExt, BufReader};
 use tokio::sync::RwLock;
 use tokio_util::io::ReaderStream;
 
@@ -28,7 +28,6 @@ pub use self::bucket::Bucket;
 pub(crate) use self::dir::unless_missing;
 pub(crate) use self::incoming::Incoming;
 pub use self::listed::Listed;
-use self::listed::name;
 
 /// Bytes read at a time. Each call hops to a thread that may wait for the disk, which costs more than a few
 /// bytes.
@@ -115,12 +114,6 @@ impl Blobs {
         Ok(true)
     }
 
-    /// Fails if a layer of this size would take the disk's reserve. A coordinator with a full disk could not even clean up.
-    pub async fn check_room_for_layer(&self, bytes: u64) -> Result<(), BlobError> {
-        let dir = self.dir.clone();
-        blocking(move || dir::has_room(&dir, bytes)).await?.then_some(()).ok_or(BlobError::NoRoom)
-    }
-
     async fn in_dir<T: Send + 'static>(
         &self,
         hash: &BlobHash,
@@ -161,45 +154,6 @@ impl Blobs {
             (None, Some(bucket)) => Ok(bucket.read_blob(hash).await?),
             (None, None) => Ok(None),
         }
-    }
-
-    /// Stores a blob, in constant memory. It gets its name once it is complete and has the right hash. `false`
-    /// if it existed before.
-    pub async fn put<E: std::fmt::Display>(
-        &self,
-        hash: &BlobHash,
-        kind: BlobKind,
-        mut bytes: impl Stream<Item = Result<Bytes, E>> + Unpin,
-    ) -> Result<bool, BlobError> {
-        if self.renew(hash).await?.is_some() {
-            return Ok(false);
-        }
-        let (incoming, mut file) = Incoming::create(&self.dir).await?;
-        let mut hasher = blake3::Hasher::new();
-        let mut size = 0;
-        while let Some(chunk) = bytes.next().await {
-            let chunk = chunk.map_err(|error| BlobError::CutOff(error.to_string()))?;
-            size += chunk.len() as u64;
-            if size > self.bytes_max {
-                return Err(BlobError::TooLarge { bytes_max: self.bytes_max });
-            }
-            hasher.update(&chunk);
-            file.write_all(&chunk).await?;
-        }
-        let found = BlobHash::finish(&hasher);
-        if found != *hash {
-            return Err(BlobError::Mismatch { wanted: hash.clone(), found });
-        }
-        match &self.bucket {
-            Some(bucket) => {
-                file.flush().await?;
-                file.rewind().await?;
-                bucket.write(&name(hash), &mut BufReader::with_capacity(PIECE_BYTES, file)).await?;
-            }
-            None if kind == BlobKind::Layer => incoming.rename(file, &self.dir.join(name(hash))).await?,
-            None => incoming.place(file, &self.dir.join(name(hash))).await?,
-        }
-        Ok(true)
     }
 
     /// Removes a blob whose bytes no longer have its hash, so that the next upload replaces it.

@@ -4,6 +4,7 @@ use longshore_protocol::RunId;
 use longshore_tests::disk::SmallDisk;
 use longshore_tests::fan_out::{FanOut, nothing_ran_twice, starts_by_worker};
 use longshore_tests::proxy::{Direction, Fault};
+use longshore_tests::services;
 
 use crate::engines::{self, SMALL_DISK, SmallEngine, has_image};
 use crate::files;
@@ -17,11 +18,22 @@ const LOW: u64 = 45;
 const LARGE: FanOut = FanOut { bytes: 21_000_000, ..FanOut::of(1, 0) };
 
 pub(super) async fn sender() -> String {
+    children_of_a_full_host(&[], &["pushed"]).await
+}
+
+/// Only a registry needs a temporary file.
+pub(super) async fn sender_to_registry() -> String {
+    let registry = format!("{}/fleet/full", services::env("LONGSHORE_TEST_REGISTRY"));
+    children_of_a_full_host(&["--registry", &registry], &["could not push", "space"]).await
+}
+
+/// `why` must have these words.
+async fn children_of_a_full_host(args: &[&str], words: &[&str]) -> String {
     let (small, [_, two, three]) = (SmallEngine::start(), engines::shared());
-    let fleet = hosts_beside(&[small.address.clone(), two, three], &["default", "default", "gate"], &[]).prepare();
+    let fleet = hosts_beside(&[small.address.clone(), two, three], &["default", "default", "gate"], args).prepare();
     let state = SmallDisk::mount(fleet.worker_state("one"), SMALL_DISK);
     let mut scenario = Scenario::start(fleet, &["one", "three"]).await;
-    let run = scenario.submit(FanOut { gate: Some("gate"), ..FanOut::of(4, 0) }).await;
+    let run = scenario.submit(FanOut { gate: Some("gate"), bytes: LARGE.bytes, ..FanOut::of(4, 0) }).await;
     scenario.prepared(run).await;
     scenario.join(&["two"]).await;
     small.disk.fill();
@@ -30,7 +42,7 @@ pub(super) async fn sender() -> String {
     scenario.fleet.run(run).open_gate("gate").await;
     let view = scenario.passes(run).await;
     assert!(starts_by_worker(&view).into_keys().eq([&scenario.ids["two"]]), "the full host took work");
-    let why = scenario.why_says(run, "child[n=1]", &["could not push", "space"]).await;
+    let why = scenario.why_says(run, "child[n=1]", words).await;
     small.disk.free();
     state.free();
     scenario.finish(format!("the other host ran every child; {why}")).await
@@ -55,13 +67,17 @@ pub(super) async fn receiver() -> String {
 
 pub(super) async fn store() -> String {
     let fleet = hosts(&["default", "other"], &[]).prepare();
-    let disk = SmallDisk::mount(&files::blob_dir(&fleet), "16m");
+    let disk = SmallDisk::mount(&files::blob_dir(&fleet), "64m");
     let scenario = Scenario::start(fleet, &["one", "two"]).await;
-    disk.fill();
-    let run = scenario.submit(MOVE).await;
-    let why = scenario.why_says(run, "child[n=1]", &["could not push", " 507"]).await;
-    disk.free();
-    nothing_ran_twice(&scenario.passes(run).await);
+    let mut why = String::new();
+    // A large layer is refused while it is still being packed.
+    for bytes in [MOVE.bytes, LARGE.bytes] {
+        disk.fill();
+        let run = scenario.submit(FanOut { bytes, ..MOVE }).await;
+        why = scenario.why_says(run, "child[n=1]", &["could not push", " 507"]).await;
+        disk.free();
+        nothing_ran_twice(&scenario.passes(run).await);
+    }
     scenario.finish(format!("passed once there was room; {why}")).await
 }
 

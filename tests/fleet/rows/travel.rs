@@ -3,8 +3,9 @@
 use longshore_coordinator::core::view::{RunOutcome, RunView};
 use longshore_protocol::RunId;
 use longshore_tests::fan_out::{FanOut, children, nothing_ran_twice, starts_by_worker};
+use longshore_tests::proxy::{Direction, Fault};
 
-use crate::scenario::{Scenario, until};
+use crate::scenario::{MOVE, Scenario, hosts, proxy_for, until};
 use crate::{engines, files};
 
 /// The promised share of the less busy one of two hosts.
@@ -83,4 +84,17 @@ fn shares(view: &RunView, hosts: usize) -> Vec<usize> {
     shares.sort_unstable();
     assert_eq!(shares.len(), hosts, "a host stood idle; children by host {shares:?}");
     shares
+}
+
+pub(super) async fn cut_stream() -> String {
+    let mut fleet = hosts(&["default", "other"], &[]).prepare();
+    let proxy = proxy_for(&mut fleet, "one").await;
+    let scenario = Scenario::start(fleet, &["one", "two"]).await;
+    proxy.plan(Direction::Upload, Fault::CutBody);
+    let run = scenario.submit(FanOut { bytes: 40_000_000, ..MOVE }).await;
+    nothing_ran_twice(&scenario.passes(run).await);
+    let streams = proxy.requests().iter().filter(|(line, _)| line.starts_with("POST /v1/blobs/layers")).count();
+    assert_eq!(streams, 2, "{:#?}", proxy.requests());
+    let why = scenario.why_says(run, "child[n=1]", &["pushed", "tried again"]).await;
+    scenario.finish(why).await
 }

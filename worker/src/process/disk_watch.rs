@@ -2,6 +2,7 @@
 //! the coordinator says which of them no run needs.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use longshore_protocol::SnapshotId;
 use longshore_protocol::process::watch;
@@ -15,6 +16,9 @@ use crate::step::snapshot;
 
 /// A ranking asks the Engine about every snapshot. The pause after it is so many times as long as it took.
 const RANKING_PAUSE: u32 = 20;
+
+/// A step is about to start from a used snapshot. The Engine's note of that use would delay it by some 10 ms.
+const TOUCH_AFTER: Duration = Duration::from_secs(1);
 
 /// Measures the disk. If the Engine does not answer, the last result stays.
 pub(super) async fn measure<E: Engine>(context: &Context<E>) {
@@ -73,7 +77,9 @@ async fn rank<E: Engine>(context: &Context<E>) {
 
 async fn touch<E: Engine>(context: &Context<E>) {
     loop {
-        for snapshot in context.host_disk.untouched().await {
+        let used = context.host_disk.untouched().await;
+        context.shutdown.stopping.run_until_cancelled(sleep(TOUCH_AFTER)).await;
+        for snapshot in used {
             if let Err(error) = context.engine.touch_snapshot(&snapshot).await {
                 tracing::debug!(%snapshot, %error, "cannot note the use of a snapshot");
             }

@@ -2,17 +2,15 @@
 //! hold a signature, and an answer's body may quote the request.
 
 use std::pin::pin;
-use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::stream::{self, StreamExt as _};
-use longshore_protocol::process::wall_ms;
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use longshore_protocol::process::{wall_ms, watch};
 use reqwest::header::{CONTENT_LENGTH, HeaderName, RETRY_AFTER};
 use reqwest::{Body, RequestBuilder, Response, Url};
-use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-use super::{Content, Download, RemoteError};
+use super::{Content, Download, RemoteError, Upload};
 
 /// A connection within a site takes milliseconds.
 pub(super) const CONNECT_MAX: Duration = Duration::from_secs(10);
@@ -24,24 +22,34 @@ const SILENCE_MAX: Duration = Duration::from_mins(1);
 const STORED_BYTES_PER_SECOND: u64 = 10_000_000;
 
 /// Sends a request and returns the answer, whatever its status.
-pub(super) async fn send(mut request: RequestBuilder, content: Option<&Content>) -> Result<Response, RemoteError> {
-    let progress = Arc::new(Notify::new());
-    let mut limit = SILENCE_MAX;
-    if let Some(content) = content {
-        let progress = Arc::clone(&progress);
-        let body = Body::wrap_stream(content.chunks().inspect(move |_| progress.notify_one()));
-        request = request.header(CONTENT_LENGTH, content.len()).body(body);
-        limit += Duration::from_secs(content.len() / STORED_BYTES_PER_SECOND);
+pub(super) async fn send(request: RequestBuilder, content: Option<&Content>) -> Result<Response, RemoteError> {
+    match content {
+        Some(content) => upload(request.header(CONTENT_LENGTH, content.len()), content.chunks()).await,
+        None => execute(request, &watch::Sender::new(0)).await,
     }
+}
+
+/// The same with a body whose length need not be known.
+pub(super) async fn upload(request: RequestBuilder, bytes: Upload) -> Result<Response, RemoteError> {
+    let sent = watch::Sender::new(0);
+    let counter = sent.clone();
+    let bytes = bytes.inspect_ok(move |piece| counter.send_modify(|sent| *sent += piece.len() as u64));
+    execute(request.body(Body::wrap_stream(bytes)), &sent).await
+}
+
+/// `sent` counts the bytes of the request's body.
+async fn execute(request: RequestBuilder, sent: &watch::Sender<u64>) -> Result<Response, RemoteError> {
+    let mut sent = sent.subscribe();
     let (client, request) = request.build_split();
     let request = request.map_err(|error| RemoteError::Refused(with_causes(error)))?;
     let url = request.url().clone();
     let mut answer = pin!(client.execute(request));
     loop {
+        let limit = SILENCE_MAX + Duration::from_secs(*sent.borrow() / STORED_BYTES_PER_SECOND);
         tokio::select! {
             biased;
             answer = &mut answer => return answer.map_err(|error| broken(&url, error)),
-            () = progress.notified() => {}
+            _ = sent.changed() => {}
             () = sleep(limit) => return Err(silent(&url, limit)),
         }
     }

@@ -16,6 +16,9 @@ use crate::scratch::Section;
 /// A blob that is being downloaded.
 pub(crate) type Download = BoxStream<'static, Result<Bytes, RemoteError>>;
 
+/// A blob that is being uploaded.
+pub(crate) type Upload = BoxStream<'static, io::Result<Bytes>>;
+
 /// Why a call failed. No text has a secret in it (promise 8).
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RemoteError {
@@ -31,7 +34,7 @@ pub(crate) enum RemoteError {
 }
 
 impl RemoteError {
-    fn transient(reason: String) -> Self {
+    pub(crate) fn transient(reason: String) -> Self {
         Self::Transient { reason, wait: Duration::ZERO }
     }
 }
@@ -51,7 +54,7 @@ impl Content {
         }
     }
 
-    fn chunks(&self) -> BoxStream<'static, io::Result<Bytes>> {
+    fn chunks(&self) -> Upload {
         match self.clone() {
             Self::Memory(bytes) => stream::iter([Ok(bytes)]).boxed(),
             Self::File(file) => file.chunks(),

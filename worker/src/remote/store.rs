@@ -10,7 +10,7 @@ use longshore_protocol::BlobHash;
 use longshore_protocol::process::{blocking, wall_ms};
 use reqwest::{Method, RequestBuilder};
 
-use super::{Content, Download, RemoteError, http};
+use super::{Content, Download, RemoteError, Upload, http};
 use crate::config::BlobSource;
 use crate::error::WorkerError;
 use crate::scratch::Section;
@@ -78,6 +78,20 @@ impl BlobStore {
         }
     }
 
+    /// Whether [`post`](Self::post) works: a directory needs a blob's name in advance.
+    pub(crate) fn takes_streams(&self) -> bool {
+        matches!(self.source, BlobSource::Http { .. })
+    }
+
+    /// Uploads a layer, which the coordinator stores under the hash of what arrives.
+    pub(crate) async fn post(&self, bytes: Upload) -> Result<(), RemoteError> {
+        let BlobSource::Http { coordinator, token } = &self.source else {
+            return Err(RemoteError::Refused("a blob directory takes no streams".to_owned()));
+        };
+        let request = self.request(Method::POST, coordinator, token.as_deref(), "layers");
+        http::check(http::upload(request, bytes).await?).map(drop)
+    }
+
     /// Makes the store check a blob and drop it if it is damaged, so that the next upload replaces it. Returns whether
     /// the store still has it.
     pub(crate) async fn verify(&self, hash: &BlobHash) -> Result<bool, RemoteError> {
@@ -96,13 +110,16 @@ impl BlobStore {
                 Place::File { path: dir.join(&hash.as_str()[..2]).join(hash.as_str()), incoming: dir.join(INCOMING) }
             }
             BlobSource::Http { coordinator, token } => {
-                let url = format!("{}/v1/blobs/{hash}", coordinator.trim_end_matches('/'));
-                let mut request = self.client.request(method, url);
-                if let Some(token) = token {
-                    request = request.bearer_auth(token);
-                }
-                Place::Request(Box::new(request))
+                Place::Request(Box::new(self.request(method, coordinator, token.as_deref(), hash.as_str())))
             }
+        }
+    }
+
+    fn request(&self, method: Method, coordinator: &str, token: Option<&str>, name: &str) -> RequestBuilder {
+        let request = self.client.request(method, format!("{}/v1/blobs/{name}", coordinator.trim_end_matches('/')));
+        match token {
+            Some(token) => request.bearer_auth(token),
+            None => request,
         }
     }
 }

@@ -28,6 +28,7 @@ pub(super) async fn fetch<E: Engine>(shared: &Shared<E>, order: &Fetch, progress
         let Err(error) = fetch_once(shared, order, route, progress).await else {
             // P7: every heartbeat after the answer lists it.
             shared.context.snapshots.add(&order.snapshot);
+            shared.context.host_disk.note_use(&order.snapshot);
             return TransferEnd::Fetched;
         };
         // This Engine may need a whole archive, or has lost a layer meanwhile.

@@ -1,13 +1,13 @@
 //! Moves snapshots between hosts (P23, `docs/decisions/layers.md`).
 //!
 //! ```text
-//! push:   Engine ─▶ tar ─▶ gzip ─▶ temporary file ─▶ blob store or registry
+//! push:   Engine ─▶ tar ─▶ gzip ─▶ blob store or registry
 //! fetch:  blob store or registry ─▶ gunzip ─▶ Engine
 //! ```
 //!
 //! 1. [`orders`] runs the coordinator's orders in the background, and answers them;
 //! 2. [`push`] and [`fetch`] do the work, with what all transfers have [`shared`]; [`expire`] cleans the registry;
-//! 3. [`pack`] and [`unpack`] convert one layer, and [`target`] stores it under a [`manifest`];
+//! 3. [`pack`] and [`unpack`] convert one layer, [`upload`] sends it to a [`target`], and a [`manifest`] names it;
 //! 4. [`progress`] decides what is retried.
 
 mod expire;
@@ -20,5 +20,6 @@ mod push;
 mod shared;
 mod target;
 mod unpack;
+mod upload;
 
 pub(crate) use self::orders::{Order, Orders};

@@ -22,7 +22,7 @@ use crate::state::reporter::ANSWERS_MAX;
 const ORDERS_MAX: usize = 256;
 
 /// How many pushes run at once, and how many fetches. One fills a disk or a network; the others let small layers pass
-/// a large one. Each takes up to 16 MiB of memory.
+/// a large one. Each takes up to 24 MiB of memory.
 const RUNNING_MAX: usize = 4;
 
 /// What the coordinator asks for.

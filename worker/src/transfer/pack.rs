@@ -1,22 +1,25 @@
-//! Compresses a layer into a temporary file, in one pass: its name is its hash, which an upload needs in advance.
+//! Compresses and hashes a layer, in one pass.
 //!
 //! The result is one ordinary gzip member. Its chunks are compressed independently, so several threads share the work,
 //! and equal layers give equal blobs on every host.
 
 use std::io::{self, Read as _, Write as _};
-use std::path::Path;
 
+use bytes::Bytes;
 use flate2::write::DeflateEncoder;
 use flate2::{Compression, Crc};
 use futures_util::future::join_all;
+use futures_util::stream::{self, StreamExt as _};
 use longshore_protocol::BlobHash;
 use longshore_protocol::process::blocking;
 use sha2::{Digest as _, Sha256};
+use tokio::sync::mpsc;
 
 use super::manifest::{Annotations, Descriptor, LAYER_TYPE};
 use super::progress::TransferError;
 use crate::engine::layers::{Digest, LayerReader};
-use crate::scratch::{CHUNK_BYTES, Section};
+use crate::remote::Upload;
+use crate::scratch::CHUNK_BYTES;
 
 /// How many chunks are compressed at once. Four threads keep up with the one that reads and hashes.
 const CHUNKS: usize = 4;
@@ -32,25 +35,32 @@ const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255];
 /// RFC 1951: the last block, stored and empty.
 const LAST_BLOCK: [u8; 5] = [1, 0, 0, 0xff, 0xff];
 
-/// Fails with [`TransferError::Damaged`] unless the tar has this diff id.
-pub(super) async fn pack(
+/// Returns the work, and the bytes that it makes while it is polled. Unless the tar has this diff id, the work fails with
+/// [`TransferError::Damaged`] and the bytes end with an error.
+pub(super) fn pack(
     tar: LayerReader,
     diff_id: &Digest,
-    dir: &Path,
-) -> Result<(Descriptor, Section), TransferError> {
+) -> (impl Future<Output = Result<Descriptor, TransferError>> + Send, Upload) {
+    let (out, pieces) = mpsc::channel(CHUNKS);
+    let next = |mut pieces: mpsc::Receiver<Option<Bytes>>| async move {
+        let piece = pieces.recv().await.ok_or_else(|| io::Error::other("the layer broke off"))?;
+        Ok(piece.map(|piece| (piece, pieces)))
+    };
+    let output = Output { out, sha256: Sha256::new(), blake3: blake3::Hasher::new().into(), bytes: 0 };
+    (compress(tar, diff_id, output), stream::try_unfold(pieces, next).boxed())
+}
+
+async fn compress(tar: LayerReader, diff_id: &Digest, mut output: Output) -> Result<Descriptor, TransferError> {
     let damaged = |reason: String| TransferError::Damaged(format!("layer {diff_id} is damaged: {reason}"));
-    let dir = dir.to_owned();
-    let file = blocking(move || Section::temporary(&dir)).await.map_err(TransferError::Disk)?;
     let mut input = Input { tar, sha256: Sha256::new(), crc: Crc::new(), bytes: 0 };
-    let mut output = Output { file, sha256: Sha256::new(), blake3: blake3::Hasher::new().into() };
     let (mut plain, mut packed) = (Vec::<Vec<u8>>::new(), vec![HEADER.to_vec()]);
     loop {
         // Three stages at once, each on what the one before it gave in the last round.
         let reading = blocking(move || input.read());
         let packing = join_all(plain.into_iter().map(|chunk| blocking(move || blocks(&chunk))));
-        let (read, blocks, written) = tokio::join!(reading, packing, blocking(move || output.write(&packed)));
+        let read;
+        (read, packed, output) = tokio::join!(reading, packing, output.send(packed));
         (input, plain) = read.map_err(|error| damaged(error.to_string()))?;
-        (output, packed) = (written.map_err(TransferError::Disk)?, blocks);
         if plain.is_empty() {
             break;
         }
@@ -60,10 +70,10 @@ pub(super) async fn pack(
         return Err(damaged(format!("its bytes have the digest {found}")));
     }
     packed.push([&LAST_BLOCK[..], &input.crc.sum().to_le_bytes(), &input.bytes.to_le_bytes()[..4]].concat());
-    let Output { file, sha256, blake3 } = blocking(move || output.write(&packed)).await.map_err(TransferError::Disk)?;
+    let Output { out, sha256, blake3, bytes: size } = output.send(packed).await;
+    let _ = out.send(None).await;
     let annotations = Annotations { blake3: BlobHash::finish(&blake3), unpacked: input.bytes };
-    let (digest, size) = (Digest::finish(sha256), file.len());
-    Ok((Descriptor { media_type: LAYER_TYPE.to_owned(), digest, size, annotations }, file))
+    Ok(Descriptor { media_type: LAYER_TYPE.to_owned(), digest: Digest::finish(sha256), size, annotations })
 }
 
 struct Input {
@@ -92,19 +102,27 @@ impl Input {
 }
 
 struct Output {
-    file: Section,
+    /// `None` ends a whole blob. A reader that has stopped reports why by itself.
+    out: mpsc::Sender<Option<Bytes>>,
     sha256: Sha256,
     blake3: Box<blake3::Hasher>,
+    bytes: u64,
 }
 
 impl Output {
-    fn write(mut self, chunks: &[Vec<u8>]) -> io::Result<Self> {
-        for chunk in chunks {
-            self.sha256.update(chunk);
-            self.blake3.update(chunk);
-            self.file.append(chunk)?;
+    async fn send(mut self, chunks: Vec<Vec<u8>>) -> Self {
+        for chunk in chunks.into_iter().map(Bytes::from) {
+            let _ = self.out.send(Some(chunk.clone())).await;
+            self = blocking(move || self.hash(&chunk)).await;
         }
-        Ok(self)
+        self
+    }
+
+    fn hash(mut self, chunk: &[u8]) -> Self {
+        self.sha256.update(chunk);
+        self.blake3.update(chunk);
+        self.bytes += chunk.len() as u64;
+        self
     }
 }
 
@@ -132,6 +150,8 @@ fn deflate(bytes: &[u8]) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::TryStreamExt as _;
+
     use super::*;
 
     #[tokio::test]
@@ -140,14 +160,25 @@ mod tests {
         blake3::Hasher::new().finalize_xof().fill(&mut noise);
         let mixed = [&noise[..], &b"some text ".repeat(CHUNK_BYTES / 2), &noise].concat();
         for (len, size_max) in [(0, 30), (1, 30), (CHUNK_BYTES, CHUNK_BYTES + 200), (mixed.len(), 6 * CHUNK_BYTES)] {
-            let (tar, dir) = (&mixed[..len], tempfile::tempdir().unwrap());
-            let (blob, file) =
-                pack(Box::new(io::Cursor::new(tar.to_vec())), &Digest::of(tar), dir.path()).await.unwrap();
-            assert!(blob.size <= size_max as u64, "{len}: {blob:?}");
-            assert_eq!(dir.path().read_dir().unwrap().count(), 0, "a kill would leave nothing");
+            let tar = &mixed[..len];
+            let (blob, bytes) = packed(tar, &Digest::of(tar)).await;
+            let (blob, bytes) = (blob.unwrap(), bytes.unwrap().concat());
+            assert!(bytes.len() <= size_max, "{len}: {blob:?}");
+            assert_eq!((blob.size, blob.digest), (bytes.len() as u64, Digest::of(&bytes)));
             let mut unpacked = Vec::new();
-            flate2::read::GzDecoder::new(file).read_to_end(&mut unpacked).unwrap();
+            flate2::read::GzDecoder::new(&bytes[..]).read_to_end(&mut unpacked).unwrap();
             assert_eq!(Digest::of(&unpacked), Digest::of(tar));
         }
+    }
+
+    #[tokio::test]
+    async fn a_damaged_layer_does_not_look_like_a_whole_blob() {
+        let result = packed(b"changed", &Digest::of(b"committed")).await;
+        assert!(matches!(result, (Err(TransferError::Damaged(_)), Err(_))), "{result:?}");
+    }
+
+    async fn packed(tar: &[u8], diff_id: &Digest) -> (Result<Descriptor, TransferError>, io::Result<Vec<Bytes>>) {
+        let (packing, bytes) = pack(Box::new(io::Cursor::new(tar.to_vec())), diff_id);
+        tokio::join!(packing, bytes.try_collect())
     }
 }

@@ -4,10 +4,10 @@ use longshore_protocol::SnapshotId;
 use longshore_protocol::transfer::{Location, Push, TransferEnd, TransferFault};
 
 use super::manifest::{CONFIG_TYPE, Descriptor, Manifest};
-use super::pack::pack;
 use super::progress::{Progress, TransferError};
 use super::shared::Shared;
 use super::target::Target;
+use super::upload::upload;
 use crate::engine::layers::{Digest, Layered, Route};
 use crate::engine::{Engine, EngineError};
 use crate::remote::Content;
@@ -97,10 +97,7 @@ async fn push_layers<E: Engine>(
         };
         let tar = readers.find_map(|(at, tar)| (at == index).then_some(tar));
         let tar = tar.ok_or_else(|| TransferError::Damaged(format!("the Engine does not give layer {layer}")))?;
-        let (blob, file) = pack(tar, layer, scratch).await?;
-        if target.put(&blob, &Content::File(file), progress).await? {
-            progress.moved(blob.annotations.unpacked);
-        }
+        let blob = upload(target, tar, layer, scratch, progress).await?;
         shared.remember(layer, &blob).await;
         blobs.push(blob);
     }

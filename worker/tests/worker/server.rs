@@ -81,8 +81,10 @@ impl Content {
             (Fault::RetryAfter(seconds), _) => {
                 (StatusCode::TOO_MANY_REQUESTS, [("retry-after", seconds)]).into_response()
             }
-            (_, "POST") => (StatusCode::ACCEPTED, [("location", "/v2/upload?signature=secret")]).into_response(),
-            (_, "PUT") => {
+            (_, "POST") if path.starts_with("/v2/") => {
+                (StatusCode::ACCEPTED, [("location", "/v2/upload?signature=secret")]).into_response()
+            }
+            (_, "PUT" | "POST") => {
                 let name = if path.starts_with("/v1/") {
                     BlobHash::of(body).to_string()
                 } else {

@@ -50,8 +50,7 @@ pub(crate) async fn load(
     if let Some(replaced) = replaced {
         snapshots.remove_if_unnamed(&replaced).await?;
     }
-    // A load alone does not count as a use.
-    snapshots.touch(load.snapshot).await
+    Ok(())
 }
 
 async fn send(api: &Api, body: mpsc::Receiver<Bytes>) -> Result<(), EngineError> {

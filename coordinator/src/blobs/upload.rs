@@ -1,0 +1,103 @@
+//! Stores uploads, in constant memory. A blob gets its name once it is complete.
+
+use std::fmt::Display;
+
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt as _};
+use longshore_protocol::BlobHash;
+use longshore_protocol::process::{blocking, spawn};
+use tokio::fs::File;
+use tokio::io::{AsyncSeekExt as _, AsyncWriteExt as _, BufReader};
+use tokio::task::JoinHandle;
+
+use super::listed::name;
+use super::{BlobError, BlobKind, Blobs, Incoming, PIECE_BYTES, dir};
+
+/// Each time so much of a layer has arrived, the disk's room is checked and the disk begins to write.
+const STRETCH_BYTES: u64 = 16 * 1024 * 1024;
+
+/// A complete upload that has no name yet.
+struct Received {
+    incoming: Incoming,
+    file: File,
+    hash: BlobHash,
+}
+
+impl Blobs {
+    /// Fails if a layer of this size would take the disk's reserve. A coordinator with a full disk could not even clean up.
+    pub async fn check_room_for_layer(&self, bytes: u64) -> Result<(), BlobError> {
+        let dir = self.dir.clone();
+        blocking(move || dir::has_room(&dir, bytes)).await?.then_some(()).ok_or(BlobError::NoRoom)
+    }
+
+    /// Stores a blob if it has this hash. `false` if it existed before.
+    pub async fn put<E: Display>(
+        &self,
+        hash: &BlobHash,
+        kind: BlobKind,
+        bytes: impl Stream<Item = Result<Bytes, E>> + Unpin,
+    ) -> Result<bool, BlobError> {
+        if self.renew(hash).await?.is_some() {
+            return Ok(false);
+        }
+        let received = self.receive(kind, bytes).await?;
+        if received.hash != *hash {
+            return Err(BlobError::Mismatch { wanted: hash.clone(), found: received.hash });
+        }
+        self.keep(kind, received).await.map(|()| true)
+    }
+
+    /// Stores a layer whose sender knows neither its size nor its hash in advance. Returns the hash.
+    pub async fn add_layer<E: Display>(
+        &self,
+        bytes: impl Stream<Item = Result<Bytes, E>> + Unpin,
+    ) -> Result<BlobHash, BlobError> {
+        self.check_room_for_layer(STRETCH_BYTES).await?;
+        let received = self.receive(BlobKind::Layer, bytes).await?;
+        let hash = received.hash.clone();
+        if self.renew(&hash).await?.is_none() {
+            self.keep(BlobKind::Layer, received).await?;
+        }
+        Ok(hash)
+    }
+
+    async fn receive<E: Display>(
+        &self,
+        kind: BlobKind,
+        mut bytes: impl Stream<Item = Result<Bytes, E>> + Unpin,
+    ) -> Result<Received, BlobError> {
+        let (incoming, mut file) = Incoming::create(&self.dir).await?;
+        let (mut hasher, mut syncing) = (blake3::Hasher::new(), None);
+        while let Some(chunk) = bytes.next().await {
+            let chunk = chunk.map_err(|error| BlobError::CutOff(error.to_string()))?;
+            let stretch = hasher.count() / STRETCH_BYTES;
+            if hasher.update(&chunk).count() > self.bytes_max {
+                return Err(BlobError::TooLarge { bytes_max: self.bytes_max });
+            }
+            file.write_all(&chunk).await?;
+            if kind == BlobKind::Layer && hasher.count() / STRETCH_BYTES > stretch {
+                self.check_room_for_layer(STRETCH_BYTES).await?;
+                // Whoever syncs this disk next would wait for the whole layer, as an Engine does for each new container.
+                if self.bucket.is_none() && syncing.as_ref().is_none_or(JoinHandle::is_finished) {
+                    let file = file.try_clone().await?;
+                    syncing = Some(spawn(async move { drop(file.sync_data().await) }));
+                }
+            }
+        }
+        Ok(Received { incoming, file, hash: BlobHash::finish(&hasher) })
+    }
+
+    async fn keep(&self, kind: BlobKind, received: Received) -> Result<(), BlobError> {
+        let Received { incoming, mut file, hash } = received;
+        match &self.bucket {
+            Some(bucket) => {
+                file.flush().await?;
+                file.rewind().await?;
+                bucket.write(&name(&hash), &mut BufReader::with_capacity(PIECE_BYTES, file)).await?;
+            }
+            None if kind == BlobKind::Layer => incoming.rename(file, &self.dir.join(name(&hash))).await?,
+            None => incoming.place(file, &self.dir.join(name(&hash))).await?,
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,66 @@
+//! Packs a layer and uploads it. A blob's name is its hash, which is known only at its end.
+//!
+//! A small blob waits for that in memory. A large one goes to the coordinator while it is packed, and gets its name
+//! there. For other targets it waits in a temporary file.
+
+use std::path::Path;
+
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use longshore_protocol::process::blocking;
+
+use super::manifest::Descriptor;
+use super::pack::pack;
+use super::progress::{Progress, TransferError};
+use super::target::Target;
+use crate::engine::layers::{Digest, LayerReader};
+use crate::remote::{Content, RemoteError, Upload};
+use crate::scratch::Section;
+
+/// Most layers of test steps are smaller, and so are not uploaded if the target has them.
+const IN_MEMORY_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+pub(super) async fn upload(
+    target: &Target<'_>,
+    tar: LayerReader,
+    diff_id: &Digest,
+    scratch: &Path,
+    progress: &mut Progress,
+) -> Result<Descriptor, TransferError> {
+    let (packing, bytes) = pack(tar, diff_id);
+    let (blob, unsent) = tokio::try_join!(packing, send_or_keep(target, bytes, scratch))?;
+    let is_moved = match unsent {
+        Some(content) => target.put(&blob, &content, progress).await?,
+        None if target.has(&blob).await? => true,
+        None => return Err(RemoteError::transient(format!("blob {} was damaged on its way", blob.digest)).into()),
+    };
+    if is_moved {
+        progress.moved(blob.annotations.unpacked);
+    }
+    Ok(blob)
+}
+
+/// Returns the blob unless it was sent.
+async fn send_or_keep(
+    target: &Target<'_>,
+    mut bytes: Upload,
+    scratch: &Path,
+) -> Result<Option<Content>, TransferError> {
+    let mut first = Vec::new();
+    while first.len() <= IN_MEMORY_BYTES_MAX {
+        match bytes.try_next().await.map_err(TransferError::Disk)? {
+            Some(piece) => first.extend_from_slice(&piece),
+            None => return Ok(Some(Content::Memory(first.into()))),
+        }
+    }
+    let bytes = stream::iter([Ok(first.into())]).chain(bytes).boxed();
+    match target {
+        Target::Store(store) if store.takes_streams() => Ok(store.post(bytes).await.map(|()| None)?),
+        _ => Ok(Some(Content::File(write(bytes, scratch).await.map_err(TransferError::Disk)?))),
+    }
+}
+
+async fn write(bytes: Upload, dir: &Path) -> std::io::Result<Section> {
+    let dir = dir.to_owned();
+    let file = blocking(move || Section::temporary(&dir)).await?;
+    bytes.try_fold(file, |mut file, piece| blocking(move || file.append(&piece).map(|()| file))).await
+}
