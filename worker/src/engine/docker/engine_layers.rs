@@ -36,7 +36,7 @@ impl Layers for DockerEngine {
     }
 
     async fn load(&self, load: Load<'_>, pieces: mpsc::Receiver<LayerPiece>) -> Result<(), EngineError> {
-        layers::load(&self.parts.api, &self.parts.snapshots, load, pieces).await
+        layers::load(&self.parts.api, &self.parts.snapshots, &self.parts.next_load, load, pieces).await
     }
 
     async fn lost_layer(&self, container: &ContainerName) -> Option<String> {

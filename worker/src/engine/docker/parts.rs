@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::api::{Api, ProxyEnvironment};
 use super::containers::Ipv6;
 use super::images::Images;
-use super::layers::Storage;
+use super::layers::{NextLoad, Storage};
 use super::namespaces::Namespaces;
 use super::snapshots::Snapshots;
 use super::supervised::Supervisors;
@@ -21,6 +21,7 @@ pub(super) struct Parts {
     pub(super) namespaces: Namespaces,
     pub(super) snapshots: Snapshots,
     pub(super) storage: Storage,
+    pub(super) next_load: NextLoad,
 }
 
 impl Parts {
@@ -32,6 +33,7 @@ impl Parts {
             images: Images::new(api.clone(), config_dir),
             namespaces: Namespaces::new(api.clone(), Arc::clone(&supervisors), Arc::clone(&ipv6)),
             snapshots: Snapshots::new(api.clone()),
+            next_load: NextLoad::default(),
             storage: Storage::new(api.clone()),
             api,
             proxies,

@@ -2,12 +2,15 @@
 //!
 //! 1. [`storage`] knows how the Engine stores images, and chooses the way;
 //! 2. [`overlay`] reads a layer from overlay2's own directories, [`saved`] from a `docker save`;
-//! 3. [`mod@load`] streams an archive into `docker load`.
+//! 3. [`mod@load`] streams an archive into a [`request`] of `docker load`, which [`next_load`] may have opened.
 
 mod load;
+mod next_load;
 mod overlay;
+mod request;
 mod saved;
 mod storage;
 
 pub(super) use self::load::load;
+pub(super) use self::next_load::NextLoad;
 pub(super) use self::storage::Storage;
