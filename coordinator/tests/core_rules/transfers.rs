@@ -2,6 +2,7 @@
 
 use longshore_coordinator::core::Decision;
 use longshore_coordinator::core::journal::{Input, RunOutcome};
+use longshore_coordinator::pipeline::SnapshotRule;
 use longshore_protocol::control::Control;
 use longshore_protocol::heartbeat::Heartbeat;
 use longshore_protocol::transfer::TransferFault;
@@ -58,6 +59,21 @@ fn p23_a_large_snapshot_moves_once_steps_have_waited_as_long_as_that_takes() {
     assert_eq!(orders(&fork(&mut core, 2, 500_000_000).2), NOTHING);
     assert_eq!(orders(&core.ticks(10)), NOTHING);
     assert_eq!(orders(&core.ticks(1)), ["a: push"]);
+}
+
+#[test]
+fn p23_layers_that_a_host_has_cost_nothing() {
+    for (has_base, expected) in [(false, &[][..]), (true, &["a: push"])] {
+        let mut core = TestCore::with_two_hosts(1);
+        let mut base = step("base");
+        base.snapshot = SnapshotRule::Always;
+        let (run, submitted) = core.submit(vec![base, child("s", "base"), child("c0", "s"), child("c1", "s")]);
+        let based = core.run_job("a", &submitted.first_job(), Outcome::Passed, 3_000_000_000);
+        let snapshots = has_base.then(|| core.snapshot_of(run, "base")).into_iter().collect();
+        let heartbeat = Heartbeat { snapshots, ..core.new_heartbeat("b", Vec::new()) };
+        core.input(&Input::Heartbeat(heartbeat));
+        assert_eq!(orders(&core.run_job("a", &based.first_job(), Outcome::Passed, 1_000_000)), expected);
+    }
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Spreads the steps that start from one snapshot over the hosts of their pool (P23): shares them among the hosts that
 //! have it, and lets idle hosts fetch it where that takes less time than the steps would wait.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use longshore_protocol::control::Control;
@@ -13,13 +13,16 @@ use super::placement::Placement;
 use super::{Core, Decision};
 use crate::core::journal::Millis;
 use crate::core::schedule::{Demand, DemandKey, Lane};
-use crate::core::state::StartSnapshot;
+use crate::core::state::{Run, StartSnapshot};
 
 /// Transfers of one worker at a time. An idle host must not fetch every snapshot that has steps waiting.
 const ORDERS_MAX: usize = 4;
 
 /// Hosts that fetch one snapshot at a time. More would share the store's network, and none would start soon.
 const FETCHES_MAX: usize = 16;
+
+/// Ancestors whose copies count in the cost of a move. A chain may have thousands.
+const ANCESTORS_MAX: usize = 16;
 
 impl Core {
     /// Notes that a ready step waits for a host with its snapshot: in the lane of this Engine, or in none.
@@ -89,7 +92,7 @@ impl Core {
     ) {
         let run = &self.state.runs[&id];
         let (Some(start), Some(copies)) = (run.start_snapshot(index), self.fleet.transfers.get(&key.1)) else { return };
-        let receivers = self.receivers(key, &start, holders, now);
+        let receivers = self.receivers(key, &start, &self.bytes_held(run, index), holders, now);
         if receivers.is_empty() || copies.pushing.is_some() {
             return;
         }
@@ -106,8 +109,27 @@ impl Core {
         }
     }
 
+    /// How many bytes of a step's snapshot each Engine has already, because it has the snapshot of an ancestor.
+    fn bytes_held<'a>(&'a self, run: &'a Run, index: usize) -> BTreeMap<&'a EngineId, u64> {
+        let ancestors = std::iter::successors(run.parent(index), |step| run.parent(*step)).take(ANCESTORS_MAX);
+        let mut held = BTreeMap::new();
+        for below in ancestors.filter_map(|step| run.start_snapshot(step)).filter(|below| below.bytes > 0) {
+            for engine in self.engines_with(&below) {
+                held.entry(engine).or_insert(below.bytes);
+            }
+        }
+        held
+    }
+
     /// The workers that should fetch a snapshot now, one for each Engine.
-    fn receivers(&self, key: &DemandKey, start: &StartSnapshot, holders: &[WorkerId], now: Millis) -> Vec<WorkerId> {
+    fn receivers(
+        &self,
+        key: &DemandKey,
+        start: &StartSnapshot,
+        bytes_held: &BTreeMap<&EngineId, u64>,
+        holders: &[WorkerId],
+        now: Millis,
+    ) -> Vec<WorkerId> {
         let (pool, snapshot, _) = &**key;
         let (Some(demand), Some(copies)) = (self.demands.get(key), self.fleet.transfers.get(snapshot)) else {
             return Vec::new();
@@ -117,16 +139,21 @@ impl Core {
         let mut coming: usize = copies.fetching.iter().filter_map(of_pool).map(|slots| slots.slots).sum();
         let mut served = self.engines_with(start);
         served.extend(copies.fetching.iter().filter_map(|worker| Some(&self.slots.of_worker(worker)?.engine)));
-        let cost_ms = self.fleet.transfers.cost_ms(start.bytes, copies.pushed.is_some());
+        let cost_ms = |has: Option<&u64>| {
+            self.fleet.transfers.cost_ms(start.bytes.saturating_sub(*has.unwrap_or(&0)), copies.pushed.is_some())
+        };
+        let least_ms = cost_ms(bytes_held.values().max());
         // Without any host, a busy one is better than none.
         let busy = (held + coming == 0).then(|| self.slots.transferring(pool)).into_iter().flatten();
         let mut receivers = Vec::new();
         for (worker, slots) in self.slots.idle(pool).chain(busy) {
             let enough = coming >= demand.len() || copies.fetching.len() + receivers.len() >= FETCHES_MAX;
-            if enough || demand.wait_ms(held + coming, now) <= cost_ms || (coming > 0 && slots.spare() == 0) {
+            let wait_ms = demand.wait_ms(held + coming, now);
+            if enough || wait_ms <= least_ms || (coming > 0 && slots.spare() == 0) {
                 break;
             }
-            if slots.slots > 0 && self.may_order(worker, start) && served.insert(&slots.engine) {
+            let pays = wait_ms > cost_ms(bytes_held.get(&slots.engine));
+            if pays && slots.slots > 0 && self.may_order(worker, start) && served.insert(&slots.engine) {
                 coming += slots.slots;
                 receivers.push(worker.clone());
             }
