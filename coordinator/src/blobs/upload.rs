@@ -14,7 +14,7 @@ use super::listed::name;
 use super::{BlobError, BlobKind, Blobs, Incoming, PIECE_BYTES, dir};
 
 /// Each time so much of a layer has arrived, the disk's room is checked and the disk begins to write.
-const STRETCH_BYTES: u64 = 16 * 1024 * 1024;
+const CHECK_EVERY_BYTES: u64 = 16 * 1024 * 1024;
 
 /// A complete upload that has no name yet.
 struct Received {
@@ -52,7 +52,7 @@ impl Blobs {
         &self,
         bytes: impl Stream<Item = Result<Bytes, E>> + Unpin,
     ) -> Result<BlobHash, BlobError> {
-        self.check_room_for_layer(STRETCH_BYTES).await?;
+        self.check_room_for_layer(CHECK_EVERY_BYTES).await?;
         let received = self.receive(BlobKind::Layer, bytes).await?;
         let hash = received.hash.clone();
         if self.renew(&hash).await?.is_none() {
@@ -70,17 +70,16 @@ impl Blobs {
         let (mut hasher, mut syncing) = (blake3::Hasher::new(), None);
         while let Some(chunk) = bytes.next().await {
             let chunk = chunk.map_err(|error| BlobError::CutOff(error.to_string()))?;
-            let stretch = hasher.count() / STRETCH_BYTES;
+            let checks = hasher.count() / CHECK_EVERY_BYTES;
             if hasher.update(&chunk).count() > self.bytes_max {
                 return Err(BlobError::TooLarge { bytes_max: self.bytes_max });
             }
             file.write_all(&chunk).await?;
-            if kind == BlobKind::Layer && hasher.count() / STRETCH_BYTES > stretch {
-                self.check_room_for_layer(STRETCH_BYTES).await?;
-                // Whoever syncs this disk next would wait for the whole layer, as an Engine does for each new container.
+            if kind == BlobKind::Layer && hasher.count() / CHECK_EVERY_BYTES > checks {
+                self.check_room_for_layer(CHECK_EVERY_BYTES).await?;
+
                 if self.bucket.is_none() && syncing.as_ref().is_none_or(JoinHandle::is_finished) {
-                    let file = file.try_clone().await?;
-                    syncing = Some(spawn(async move { drop(file.sync_data().await) }));
+                    syncing = Some(spawn(write_back(file.try_clone().await?)));
                 }
             }
         }
@@ -99,5 +98,13 @@ impl Blobs {
             None => incoming.place(file, &self.dir.join(name(&hash))).await?,
         }
         Ok(())
+    }
+}
+
+/// Nobody waits for this: a layer need not survive a crash. But whoever syncs the disk next would wait for all of it,
+/// and an Engine does that for each new container.
+async fn write_back(file: File) {
+    if let Err(error) = file.sync_data().await {
+        tracing::warn!(%error, "cannot write a layer to the disk");
     }
 }

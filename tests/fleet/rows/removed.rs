@@ -73,7 +73,8 @@ pub(super) async fn fetched_layer() -> String {
 name: fetched
 steps:
   - {{name: prepare, image: '{BUSYBOX}', run: echo one > /file}}
-  - {{name: gate, image: '{BUSYBOX}', run: '{GATE}'}}
+  - {{name: above, from: prepare, pool: other, run: touch /more, snapshot: always}}
+  - {{name: gate, image: '{BUSYBOX}', needs: [above], run: '{GATE}'}}
   - name: long
     from: prepare
     pool: other
@@ -84,6 +85,7 @@ steps:
     let run = scenario.fleet.submit(&pipeline).await;
     let (_, snapshot) = scenario.prepared(run.id).await;
     run.until_running("long").await;
+    run.until_running("gate").await;
     remove_top_layer(scenario.fleet.engine_of("two"), &snapshot);
     // The gate of `long` stays shut: only its worker can end the first attempt.
     run.open_gate("gate").await;

@@ -52,10 +52,10 @@ pub enum EngineError {
         /// Its name.
         name: String,
     },
-    /// A layer of a container was deleted behind the Engine's back.
-    #[error("the container lost {layer}")]
+    /// A layer was deleted behind the Engine's back.
+    #[error("the Engine lost its layer {layer}")]
     LayerLost {
-        /// Which one, and how that shows.
+        /// Its directory.
         layer: String,
     },
     /// The disk is full.

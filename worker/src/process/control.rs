@@ -164,7 +164,10 @@ impl<E: Engine> Controller<'_, E> {
             Control::Resend { claim, stored } => attempts.resend(AttemptKey::of(&claim), stored),
             Control::Stored { claim, stored } => attempts.stored(AttemptKey::of(&claim), stored),
             Control::Release { claim } => self.remove_later(Removal::FilesOf(claim)),
-            Control::RemoveSnapshot { snapshot } => self.remove_snapshot(snapshot),
+            Control::RemoveSnapshot { snapshot } => {
+                self.orders.release(&snapshot).await;
+                self.remove_snapshot(snapshot);
+            }
             Control::Push(push) => self.orders.start(Order::Push(push)),
             Control::Fetch(fetch) => self.orders.start(Order::Fetch(fetch)),
             Control::Resolve { run, reference, pull } => self.orders.start(Order::Resolve { run, reference, pull }),

@@ -1,8 +1,13 @@
-//! Deletes the manifests of ephemeral snapshots that have left the Engine, whoever removed them. One try each: many
+//! Deletes the manifests of ephemeral snapshots that have left the Engine and that no run needs. One try each: many
 //! registries forbid it, and then their own retention rules must do it.
 
-use super::shared::Shared;
+use std::time::Duration;
+
+use super::shared::{PushedManifest, Shared};
 use crate::engine::Engine;
+
+/// Unless the coordinator has released it, a manifest stays this long: the snapshot may have been removed by hand.
+const UNRELEASED_FOR: Duration = Duration::from_hours(24);
 
 /// Runs until it is dropped. Returns at once without a registry.
 pub(super) async fn run<E: Engine>(shared: &Shared<E>) {
@@ -10,7 +15,10 @@ pub(super) async fn run<E: Engine>(shared: &Shared<E>) {
     loop {
         tokio::time::sleep(context.config.heartbeat).await;
         let pushed = shared.manifests.lock().await.clone();
-        for (snapshot, digest) in pushed {
+        for (snapshot, PushedManifest { digest, at, released }) in pushed {
+            if !released && at.elapsed() < UNRELEASED_FOR {
+                continue;
+            }
             // The list has only the newest ones.
             if context.snapshots.has(&snapshot) || context.engine.snapshot_exists(&snapshot).await.unwrap_or(true) {
                 continue;

@@ -15,6 +15,7 @@ use crate::engine::{Engine, EngineError};
 use crate::remote::registry::Address;
 use crate::remote::{RemoteError, collect};
 use crate::state::context::Context;
+use crate::step::snapshot;
 
 /// Pieces of up to 1 MiB between the download and the Engine: enough that neither waits for the other's hiccups.
 const PIECES_MAX: usize = 4;
@@ -41,6 +42,9 @@ pub(super) async fn fetch<E: Engine>(shared: &Shared<E>, order: &Fetch, progress
             break error;
         }
     };
+    if matches!(error, TransferError::Engine(EngineError::LayerLost { .. })) {
+        remove_damaged(&shared.context).await;
+    }
     let (fault, reason) = match error {
         TransferError::Fault(fault, reason) => (fault, reason),
         TransferError::Damaged(reason) => (TransferFault::BlobLost, reason),
@@ -52,6 +56,16 @@ pub(super) async fn fetch<E: Engine>(shared: &Shared<E>, order: &Fetch, progress
     TransferEnd::Failed { fault, reason }
 }
 
+/// Makes room for the next fetch: the Engine takes a lost layer again only when no image or container has it.
+async fn remove_damaged<E: Engine>(context: &Context<E>) {
+    context.host_disk.image_lost.send_replace(());
+    for id in context.snapshots.all() {
+        if matches!(context.find_image(id.as_str()).await, Ok(None)) {
+            snapshot::remove(context, &id).await;
+        }
+    }
+}
+
 async fn fetch_once<E: Engine>(
     shared: &Shared<E>,
     order: &Fetch,
@@ -59,7 +73,7 @@ async fn fetch_once<E: Engine>(
     progress: &mut Progress,
 ) -> Result<(), TransferError> {
     let (context, snapshot) = (&*shared.context, &order.snapshot);
-    if context.engine.snapshot_exists(snapshot).await? {
+    if context.engine.find_image(snapshot.as_str()).await?.is_some() {
         return Ok(());
     }
     if *context.host_disk.full.borrow() {

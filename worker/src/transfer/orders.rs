@@ -82,6 +82,13 @@ impl<E: Engine> Orders<E> {
         });
     }
 
+    /// No run needs this snapshot any more, so its manifest may leave the registry.
+    pub(crate) async fn release(&self, snapshot: &SnapshotId) {
+        if let Some(pushed) = self.shared.manifests.lock().await.get_mut(snapshot) {
+            pushed.released = true;
+        }
+    }
+
     async fn execute(&self, order: &Order) -> Event {
         let (snapshot, permits, direction) = match order {
             Order::Push(push) => (&push.snapshot, &self.pushes, "push"),

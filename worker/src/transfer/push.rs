@@ -2,10 +2,11 @@
 
 use longshore_protocol::SnapshotId;
 use longshore_protocol::transfer::{Location, Push, TransferEnd, TransferFault};
+use tokio::time::Instant;
 
 use super::manifest::{CONFIG_TYPE, Descriptor, Manifest};
 use super::progress::{Progress, TransferError};
-use super::shared::Shared;
+use super::shared::{PushedManifest, Shared};
 use super::target::Target;
 use super::upload::upload;
 use crate::engine::layers::{Digest, Layered, Route};
@@ -121,7 +122,8 @@ async fn push_manifest<E: Engine>(
     // Registries may collect manifests without a tag.
     registry.put_manifest(&snapshot.as_str().trim_start_matches("longshore/").replace(':', "-"), &content).await?;
     if snapshot.owner().is_some() {
-        shared.manifests.lock().await.insert(snapshot.clone(), blob.digest.clone());
+        let pushed = PushedManifest { digest: blob.digest.clone(), at: Instant::now(), released: false };
+        shared.manifests.lock().await.insert(snapshot.clone(), pushed);
     }
     Ok(Location::Registry { reference: format!("{}@{}", registry.address, blob.digest) })
 }

@@ -17,11 +17,19 @@ use crate::remote::RemoteError;
 use crate::remote::registry::{Address, Registry};
 use crate::state::context::Context;
 
-/// About 2 MB. A forgotten layer is packed again, but not uploaded again.
+/// About 2 MB. A forgotten layer is packed again, and a large one is sent to the coordinator again.
 const PACKED_MAX: usize = 4096;
 
 /// How long a client keeps its connections and its token. Then credentials and authorities are read anew.
 const CLIENT_FOR: Duration = Duration::from_mins(1);
+
+#[derive(Clone)]
+pub(super) struct PushedManifest {
+    pub(super) digest: Digest,
+    pub(super) at: Instant,
+    /// The coordinator has ordered the snapshot's removal.
+    pub(super) released: bool,
+}
 
 pub(super) struct Shared<E> {
     pub(super) context: Arc<Context<E>>,
@@ -32,7 +40,7 @@ pub(super) struct Shared<E> {
     /// By chain id.
     pub(super) fetching: Locks<Digest>,
     /// The manifests of ephemeral snapshots that this incarnation has put into the registry.
-    pub(super) manifests: Mutex<BTreeMap<SnapshotId, Digest>>,
+    pub(super) manifests: Mutex<BTreeMap<SnapshotId, PushedManifest>>,
     /// The blobs of the layers that were pushed or fetched, by diff id, oldest first.
     packed: Mutex<IndexMap<Digest, Descriptor>>,
     client: Mutex<Option<(Instant, Arc<Registry>)>>,

@@ -19,6 +19,12 @@ use crate::scratch::Section;
 /// Most layers of test steps are smaller, and so are not uploaded if the target has them.
 const IN_MEMORY_BYTES_MAX: usize = 4 * 1024 * 1024;
 
+/// Where a packed blob is.
+enum Packed {
+    Sent,
+    Kept(Content),
+}
+
 pub(super) async fn upload(
     target: &Target<'_>,
     tar: LayerReader,
@@ -27,11 +33,13 @@ pub(super) async fn upload(
     progress: &mut Progress,
 ) -> Result<Descriptor, TransferError> {
     let (packing, bytes) = pack(tar, diff_id);
-    let (blob, unsent) = tokio::try_join!(packing, send_or_keep(target, bytes, scratch))?;
-    let is_moved = match unsent {
-        Some(content) => target.put(&blob, &content, progress).await?,
-        None if target.has(&blob).await? => true,
-        None => return Err(RemoteError::transient(format!("blob {} was damaged on its way", blob.digest)).into()),
+    let (blob, packed) = tokio::try_join!(packing, send_or_keep(target, bytes, scratch))?;
+    let is_moved = match packed {
+        Packed::Kept(content) => target.put(&blob, &content, progress).await?,
+        Packed::Sent if target.has(&blob).await? => true,
+        Packed::Sent => {
+            return Err(RemoteError::transient(format!("blob {} was damaged on its way", blob.digest)).into());
+        }
     };
     if is_moved {
         progress.moved(blob.annotations.unpacked);
@@ -39,23 +47,18 @@ pub(super) async fn upload(
     Ok(blob)
 }
 
-/// Returns the blob unless it was sent.
-async fn send_or_keep(
-    target: &Target<'_>,
-    mut bytes: Upload,
-    scratch: &Path,
-) -> Result<Option<Content>, TransferError> {
+async fn send_or_keep(target: &Target<'_>, mut bytes: Upload, scratch: &Path) -> Result<Packed, TransferError> {
     let mut first = Vec::new();
     while first.len() <= IN_MEMORY_BYTES_MAX {
         match bytes.try_next().await.map_err(TransferError::Disk)? {
             Some(piece) => first.extend_from_slice(&piece),
-            None => return Ok(Some(Content::Memory(first.into()))),
+            None => return Ok(Packed::Kept(Content::Memory(first.into()))),
         }
     }
     let bytes = stream::iter([Ok(first.into())]).chain(bytes).boxed();
     match target {
-        Target::Store(store) if store.takes_streams() => Ok(store.post(bytes).await.map(|()| None)?),
-        _ => Ok(Some(Content::File(write(bytes, scratch).await.map_err(TransferError::Disk)?))),
+        Target::Store(store) if store.takes_streams() => Ok(store.post(bytes).await.map(|()| Packed::Sent)?),
+        _ => Ok(Packed::Kept(Content::File(write(bytes, scratch).await.map_err(TransferError::Disk)?))),
     }
 }
 

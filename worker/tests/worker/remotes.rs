@@ -5,6 +5,7 @@ use longshore_protocol::BlobHash;
 use longshore_protocol::control::Control;
 use longshore_protocol::job::Source;
 use longshore_protocol::transfer::{Location, TransferEnd, TransferFault};
+use longshore_worker::engine::Engine as _;
 use longshore_worker::engine::layers::Login;
 
 use crate::fleet::PATIENCE;
@@ -17,7 +18,7 @@ async fn with_registry(server: &Server) -> Host {
 }
 
 #[tokio::test]
-async fn p23_a_registry_gets_whole_images_and_loses_the_manifest_with_the_snapshot() {
+async fn p23_a_registry_gets_whole_images_and_loses_the_manifest_when_no_run_needs_it() {
     let password = Login::Password("user".into(), "secret".into());
     for (scheme, login) in [("Basic", &password), ("Bearer", &password), ("Bearer", &Login::Token("secret".into()))] {
         let server = Server::start().await;
@@ -27,6 +28,10 @@ async fn p23_a_registry_gets_whole_images_and_loses_the_manifest_with_the_snapsh
         other.fleet.engine.log_in(login.clone());
         let parent = one.commit(None, "echo hello > /file").await;
         let pushed = one.push(&parent).await;
+        // Removed by hand: the registry has the only copy.
+        one.fleet.engine.remove_snapshot(&snapshot(&parent)).await.unwrap();
+        one.fleet.heartbeat_where(|hb| hb.snapshots.is_empty()).await;
+        one.fleet.wait_for_heartbeats(3).await;
         assert_eq!(other.fetch(&pushed).await.retried, [""; 0]);
         assert_eq!((other.output(&parent, "cat /file").await.as_str(), other.fleet.engine.pulls()), ("hello\n", 0));
 

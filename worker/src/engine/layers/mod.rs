@@ -28,7 +28,7 @@ pub trait Layers {
     ) -> impl Future<Output = Result<Vec<LayerReader>, EngineError>> + Send;
 
     /// How many of these layers are here, counted from the lowest. An Engine that cannot look up a layer by itself
-    /// looks only at the images that `hints` name. Fails if one of them is here but has lost its files.
+    /// looks only at the images that `hints` name. [`EngineError::LayerLost`] if one is here without its files.
     fn layers_present(
         &self,
         layers: &[Digest],

@@ -69,8 +69,7 @@ impl Storage {
     ) -> Result<Present, EngineError> {
         if let Some(files) = self.lost(layers).await? {
             // A load would succeed, and build on the layer's record.
-            let reason = format!("{} was deleted; remove the images that have this layer", files.display());
-            return Err(errors::refused("find layers", 410, reason));
+            return Err(EngineError::LayerLost { layer: files.display().to_string() });
         }
         let Layout { overlay, needs_whole, .. } = self.layout(route).await?;
         if let Some(overlay) = overlay {
@@ -82,7 +81,11 @@ impl Storage {
         }
         let mut best = Present::default();
         for hint in hints {
-            let Some(found) = images.find(hint).await? else { continue };
+            let found = match images.find(hint).await {
+                Err(error) if errors::lacks_layer(&error) => None,
+                found => found?,
+            };
+            let Some(found) = found else { continue };
             let count = Digest::shared(layers, &found.layers);
             if count > best.count {
                 best = Present { count, copy_from: needs_whole.then_some(found.image.id.0) };

@@ -112,7 +112,7 @@ impl Supervisors {
     /// Says which of a container's layers is gone, if the worker sees them.
     pub(crate) async fn lost_layer(&self, container: &ContainerName) -> Option<String> {
         let overlay = self.find(container.as_str())?.overlay?;
-        blocking(move || overlay.check_layers()).await.err().map(|error| error.to_string())
+        blocking(move || overlay.lost_layer().map(|layer| layer.display().to_string())).await
     }
 
     /// Unpacks the supervisor for a worker. `false`: that was done before. `Err` says why there are no supervisors.

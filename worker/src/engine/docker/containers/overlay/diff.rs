@@ -20,7 +20,9 @@ const PATH_BYTES_MAX: usize = 512 * 1024;
 impl Baseline {
     /// What leads back to the baseline. An error if anything else happened than that files were added. Blocks.
     pub(crate) fn diff(&self) -> io::Result<Undo> {
-        self.overlay.check_layers()?;
+        if let Some(layer) = self.overlay.lost_layer() {
+            return Err(io::Error::other(format!("its layer {} was deleted", layer.display())));
+        }
         let mut diff =
             Diff { baseline: self, pending: Vec::new(), undo: Undo::default(), seen: 0, kept: 0, path_bytes: 0 };
         let layers: Vec<_> = self.overlay.lower.iter().map(PathBuf::as_path).collect();

@@ -27,16 +27,17 @@ impl Overlay {
     pub(crate) fn of(pid: i32, upper: Option<&Path>) -> io::Result<Self> {
         let mounts = fs::read_to_string(format!("/proc/{pid}/mountinfo"))?;
         let overlay = Self::parse(&mounts, upper).ok_or_else(|| io::Error::other("its root is no plain overlay"))?;
-        overlay.check_layers()?;
+        fs::metadata(&overlay.upper)?;
+        // One proves that the paths are right. Another may have been deleted while the worker was away.
+        if !overlay.lower.iter().any(|layer| layer.exists()) {
+            return Err(io::Error::other("its layers are not where the mount says"));
+        }
         Ok(overlay)
     }
 
-    /// Checks that all its directories are there. If one is deleted, the container runs on without those files.
-    pub(crate) fn check_layers(&self) -> io::Result<()> {
-        for layer in self.lower.iter().chain([&self.upper]) {
-            fs::metadata(layer).map_err(|error| io::Error::other(format!("its layer {}: {error}", layer.display())))?;
-        }
-        Ok(())
+    /// One of its directories that was deleted. The container runs on without those files.
+    pub(crate) fn lost_layer(&self) -> Option<&PathBuf> {
+        self.lower.iter().chain([&self.upper]).find(|layer| matches!(layer.try_exists(), Ok(false)))
     }
 
     /// Checks that this process sees the overlay's own attributes. The kernel hides them without an error, and a replaced
