@@ -17,13 +17,11 @@ cd "$root"
 chaos=$target/chaos
 services=$chaos/services
 
-build() {
-    in_group cargo test --quiet --locked -p longshore-tests --test chaos --no-run
-    in_group cargo build --quiet --locked -p longshore
-}
+# With --workspace it reuses what `make test` has compiled.
+build() { in_group cargo build --quiet --locked --workspace --bin longshore --test chaos; }
 
 # Without a backtrace: the message of a failed row says enough.
-run_rows() { in_group env RUST_BACKTRACE=0 cargo test --quiet --locked -p longshore-tests --test chaos; }
+run_rows() { in_group env RUST_BACKTRACE=0 cargo test --quiet --locked --workspace --test chaos; }
 
 # ---- within the namespace ---------------------------------------------------------------
 
