@@ -2,13 +2,14 @@
 
 use longshore_coordinator::core::Decision;
 use longshore_coordinator::core::journal::{Input, RunOutcome};
-use longshore_coordinator::pipeline::SnapshotRule;
 use longshore_protocol::control::Control;
 use longshore_protocol::heartbeat::Heartbeat;
 use longshore_protocol::transfer::TransferFault;
 use longshore_protocol::{InfraCause, InfraStage, Outcome, RunId, SnapshotId};
 
-use crate::harness::{NOTHING, ReadDecision, TestCore, child, claim, image, orders, own_queue, pool_queue, step, to};
+use crate::harness::{
+    NOTHING, ReadDecision, TestCore, cached, child, claim, image, orders, own_queue, pool_queue, step, to,
+};
 
 /// `a` has run a step with so many children and bytes.
 fn fork(core: &mut TestCore, children: usize, bytes: u64) -> (RunId, SnapshotId, Decision) {
@@ -65,10 +66,10 @@ fn p23_a_large_snapshot_moves_once_steps_have_waited_as_long_as_that_takes() {
 fn p23_layers_that_a_host_has_cost_nothing() {
     for (has_base, expected) in [(false, &[][..]), (true, &["a: push"])] {
         let mut core = TestCore::with_two_hosts(1);
-        let mut base = step("base");
-        base.snapshot = SnapshotRule::Always;
-        let (run, submitted) = core.submit(vec![base, child("s", "base"), child("c0", "s"), child("c1", "s")]);
-        let based = core.run_job("a", &submitted.first_job(), Outcome::Passed, 3_000_000_000);
+        let base = cached(step("base"));
+        let (run, _) = core.submit(vec![base, child("s", "base"), child("c0", "s"), child("c1", "s")]);
+        let resolved = core.resolve("a", run, Some(image()));
+        let based = core.run_job("a", &resolved.first_job(), Outcome::Passed, 3_000_000_000);
         let snapshots = has_base.then(|| core.snapshot_of(run, "base")).into_iter().collect();
         let heartbeat = Heartbeat { snapshots, ..core.new_heartbeat("b", Vec::new()) };
         core.input(&Input::Heartbeat(heartbeat));

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use longshore_coordinator::core::view::RunOutcome;
 use longshore_protocol::RunId;
-use longshore_tests::engine::docker;
+use longshore_tests::engine::{docker, images};
 use longshore_tests::fan_out::{BUSYBOX, FanOut, nothing_ran_twice, starts_by_worker};
 use longshore_tests::gate::GATE;
 use longshore_tests::proxy::{Direction, Fault};
@@ -109,8 +109,12 @@ pub(super) async fn base_layer() -> String {
     let view = run.settles(RunOutcome::Passed).await;
     let retried = view.steps.iter().find(|step| step.attempts.len() > 1).expect("a step met the damaged image");
     let why = scenario.why_says(run.id, retried.step.as_str(), &["a layer is missing"]).await;
-    remove_image(&engine, BUSYBOX);
-    scenario.finish(format!("the other host ran every step; {why}")).await
+    let evidence = scenario.finish(format!("the other host ran every step; {why}")).await;
+    // All base images have this layer. The next row imports them again.
+    for image in images(&engine, "longshore-test/*") {
+        remove_image(&engine, &image);
+    }
+    evidence
 }
 
 pub(super) async fn images_in_use() -> String {
