@@ -190,7 +190,7 @@ pub enum Phase {
     Preparing,
     /// The command runs.
     Running,
-    /// The command passed. The worker keeps its files.
+    /// The command has ended. The worker commits its container.
     Snapshotting,
     /// The attempt has ended. As far as the worker knows, the coordinator has not settled it.
     Finished(Box<Finished>),

@@ -148,8 +148,7 @@ impl FromStr for RunId {
 
 /// One step's command on one parent's files. Attempts, output and snapshots belong to it.
 ///
-/// Today each step has its own, derived from the run and the step. Only [`ExecutionId::of_step`] may rely on that:
-/// later, steps with the same key will share one.
+/// Each step of each run has its own, also a step that follows an equal one (P26).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub struct ExecutionId(pub Uuid);

@@ -121,7 +121,7 @@ pub(super) async fn report<E: Engine>(
     }
     tracing::info!(attempt = %context.fence(&attempt.claim), outcome = %finished.result.outcome, "finished");
     metrics::counter!(STEPS, "outcome" => finished.result.outcome.word()).increment(1);
-    // Nobody waits for the confirmation: until the attempt is settled, its record is what counts.
+    // Nobody waits for the confirmation: the record stays on disk until the coordinator sends `settled`.
     drop(context.reporter.send(Event::Finished(finished)).await);
     true
 }

@@ -24,7 +24,7 @@ const RESET_WAIT: Duration = Duration::from_millis(150);
 /// How long a spare container waits. A queued sibling comes within milliseconds, and a later one loses little.
 const IDLE_MAX: Duration = Duration::from_secs(5);
 
-/// The fork of a job that starts on this snapshot of its parent.
+/// What siblings must have in common to use one container: parent, snapshot, tenant and network.
 pub(super) fn fork_of(job: &Job, parent: AttemptKey, snapshot: SnapshotId) -> Fork {
     Fork { parent, snapshot, tenant: job.tenant.clone(), network: job.spec.network }
 }

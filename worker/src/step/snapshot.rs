@@ -27,8 +27,8 @@ pub(super) struct Committed {
     pub(super) in_doubt: bool,
 }
 
-/// Commits the container, if the job or the [rule for checkpoints](checkpoint) asks for it, and decides whether to park
-/// it.
+/// Commits the container if the job asks for it, or as a checkpoint: when losing it would repeat too much work
+/// ([`keep::plan`]). Decides whether to park it.
 pub(super) async fn snapshot<E: Engine>(context: &Context<E>, task: &mut Task, end: End) -> End {
     // Something may still write to the container, or nobody will need its files.
     let stopped = matches!(task.attempt.stop.reason(), Some(StopReason::Cancelled(_) | StopReason::Abandoned));
@@ -48,7 +48,8 @@ pub(super) async fn snapshot<E: Engine>(context: &Context<E>, task: &mut Task, e
         Some(cause) => commit_files(context, task, end, cause).await,
         None => end,
     };
-    // A chain that commits every step is faster without a heavy layer. Other chains will rarely write that layer again.
+    // Each commit writes the container's whole layer again, so a container with a large layer is not parked.
+    // `Keep::Live` rarely commits, so there the size does not matter.
     let too_heavy = task.chain.is_heavy() && !matches!(task.job.keep, Keep::Live);
     let unfit = matches!(task.cleaned, Some(Cleaned::Unfit { .. }));
     let park = park && !too_heavy && !unfit && !task.in_doubt && !end.may_still_run && end.outcome.is_passed();

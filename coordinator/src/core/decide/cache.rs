@@ -1,4 +1,4 @@
-//! Cached results (P25): a step whose key has a record passes without a worker.
+//! Cached results (P25): a step whose key has a cache record passes without a worker.
 //!
 //! Records are not in memory. The core names the keys that it wants, and the driver answers from the store.
 
@@ -88,7 +88,7 @@ impl Core {
         let (run, attempt) = (&self.state.runs[&key.run], self.state.attempt(key));
         let passed = attempt.result().is_some_and(|result| result.outcome.is_passed());
         let Some(cache_key) = run.cache_key(key.step).filter(|_| passed) else { return };
-        let (origin, log) = (run.origin(key.run, key.step, attempt), self.state.claim(key));
+        let (origin, log) = (run.origin(key.run, key.step, attempt), self.state.attempt_id(key));
         let change = match (self.shared_result(key), run.steps[key.step].rebuild_of) {
             _ if attempt.follows.is_some() => CacheChange::Used(origin, log),
             (None, _) => return,

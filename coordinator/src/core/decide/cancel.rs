@@ -44,7 +44,7 @@ impl Core {
         }
         match self.state.attempt(key).owner.clone() {
             Some(owner) => {
-                let claim = self.state.claim(key);
+                let claim = self.state.attempt_id(key);
                 self.tell(&owner, Control::Cancel { claim, by }, out);
             }
             None => self.end_attempt(key, End::Withdrawn, now, out),

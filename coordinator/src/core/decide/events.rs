@@ -143,13 +143,13 @@ impl Core {
         }
     }
 
-    /// Makes the sender the owner. Not if its lease has ended: no later end of a lease would end the attempt. If it is alive after all,
-    /// its next heartbeat says so and lists the attempt (P7).
+    /// Makes the sender the owner. Refuses a worker whose lease has ended: if it is dead, nothing would ever end the
+    /// attempt. If it is alive, its next heartbeat says so and lists the attempt (P7).
     fn make_owner(&mut self, sender: Sender, key: AttemptKey, now: Millis, out: &mut Decision) -> bool {
         if !self.state.workers[sender.worker].alive {
             return false;
         }
-        let AttemptId { run, execution, attempt } = self.state.claim(key);
+        let AttemptId { run, execution, attempt } = self.state.attempt_id(key);
         let worker = sender.worker.clone();
         // A heartbeat has no number. It was sent after all processed events and before the next one.
         let number = if sender.number == 0 { self.state.workers[&worker].number + 1 } else { sender.number };
@@ -252,7 +252,8 @@ impl Core {
         }
     }
 
-    /// Appends a result. Where it claims what its worker cannot know, the worker is at fault.
+    /// Appends a result. An impossible one becomes `infra`: cancelled unasked, skipped, or passed without the files
+    /// that a child needs.
     fn end_finished(&mut self, key: AttemptKey, result: &AttemptResult, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&key.run];
         let needed = run.steps[run.original(key.step)].children > 0;
@@ -277,15 +278,15 @@ impl Core {
     /// The result is in the journal. Once the log is closed too, the worker may delete its record.
     fn repeat_settled(&self, sender: Sender, key: AttemptKey, out: &mut Decision) {
         if self.state.attempt(key).log.is_some() {
-            Self::reply(sender, Control::Settled { claim: self.state.claim(key) }, out);
+            Self::reply(sender, Control::Settled { claim: self.state.attempt_id(key) }, out);
         }
     }
 
-    /// The attempt is settled, and runs again: its job came a second time (P3), after the worker had deleted the record. It
-    /// is cancelled and not abandoned, because its files have the same name as those of the first time.
+    /// The attempt's result and log are stored, but it runs again: its job came a second time (P3), after the worker
+    /// had deleted the record. It is cancelled and not abandoned, because its files have the same name as before.
     fn cancel_second_run(&self, sender: Sender, key: AttemptKey, out: &mut Decision) {
         if self.state.attempt(key).log.is_some() {
-            let control = Control::Cancel { claim: self.state.claim(key), by: CancelledBy::User };
+            let control = Control::Cancel { claim: self.state.attempt_id(key), by: CancelledBy::User };
             Self::reply(sender, control, out);
         }
     }

@@ -23,7 +23,7 @@ impl Core {
             return;
         }
         self.fleet.heard_now(sender.worker);
-        Self::reply(sender, Control::Go { claim: self.state.claim(key) }, out);
+        Self::reply(sender, Control::Go { claim: self.state.attempt_id(key) }, out);
     }
 
     /// Repeats `go` for an attempt that a heartbeat lists as preparing, unless it would arrive too late.

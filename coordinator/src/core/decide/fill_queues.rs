@@ -1,4 +1,7 @@
-//! Whose turn it is. Whatever changes room, shares or groups marks the lanes that it concerns, and only those are looked at.
+//! Chooses which ready step is dispatched next.
+//!
+//! A queue has *room* if it may take another job, which can be before a slot is free. A change of room, fair shares or
+//! concurrency groups marks the lanes that it affects; only those are checked.
 
 use std::sync::Arc;
 
@@ -16,7 +19,8 @@ impl Core {
             return;
         }
         self.demands.remove((id, index));
-        // P26: no step has two attempts that run. It is looked at again when the detached one has ended.
+        // P26: an earlier attempt may be detached: its step was cancelled, but it still runs for its followers. The
+        // step waits until that attempt has ended.
         if self.waits_for_image(id, index, out)
             || self.tries_cache(id, index, now, out)
             || self.state.step(id, index).runs_detached()

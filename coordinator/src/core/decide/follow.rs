@@ -34,7 +34,7 @@ impl Core {
         if lacks_files || !(goes_on || shared.is_some()) {
             return false;
         }
-        let follower = self.follow(id, index, origin, self.state.claim(leader), now, out);
+        let follower = self.follow(id, index, origin, self.state.attempt_id(leader), now, out);
         if let Some(shared) = shared {
             self.reuse(follower, shared, now, out);
         }
@@ -56,7 +56,7 @@ impl Core {
     }
 
     pub(super) fn reuse(&mut self, follower: AttemptKey, shared: SharedResult, now: Millis, out: &mut Decision) {
-        let AttemptId { run, execution, attempt } = self.state.claim(follower);
+        let AttemptId { run, execution, attempt } = self.state.attempt_id(follower);
         let is_silent = shared.result.output.total() == 0;
         self.append(Entry::Reused { run, execution, attempt, shared: Box::new(shared) }, now, out);
         if is_silent {
@@ -85,7 +85,7 @@ impl Core {
 
     /// An attempt ended: its followers take its result, or the next of them runs.
     pub(super) fn end_followers(&mut self, leader: AttemptKey, now: Millis, out: &mut Decision) {
-        for follower in self.equal.followers(&self.state.claim(leader)).collect::<Vec<_>>() {
+        for follower in self.equal.followers(&self.state.attempt_id(leader)).collect::<Vec<_>>() {
             if let Some(shared) = self.shared_result(leader) {
                 self.reuse(follower, shared, now, out);
                 continue;
@@ -105,7 +105,7 @@ impl Core {
         if let (Some(owner), None, true) = (&leader.owner, &leader.end, leader.detached)
             && let Some(by) = self.attempt_cancelled_by(key)
         {
-            self.tell(owner, Control::Cancel { claim: self.state.claim(key), by }, out);
+            self.tell(owner, Control::Cancel { claim: self.state.attempt_id(key), by }, out);
         }
         // It waits only for the rest of a log whose command has ended.
         if leader.end.is_none() || leader.owner.is_none() {
@@ -119,7 +119,7 @@ impl Core {
 
     /// Whether a step that is not cancelled follows an attempt.
     pub(super) fn is_followed(&self, key: AttemptKey) -> bool {
-        let mut followers = self.equal.followers(&self.state.claim(key));
+        let mut followers = self.equal.followers(&self.state.attempt_id(key));
         followers.any(|follower| self.state.runs[&follower.run].cancelled_by(follower.step).is_none())
     }
 
@@ -151,7 +151,8 @@ impl Core {
         self.close_log(key, gap, now, out);
     }
 
-    /// The open logs of followers, each with the log that it is a copy of. For a new leader: it looks at every attempt.
+    /// The open logs of followers, each with the log that it is a copy of. Looks at every attempt, so it is only for
+    /// the start of a term.
     pub fn logs_to_copy(&self) -> Vec<(AttemptId, AttemptId)> {
         let steps = self.state.runs.iter().flat_map(|(id, run)| run.steps.iter().map(|step| (*id, step)));
         let attempts = steps.flat_map(|(run, step)| {

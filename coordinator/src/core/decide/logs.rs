@@ -33,7 +33,7 @@ impl Core {
         let Some(owner) = attempt.owner.clone().filter(|_| attempt.log.is_none()) else { return };
         if self.fleet.logs.should_tell(key, notice, self.fleet.tick) {
             let stored = self.fleet.logs.offsets(key);
-            self.tell(&owner, Control::Stored { claim: self.state.claim(key), stored }, out);
+            self.tell(&owner, Control::Stored { claim: self.state.attempt_id(key), stored }, out);
         }
     }
 
@@ -57,7 +57,7 @@ impl Core {
         }
         self.close_log(key, LogGap::None, now, out);
         if self.state.workers[&owner].alive {
-            self.tell(&owner, Control::Settled { claim: self.state.claim(key) }, out);
+            self.tell(&owner, Control::Settled { claim: self.state.attempt_id(key) }, out);
         }
     }
 
@@ -78,7 +78,7 @@ impl Core {
     }
 
     pub(super) fn close_log(&mut self, key: AttemptKey, gap: LogGap, now: Millis, out: &mut Decision) {
-        let AttemptId { run, execution, attempt } = self.state.claim(key);
+        let AttemptId { run, execution, attempt } = self.state.attempt_id(key);
         self.append(Entry::LogClosed { run, execution, attempt, gap }, now, out);
         if gap == LogGap::None {
             self.update_record(key, now, out);
@@ -107,7 +107,7 @@ impl Core {
         let Some(owner) = attempt.owner.clone().filter(|_| attempt.log.is_none()) else { return };
         if self.fleet.logs.may_ask(key, self.fleet.tick, u64::from(self.config.resend_ticks)) {
             let stored = self.fleet.logs.offsets(key);
-            self.tell(&owner, Control::Resend { claim: self.state.claim(key), stored }, out);
+            self.tell(&owner, Control::Resend { claim: self.state.attempt_id(key), stored }, out);
         }
     }
 }

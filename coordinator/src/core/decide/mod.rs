@@ -1,10 +1,12 @@
 //! An input comes in; journal entries and effects come out.
 //!
-//! [`Core::apply`] hands each input to the file that knows it: `events` and `heartbeats` what workers say, `cancel`, `retry`
-//! and `deadlines` what ends or reopens steps. They append entries. `derived` says what each entry changes beside the state,
-//! and `next` looks at every step that changed, until nothing is left to decide. `settle` retries, settles and skips.
-//! `fill_queues` chooses whose turn it is, `placement` where a step can run, and `dispatch` writes the job. `rebuild`
-//! restores lost files (P20), `logs` closes logs (P14), `exclusive` starts exclusive steps (P18).
+//! [`Core::apply`] hands each input to one file: `events` and `heartbeats` handle workers' messages, `cancel` and
+//! `deadlines` end steps, and `retry` reopens a run for the user. They append entries. `derived` says what each entry
+//! changes beside the state, and `next` looks at every step that changed, until nothing is left to decide.
+//!
+//! `fill_queues` chooses whose turn it is, `placement` where a step can run, and `dispatch` writes the job. `settle`
+//! retries, settles and skips. `rebuild` restores lost files (P20), `logs` closes logs (P14), `exclusive` starts
+//! exclusive steps (P18).
 //!
 //! `spread` and `transfers` move snapshots to other hosts (P23), `cleanup` removes them (P27). `images`, `cache` and
 //! `follow` find the steps that need not run (P24 to P26).
@@ -325,7 +327,7 @@ impl Core {
     pub fn open_logs(&self) -> Vec<AttemptId> {
         let workers = self.state.workers.values();
         let keys = workers.flat_map(|worker| worker.owned.keys().chain(worker.spooled.keys()));
-        keys.map(|key: &AttemptKey| self.state.claim(*key)).collect()
+        keys.map(|key: &AttemptKey| self.state.attempt_id(*key)).collect()
     }
 
     /// Whether a run is settled and its logs are closed: it changes only if the user retries it.

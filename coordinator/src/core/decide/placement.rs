@@ -67,7 +67,8 @@ impl Core {
         }
     }
 
-    /// Anywhere, unless not every host can get the image, or the worker looks for cached files and some Engine has them.
+    /// Any worker of the pool, with two exceptions. If not every host can get the image, the step goes to one that has
+    /// it or can fetch it. If an Engine has the step's cached files, the step goes there.
     fn place_on_image(&self, run: &Run, index: usize, image: &str) -> Placement {
         let pool = &run.planned(index).spec.pool;
         let base =
@@ -164,8 +165,8 @@ impl Core {
         Some(Lane::Engine(pool.clone(), self.slots.of_worker(&freest)?.engine.clone()))
     }
 
-    /// The worker to send a step to, among those with room. Continuing in the parked container costs least, but not as much
-    /// as waiting for a slot while another worker has one.
+    /// The worker to send a step to, among those with room. Prefers the one with the parked container, unless it has no
+    /// free slot and another worker has one.
     pub(super) fn choose(&self, pool: &PoolName, beside: &Beside) -> Option<WorkerId> {
         let freest = self.freest(beside.workers.iter().filter(|worker| self.worker_has_room(pool, worker)))?;
         let owner = beside.owner.clone().filter(|owner| self.worker_has_room(pool, owner));

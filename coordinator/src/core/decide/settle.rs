@@ -20,9 +20,10 @@ impl Core {
         }
     }
 
-    /// Appends how an attempt ended (P11).
+    /// Appends how an attempt ended (P11). The entry marks the step as changed, so `next.rs` then calls
+    /// [`Self::retry_or_settle`].
     pub(super) fn end_attempt(&mut self, key: AttemptKey, end: End, now: Millis, out: &mut Decision) {
-        let AttemptId { run, execution, attempt } = self.state.claim(key);
+        let AttemptId { run, execution, attempt } = self.state.attempt_id(key);
         self.append(Entry::Ended { run, execution, attempt, end }, now, out);
         if self.state.attempt(key).missed_its_files() {
             // At once, even if the step is cancelled: others may be about to start from the same files.

@@ -196,7 +196,8 @@ impl State {
         &self.runs.get(&run).expect("an indexed run is in memory").steps[step]
     }
 
-    pub(crate) fn claim(&self, key: AttemptKey) -> AttemptId {
+    /// The id by which messages name an attempt.
+    pub(crate) fn attempt_id(&self, key: AttemptKey) -> AttemptId {
         AttemptId { run: key.run, execution: self.step(key.run, key.step).execution, attempt: key.attempt }
     }
 

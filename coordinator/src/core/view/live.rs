@@ -70,7 +70,7 @@ impl Core {
                 .map(|since| (since + deadline).saturating_sub(self.fleet.tick)),
             owner_silent_ticks: owner.map_or(0, |owner| self.fleet.silence(owner)),
             lease_ticks: u64::from(self.config.lease_ticks),
-            output_full: owner.is_some_and(|owner| self.fleet.is_full(owner, &self.state.claim(key))),
+            output_full: owner.is_some_and(|owner| self.fleet.is_full(owner, &self.state.attempt_id(key))),
             reach: out_of_reach.map(|files| Reach {
                 engine: files.engine.clone(),
                 worker: files.worker.clone(),
