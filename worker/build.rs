@@ -17,8 +17,8 @@ const PROFILE: &str = "supervisor";
 fn main() {
     let here = PathBuf::from(var("CARGO_MANIFEST_DIR"));
     let root = here.parent().expect("the worker's crate lies under the workspace's root");
-    // What the binary is made of. The lock file too: a dependency that was mended must get into it. If nothing that
-    // concerns it has changed, the cargo below is done in a blink.
+    // The binary's sources, and the lock file, so that an updated dependency gets into it. If the supervisor is not
+    // affected, the cargo below ends at once.
     for source in ["supervisor/src", "supervisor/Cargo.toml", "Cargo.lock"] {
         println!("cargo::rerun-if-changed={}", root.join(source).display());
     }

@@ -41,7 +41,7 @@ const METRICS_UPKEEP: Duration = Duration::from_secs(5);
 /// How long requests may take to finish when the process ends. A stalled upload would hold it for ever.
 const SERVER_GRACE: Duration = Duration::from_secs(5);
 
-/// A coordinator whose store is open. Its API answers; once it [runs](Self::run), it leads or stands by.
+/// A coordinator whose store is open. Its API answers; once it [runs](Self::run), it is the leader or a standby.
 pub struct Coordinator {
     driver: Shared,
     api: ApiState,
@@ -129,7 +129,7 @@ impl Coordinator {
         self.leading.subscribe()
     }
 
-    /// Serves the API and leads or stands by until `shutdown`. Releases the epoch at the end.
+    /// Serves the API as leader or standby until `shutdown`. Releases the epoch at the end.
     pub fn run(self, shutdown: CancellationToken) -> BoxFuture<'static, Result<(), CoordinatorError>> {
         self.serve_and_lead(shutdown).boxed()
     }
@@ -164,7 +164,7 @@ impl Coordinator {
             let failed_before = std::mem::replace(&mut failing, taken.is_err());
             match taken {
                 Ok(Some(epoch)) => self.lead(epoch, shutdown).await?,
-                Ok(None) => tracing::debug!("standing by: another coordinator leads"),
+                Ok(None) => tracing::debug!("standby: another coordinator leads"),
                 Err(error) if failed_before => tracing::debug!(%error, "still cannot take the epoch"),
                 Err(error) => tracing::error!(%error, "cannot take the epoch; retrying"),
             }

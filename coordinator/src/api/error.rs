@@ -118,7 +118,7 @@ impl ApiError {
             Self::RunExists(_) => Some("choose a new id, or repeat the submit with the same pipeline"),
             Self::RunOpen => Some("wait until it ends or cancel it, then retry"),
             Self::NothingToRetry(_) => {
-                Some("`longshore show` tells how each step ended; without --only, all that did not pass are retried")
+                Some("`longshore show` says how each step ended; without --only, all that did not pass are retried")
             }
             Self::BlobsMissing(_) => Some("PUT each blob to /v1/blobs/HASH, then submit again with the same id"),
             Self::HashMismatch(_) => Some("the source changed during the upload: pack it again"),

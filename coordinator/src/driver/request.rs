@@ -37,7 +37,7 @@ pub(crate) enum Request {
     CancelSteps { run: RunId, steps: Vec<ExecutionId>, reply: oneshot::Sender<()> },
     /// Reopen a settled run.
     Retry { run: RunId, only: Vec<NotPassed>, reply: oneshot::Sender<Result<(), NotRetried>> },
-    /// Tell what the core knows of a step beyond the journal.
+    /// Report what the core knows of a step beyond the journal.
     LiveStep { run: RunId, execution: ExecutionId, reply: oneshot::Sender<Option<LiveStep>> },
     /// List the snapshots on the hosts.
     Snapshots { reply: oneshot::Sender<Vec<SnapshotView>> },

@@ -42,10 +42,10 @@ pub type Answer<'a, T> = BoxFuture<'a, Result<T, StoreError>>;
 ///
 /// INVARIANT: every implementation keeps these rules (`tests/src/store_contract`):
 ///
-/// * *Committed means on disk.* What a writing method has answered with `Ok` survives a crash of the process and of its
+/// * *Saved means on disk.* What a writing method has answered with `Ok` survives a crash of the process and of its
 ///   host. What it has not answered yet is either there completely or not at all.
 /// * *After an error of a writing method, the batch may be written or not.* Only [`StoreError::Deposed`] means that it
-///   is not. The answer may be lost after the commit, so the leader ends its term and starts again from what it reads
+///   is not. The answer may be lost after the write, so the leader ends its term and starts again from what it reads
 ///   back.
 /// * *Two processes may use one store at the same time.* Only the holder of the epoch writes (P21); everybody may read.
 /// * Reading methods change nothing, and see each batch completely or not at all. They may be called at any time, in
@@ -58,7 +58,7 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     fn take_epoch<'a>(&'a self, holder: &'a str) -> Answer<'a, Option<Epoch>>;
 
     /// Renews the epoch without writing anything else, for an idle leader. Fails with [`StoreError::Deposed`] like
-    /// [`commit`](Self::commit).
+    /// [`save`](Self::save).
     fn renew_epoch(&self, epoch: Epoch) -> Answer<'_, ()>;
 
     /// Releases the epoch, so that a standby need not wait for it to lapse. Does nothing if another process holds it.
@@ -67,7 +67,7 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// The only way to write: saves the whole batch or nothing, and renews the epoch. Fails with
     /// [`StoreError::Deposed`] if another epoch was taken since. A plain read before the transaction would not fence
     /// (P21). Called by the one writer of a term, one batch at a time.
-    fn commit<'a>(&'a self, epoch: Epoch, batch: &'a Batch) -> Answer<'a, ()>;
+    fn save<'a>(&'a self, epoch: Epoch, batch: &'a Batch) -> Answer<'a, ()>;
 
     /// Whether a run exists. For the writer, which must not wait for readers.
     fn is_known(&self, run: RunId) -> Answer<'_, bool>;

@@ -128,11 +128,11 @@ mod tests {
         let store = SqliteStore::open(&dir.path().join("state.db")).await.unwrap();
         let epoch = store.take_epoch("t").await.unwrap().unwrap();
         sqlx::query("PRAGMA max_page_count = 100").execute(&store.writer).await.unwrap();
-        let refused = store.commit(epoch, &Batch { outbox: vec![large(1)], ..Batch::default() }).await.unwrap_err();
+        let refused = store.save(epoch, &Batch { outbox: vec![large(1)], ..Batch::default() }).await.unwrap_err();
         assert!(refused.to_string().contains("full"), "{refused}");
         assert_eq!(store.outbox_rows().await.unwrap(), 0);
         // The limit belonged to the closed connection, so now there is room.
-        store.commit(epoch, &Batch { outbox: vec![large(1)], ..Batch::default() }).await.unwrap();
+        store.save(epoch, &Batch { outbox: vec![large(1)], ..Batch::default() }).await.unwrap();
         assert_eq!(store.outbox_rows().await.unwrap(), 1);
     }
 }

@@ -1,4 +1,4 @@
-//! Checks that run while a schedule runs: each message that reaches a queue is compared with what is committed, and
+//! Checks that run while a schedule runs: each message that reaches a queue is compared with what is saved, and
 //! each journal entry with the messages so far.
 //!
 //! Some broken rules can only be seen at this moment, because another rule repairs the result later.
@@ -20,7 +20,7 @@ type Key = (ExecutionId, Attempt);
 /// A broken rule, in words.
 pub type Violation = String;
 
-/// Everything that was published and committed so far, as far as the checks need it.
+/// Everything that was published and saved so far, as far as the checks need it.
 #[derive(Default)]
 pub struct LiveChecks {
     joined: BTreeMap<WorkerId, Incarnation>,
@@ -28,14 +28,14 @@ pub struct LiveChecks {
     heard: BTreeMap<WorkerId, Instant>,
     /// How long each worker had been silent when the last two ticks reached the queue. The coordinator counts silence
     /// in ticks, and has not received what is behind a tick in the queue. Two, because the next tick may be published
-    /// before the entry that follows from the last one is committed.
+    /// before the entry that follows from the last one is saved.
     silent: [BTreeMap<WorkerId, Duration>; 2],
-    /// Attempts with a committed dispatch, a committed end, and a committed end of their log.
+    /// Attempts with a saved dispatch, a saved end, and a saved end of their log.
     dispatched: BTreeSet<Key>,
     ended: BTreeSet<Key>,
     closed: BTreeSet<Key>,
     passed: usize,
-    /// The committed owner of each attempt.
+    /// The saved owner of each attempt.
     owners: BTreeMap<Key, WorkerId>,
     /// Attempts whose job reached a queue.
     queued: BTreeSet<Key>,
@@ -47,14 +47,14 @@ pub struct LiveChecks {
     finished: BTreeSet<(WorkerId, Key)>,
     /// Attempts that the coordinator declared lost because their owner did not hold them.
     not_held: BTreeSet<(WorkerId, Key)>,
-    /// Runs with a committed outcome.
+    /// Runs with a saved outcome.
     settled_runs: BTreeSet<RunId>,
     /// The highest epoch whose control messages each worker executed.
     obeyed: BTreeMap<usize, u64>,
 }
 
 impl LiveChecks {
-    /// Checks a message that reached a queue. P3: it must not report what is not committed.
+    /// Checks a message that reached a queue. P3: it must not report what is not saved.
     pub fn published(&mut self, message: &Outgoing) -> Vec<Violation> {
         match message.to.exchange.rsplit('.').next() {
             Some("heartbeats") => {
@@ -96,7 +96,7 @@ impl LiveChecks {
         let key = (job.execution, job.attempt);
         self.queued.insert(key);
         let right = self.dispatched.contains(&key);
-        (!right).then(|| format!("{} {} is in a queue, but its dispatch is not committed (P3)", job.step, job.attempt))
+        (!right).then(|| format!("{} {} is in a queue, but its dispatch is not saved (P3)", job.step, job.attempt))
     }
 
     fn event(&mut self, message: EventMessage) -> Option<Violation> {
@@ -123,7 +123,7 @@ impl LiveChecks {
         let Control::Settled { claim } = message.control else { return None };
         // A worker may forget everything of a run that is over.
         let right = self.closed.contains(&key(&claim)) || self.settled_runs.contains(&claim.run);
-        (!right).then(|| format!("{claim:?} is reported as settled, but that is not committed (P3)"))
+        (!right).then(|| format!("{claim:?} is reported as settled, but that is not saved (P3)"))
     }
 
     /// Checks an ack of a job. P4: a worker must have accepted the attempt, unless there is `another` job of the same
@@ -143,8 +143,8 @@ impl LiveChecks {
         (!right).then(|| format!("{claim:?} counts as published, but never was in a queue (P2)"))
     }
 
-    /// Checks a committed journal entry. P8: no lease ends while the coordinator could have heard the worker.
-    pub fn committed(&mut self, entry: &Entry, lease: Duration) -> Option<Violation> {
+    /// Checks a saved journal entry. P8: no lease ends while the coordinator could have heard the worker.
+    pub fn saved(&mut self, entry: &Entry, lease: Duration) -> Option<Violation> {
         match entry {
             Entry::Dispatched { execution, attempt, .. } => {
                 self.dispatched.insert((*execution, *attempt));

@@ -112,9 +112,9 @@ fn noise_fields() -> [fn(&mut Noise) -> &mut u64; 9] {
         |noise| &mut noise.repeated,
         |noise| &mut noise.ack_lost,
         |noise| &mut noise.delayed,
-        |noise| &mut noise.commit_failed,
-        |noise| &mut noise.commit_unanswered,
-        |noise| &mut noise.commit_slow,
+        |noise| &mut noise.save_failed,
+        |noise| &mut noise.save_unanswered,
+        |noise| &mut noise.save_slow,
         |noise| &mut noise.killed,
     ]
 }

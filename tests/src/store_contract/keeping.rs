@@ -41,10 +41,10 @@ fn records(records: impl IntoIterator<Item = CacheRecord>) -> Batch {
 pub async fn p25_a_key_leads_to_its_newest_record(database: &impl TestDatabase) {
     let (store, run) = (database.open().await, RunId::new());
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
-    store.commit(epoch, &records((0..600).map(|number| record(number, run)))).await.unwrap();
+    store.save(epoch, &records((0..600).map(|number| record(number, run)))).await.unwrap();
     let newer =
         [CacheRecord { pushed: Some(Location::Registry { reference: "r".to_owned() }), ..record(7, RunId::new()) }];
-    store.commit(epoch, &records(newer.clone())).await.unwrap();
+    store.save(epoch, &records(newer.clone())).await.unwrap();
     assert_eq!(store.cache_records(&[key(7), key(600)]).await.unwrap(), newer);
     assert_eq!(store.pushed_records().await.unwrap(), newer);
     assert_eq!(store.cache_records(&(0..700).map(key).collect::<Vec<_>>()).await.unwrap().len(), 600);
@@ -55,7 +55,7 @@ pub async fn p27_a_pin_stays_until_it_is_removed(database: &impl TestDatabase) {
     let (store, run) = (database.open().await, RunId::new());
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
     for pinned in [true, true, false, false] {
-        store.commit(epoch, &Batch { pins: [(run, pinned)].into(), ..Batch::default() }).await.unwrap();
+        store.save(epoch, &Batch { pins: [(run, pinned)].into(), ..Batch::default() }).await.unwrap();
         assert_eq!(store.pinned().await.unwrap(), Vec::from_iter(pinned.then_some(run)));
     }
 }
@@ -76,13 +76,13 @@ pub async fn p27_a_deleted_run_leaves_nothing_and_others_stay_whole(database: &i
             chunks: vec![ChunkRow { claim: log, first_line: 1, lines: 1, before: Offsets::default(), bytes: 5_000 }],
             ..records([record(number, run)])
         };
-        store.commit(epoch, &batch).await.unwrap();
+        store.save(epoch, &batch).await.unwrap();
     }
     // More rows than one transaction deletes.
     let log_rows = (100..10_200).map(|line| log_row(line, &claim(gone), line, line, "\n")).collect();
-    store.commit(epoch, &Batch { log_rows, ..Batch::default() }).await.unwrap();
+    store.save(epoch, &Batch { log_rows, ..Batch::default() }).await.unwrap();
     while store.is_known(gone).await.unwrap() {
-        store.commit(epoch, &Batch { deleted: vec![gone], ..Batch::default() }).await.unwrap();
+        store.save(epoch, &Batch { deleted: vec![gone], ..Batch::default() }).await.unwrap();
     }
 
     for (run, exists) in [(gone, false), (stays, true)] {

@@ -24,7 +24,7 @@ pub async fn p21_only_one_store_holds_the_epoch_until_it_is_released(database: &
     let epoch = first.take_epoch("first").await.unwrap().expect("nobody leads");
     assert_eq!(epoch, Epoch(1));
     assert_eq!(second.take_epoch("second").await.unwrap(), None);
-    first.commit(epoch, &Batch::default()).await.unwrap();
+    first.save(epoch, &Batch::default()).await.unwrap();
     assert_eq!(second.take_epoch("second").await.unwrap(), None);
     first.release_epoch(epoch).await.unwrap();
     assert_eq!(second.take_epoch("second").await.unwrap(), Some(Epoch(2)));
@@ -70,19 +70,19 @@ pub async fn p21_an_epoch_that_is_not_renewed_expires_by_the_stores_clock(databa
 pub async fn p21_a_stale_leader_writes_nothing(database: &impl TestDatabase) {
     let (stale, active) = (open_warm(database).await, open_warm(database).await);
     let old = stale.take_epoch("stale").await.unwrap().unwrap();
-    stale.commit(old, &entries(vec![heard(1, 1)])).await.unwrap();
+    stale.save(old, &entries(vec![heard(1, 1)])).await.unwrap();
     stale.release_epoch(old).await.unwrap();
     let new = active.take_epoch("active").await.unwrap().unwrap();
     let batch =
         Batch { entries: vec![heard(2, 2)], outbox: vec![message(1)], outbox_done: vec![1], ..Batch::default() };
-    let refused = stale.commit(old, &batch).await.unwrap_err();
+    let refused = stale.save(old, &batch).await.unwrap_err();
     assert!(matches!(refused, StoreError::Deposed(epoch) if epoch == old), "{refused}");
     assert!(matches!(stale.renew_epoch(old).await, Err(StoreError::Deposed(_))));
     active.renew_epoch(new).await.unwrap();
     assert_eq!(active.counters().await.unwrap(), Counters { seq: 1, change: 0, outbox: 0 });
     // It releases an epoch that it no longer holds: the new leader keeps its own.
     stale.release_epoch(old).await.unwrap();
-    active.commit(new, &batch).await.unwrap();
+    active.save(new, &batch).await.unwrap();
     assert_eq!(stale.take_epoch("stale").await.unwrap(), None);
 }
 
@@ -91,7 +91,7 @@ pub async fn p21_a_stalled_leader_continues_if_nobody_took_over(database: &impl 
     let (store, standby) = (database.open().await, open_warm(database).await);
     let epoch = store.take_epoch("stalled").await.unwrap().unwrap();
     database.advance(LAPSE + LOOK).await;
-    store.commit(epoch, &entries(vec![heard(1, 1)])).await.unwrap();
-    // That commit has renewed the epoch.
+    store.save(epoch, &entries(vec![heard(1, 1)])).await.unwrap();
+    // That batch has renewed the epoch.
     assert_eq!(standby.take_epoch("standby").await.unwrap(), None);
 }

@@ -30,7 +30,7 @@ pub async fn p14_log_rows_of_a_run_are_returned_in_storage_order(database: &impl
         log_ends: vec![log_end(&one, 2, 1, true), log_end(&two, 4, 2, false), log_end(&again, 2, 1, false)],
         ..Batch::default()
     };
-    store.commit(epoch, &batch).await.unwrap();
+    store.save(epoch, &batch).await.unwrap();
     let read = async |execution, attempt, from, limit| -> Vec<u64> {
         let of = Selection { run, execution, attempt };
         let rows = store.log_rows(&of, from, limit).await.unwrap();
@@ -81,7 +81,7 @@ pub async fn p14_a_sealed_chunk_replaces_its_rows(database: &impl TestDatabase) 
         log_ends: vec![log_end(&one, 10, 5, false)],
         ..Batch::default()
     };
-    store.commit(epoch, &batch).await.unwrap();
+    store.save(epoch, &batch).await.unwrap();
     let chunk = |first_line, lines, stdout| ChunkRow {
         claim: one.clone(),
         first_line,
@@ -90,7 +90,7 @@ pub async fn p14_a_sealed_chunk_replaces_its_rows(database: &impl TestDatabase) 
         bytes: 9,
     };
     for _ in 0..2 {
-        store.commit(epoch, &Batch { chunks: vec![chunk(1, 1, 0), chunk(2, 3, 2)], ..Batch::default() }).await.unwrap();
+        store.save(epoch, &Batch { chunks: vec![chunk(1, 1, 0), chunk(2, 3, 2)], ..Batch::default() }).await.unwrap();
     }
     assert_eq!(store.chunks(one.execution, one.attempt).await.unwrap(), [(1, 1), (2, 3)]);
     let of = Selection { run, execution: None, attempt: None };
@@ -116,7 +116,7 @@ pub async fn a_log_row_is_found_by_its_line_number(database: &impl TestDatabase)
         log_ends: vec![log_end(&one, 8, 4, false)],
         ..Batch::default()
     };
-    store.commit(epoch, &batch).await.unwrap();
+    store.save(epoch, &batch).await.unwrap();
     let find = async |line| store.row_of_line(one.execution, one.attempt, line).await.unwrap();
     let (first, second) =
         (RowPlace { change: 2, first_line: 1, lines: 2 }, RowPlace { change: 3, first_line: 3, lines: 2 });

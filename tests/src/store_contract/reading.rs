@@ -21,7 +21,7 @@ pub async fn runs_are_listed_newest_first_page_by_page(database: &impl TestDatab
     };
     let runs: Vec<RunRow> = (1..=5).map(row).collect();
     let ids: Vec<RunId> = runs.iter().rev().map(|row| row.summary.run).collect();
-    store.commit(epoch, &Batch { runs, ..Batch::default() }).await.unwrap();
+    store.save(epoch, &Batch { runs, ..Batch::default() }).await.unwrap();
     let of_tenant = async |tenant| store.list_runs(Some(tenant), None, 10).await.unwrap().len();
     assert_eq!((of_tenant("default").await, of_tenant("other").await), (5, 0));
     let list = async |before, limit| -> Vec<RunId> {
@@ -44,7 +44,7 @@ pub async fn a_run_is_returned_with_its_steps_and_later_changes(database: &impl 
         steps: vec![step_row(1, run, 0, StepPhase::Waiting), step_row(2, run, 1, StepPhase::Waiting)],
         ..Batch::default()
     };
-    store.commit(epoch, &batch).await.unwrap();
+    store.save(epoch, &batch).await.unwrap();
     let found = store.run(run).await.unwrap().unwrap();
     let names: Vec<&str> = found.view.steps.iter().map(|step| step.step.as_str()).collect();
     assert_eq!((names, found.change, found.done), (vec!["s0", "s1"], 3, false));
@@ -53,7 +53,7 @@ pub async fn a_run_is_returned_with_its_steps_and_later_changes(database: &impl 
         steps: vec![step_row(4, run, 0, StepPhase::Settled)],
         ..Batch::default()
     };
-    store.commit(epoch, &batch).await.unwrap();
+    store.save(epoch, &batch).await.unwrap();
     let (changes, done) = store.changes_after(run, found.change).await.unwrap();
     assert!(done);
     assert!(
@@ -76,7 +76,7 @@ pub async fn a_repeated_submit_is_recognized(database: &impl TestDatabase) {
     for change in 1..=2 {
         let pipeline_hash = if change == 1 { "h" } else { "" }.to_owned();
         let row = RunRow { pipeline_hash, ..run_row(change, run, false) };
-        store.commit(epoch, &Batch { runs: vec![row], ..Batch::default() }).await.unwrap();
+        store.save(epoch, &Batch { runs: vec![row], ..Batch::default() }).await.unwrap();
         let submitted = Submitted { pipeline_hash: "h".to_owned(), tenant: "default".to_owned() };
         assert_eq!(store.submitted(run).await.unwrap(), Some(submitted));
     }

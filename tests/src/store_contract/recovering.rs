@@ -16,8 +16,8 @@ pub async fn p3_the_outbox_is_returned_in_order_and_unchanged(database: &impl Te
     let rows: Vec<OutboxRow> = (1..=5).map(message).collect();
     let store = database.open().await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
-    store.commit(epoch, &outbox(rows.clone())).await.unwrap();
-    store.commit(epoch, &Batch { outbox_done: vec![2], ..Batch::default() }).await.unwrap();
+    store.save(epoch, &outbox(rows.clone())).await.unwrap();
+    store.save(epoch, &Batch { outbox_done: vec![2], ..Batch::default() }).await.unwrap();
     store.close().await;
     let store = database.open().await;
     let left = store.outbox_after(0, 3).await.unwrap();
@@ -34,7 +34,7 @@ pub async fn a_new_writer_continues_the_old_ones_numbers(database: &impl TestDat
     let (run, waiting) = (RunId::new(), longshore_coordinator::core::view::StepPhase::Waiting);
     let claim = claim(run);
     let at = async |batch: Batch| {
-        store.commit(epoch, &batch).await.unwrap();
+        store.save(epoch, &batch).await.unwrap();
         store.counters().await.unwrap()
     };
     let counters = |seq, change, outbox| Counters { seq, change, outbox };
@@ -63,7 +63,7 @@ pub async fn only_open_runs_are_replayed(database: &impl TestDatabase) {
         runs: vec![run_row(1, open, false), run_row(2, done, true)],
         ..Batch::default()
     };
-    store.commit(epoch, &batch).await.unwrap();
+    store.save(epoch, &batch).await.unwrap();
     let replayed = store.entries_to_replay().await.unwrap();
     assert!(
         matches!(&replayed[..], [(2, Entry::RunSettled { run, .. }), (3, Entry::LeaseEnded { .. })] if *run == open)
@@ -83,7 +83,7 @@ pub async fn a_finished_run_is_recalled_with_the_worker_entries_of_its_time(data
         runs: vec![run_row(1, run, true), run_row(2, other, true)],
         ..Batch::default()
     };
-    store.commit(epoch, &batch).await.unwrap();
+    store.save(epoch, &batch).await.unwrap();
     let recalled = store.entries_to_recall(run).await.unwrap();
     assert_eq!(recalled.iter().map(|(at, _)| *at).collect::<Vec<_>>(), [1, 4]);
     let (rows, shown) = store.journal_and_view(run).await.unwrap().unwrap();
@@ -98,7 +98,7 @@ pub async fn a_finished_run_is_recalled_with_the_worker_entries_of_its_time(data
 pub async fn p9_only_the_newest_heard_entry_of_a_worker_is_kept(database: &impl TestDatabase) {
     let store = database.open().await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
-    store.commit(epoch, &entries(vec![heard(1, 1), heard(2, 2), lost(3), heard(4, 3)])).await.unwrap();
+    store.save(epoch, &entries(vec![heard(1, 1), heard(2, 2), lost(3), heard(4, 3)])).await.unwrap();
     let replayed = store.entries_to_replay().await.unwrap();
     assert_eq!(replayed.len(), 2);
     assert!(matches!(replayed[0], (3, Entry::LeaseEnded { .. })));
@@ -120,9 +120,9 @@ pub async fn p14_open_logs_are_returned_with_their_stored_length(database: &impl
         log_ends: vec![log_end(&half, 14, 3, false), log_end(&closed, 0, 0, true)],
         ..Batch::default()
     };
-    store.commit(epoch, &batch).await.unwrap();
+    store.save(epoch, &batch).await.unwrap();
     let chunk = ChunkRow { claim: half.clone(), first_line: 1, lines: 2, before: Offsets::default(), bytes: 9 };
-    store.commit(epoch, &Batch { chunks: vec![chunk], ..Batch::default() }).await.unwrap();
+    store.save(epoch, &Batch { chunks: vec![chunk], ..Batch::default() }).await.unwrap();
     let mut logs = store.open_logs().await.unwrap();
     logs.sort_by_key(|log| log.lines);
     let [first, second] = &logs[..] else { panic!("{logs:?}") };

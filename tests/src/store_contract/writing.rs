@@ -14,32 +14,32 @@ use super::{TestDatabase, open_warm};
 pub async fn p3_a_batch_is_written_whole_or_not_at_all(database: &impl TestDatabase) {
     let store = database.open().await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
-    store.commit(epoch, &outbox(vec![message(1)])).await.unwrap();
+    store.save(epoch, &outbox(vec![message(1)])).await.unwrap();
     // The journal entry is valid, but the outbox row's id is taken.
     let torn = Batch { entries: vec![heard(1, 1)], outbox: vec![message(1)], ..Batch::default() };
-    assert!(matches!(store.commit(epoch, &torn).await, Err(StoreError::Failed(_))));
+    assert!(matches!(store.save(epoch, &torn).await, Err(StoreError::Failed(_))));
     assert_eq!(store.counters().await.unwrap(), Counters { seq: 0, change: 0, outbox: 1 });
     // The next batch succeeds after the failure.
-    store.commit(epoch, &entries(vec![heard(1, 1)])).await.unwrap();
+    store.save(epoch, &entries(vec![heard(1, 1)])).await.unwrap();
     assert_eq!(store.counters().await.unwrap(), Counters { seq: 1, change: 0, outbox: 1 });
 }
 
-/// P3: the next process finds every batch whose `commit` returned, and nothing else.
+/// P3: the next process finds every batch whose `save` returned, and nothing else.
 pub async fn p3_a_saved_batch_survives_a_crash(database: &impl TestDatabase) {
     let (store, standby) = (database.open().await, open_warm(database).await);
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
     store
-        .commit(epoch, &Batch { entries: vec![heard(1, 1)], outbox: vec![message(1)], ..Batch::default() })
+        .save(epoch, &Batch { entries: vec![heard(1, 1)], outbox: vec![message(1)], ..Batch::default() })
         .await
         .unwrap();
-    store.commit(epoch, &Batch { entries: vec![heard(2, 2)], outbox_done: vec![1], ..Batch::default() }).await.unwrap();
+    store.save(epoch, &Batch { entries: vec![heard(2, 2)], outbox_done: vec![1], ..Batch::default() }).await.unwrap();
     // A future that is never polled writes nothing.
-    drop(store.commit(epoch, &entries(vec![heard(3, 3)])));
+    drop(store.save(epoch, &entries(vec![heard(3, 3)])));
     database.crash(store).await;
     assert_eq!(standby.take_epoch("standby").await.unwrap(), None, "a crash does not release the epoch: it expires");
     let store = database.open().await;
     assert_eq!(store.counters().await.unwrap(), Counters { seq: 2, change: 0, outbox: 0 });
-    store.commit(epoch, &entries(vec![heard(3, 3)])).await.unwrap();
+    store.save(epoch, &entries(vec![heard(3, 3)])).await.unwrap();
 }
 
 /// P3: at whichever await its caller drops it.
@@ -57,10 +57,10 @@ pub async fn p3_a_cancelled_save_writes_all_or_nothing(database: &impl TestDatab
             ..Batch::default()
         };
         {
-            let commit = store.commit(epoch, &batch);
-            pin_mut!(commit);
+            let saving = store.save(epoch, &batch);
+            pin_mut!(saving);
             for _ in 0..polls {
-                if commit.as_mut().now_or_never().is_some() {
+                if saving.as_mut().now_or_never().is_some() {
                     break;
                 }
                 tokio::task::yield_now().await;
@@ -94,14 +94,14 @@ pub async fn a_batch_may_have_thousands_of_rows(database: &impl TestDatabase) {
         logs: (0..ROWS).map(|_| new_log(&claim(run))).collect(),
         ..Batch::default()
     };
-    store.commit(epoch, &batch).await.unwrap();
+    store.save(epoch, &batch).await.unwrap();
     assert_eq!(store.entries_of(run).await.unwrap().len() as u64, ROWS);
     let found = store.run(run).await.unwrap().unwrap();
     assert_eq!((found.view.steps.len() as u64, found.change), (ROWS, ROWS + 1));
     assert_eq!(store.open_logs().await.unwrap().len() as u64, ROWS);
     // Saved again, a step's row is replaced.
     let steps = (0..ROWS).map(|n| step_row(ROWS + 2 + n, run, usize::try_from(n).unwrap(), StepPhase::Queued));
-    store.commit(epoch, &Batch { steps: steps.collect(), ..Batch::default() }).await.unwrap();
+    store.save(epoch, &Batch { steps: steps.collect(), ..Batch::default() }).await.unwrap();
     let found = store.run(run).await.unwrap().unwrap();
     assert_eq!(found.view.steps.len() as u64, ROWS);
     assert!(found.view.steps.iter().all(|step| step.phase == StepPhase::Queued));
@@ -116,12 +116,12 @@ pub async fn p1_bytes_and_text_are_returned_unchanged(database: &impl TestDataba
     odd.to.routing_key = String::from("it's \"one\" \\ $1 ? ü 漢 🚢 \u{7f}");
     let mut empty = message(2);
     empty.body = Vec::new();
-    store.commit(epoch, &outbox(vec![odd.clone(), empty.clone()])).await.unwrap();
+    store.save(epoch, &outbox(vec![odd.clone(), empty.clone()])).await.unwrap();
     assert_eq!(store.outbox_after(0, 9).await.unwrap(), [odd, empty]);
     let run = RunId::new();
     let mut row = run_row(1, run, false);
     row.summary.name = String::from("a name with a NUL \u{0} in it");
-    store.commit(epoch, &Batch { runs: vec![row], ..Batch::default() }).await.unwrap();
+    store.save(epoch, &Batch { runs: vec![row], ..Batch::default() }).await.unwrap();
     let (found, _) = store.summary(run).await.unwrap().unwrap();
     assert_eq!(found.name, "a name with a NUL \u{0} in it");
 }

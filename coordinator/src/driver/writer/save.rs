@@ -22,7 +22,7 @@ impl Writer {
         self.add_views(&mut changes);
         changes.batch.outbox_done = std::mem::take(&mut self.confirmed);
         let begun = Instant::now();
-        self.shared.store.commit(self.epoch, &changes.batch).await?;
+        self.shared.store.save(self.epoch, &changes.batch).await?;
         self.last_save = Instant::now();
         self.tasks.renewed.send_replace(Some(begun));
         metrics::histogram!("longshore_store_commit_seconds").record(begun.elapsed());

@@ -71,8 +71,8 @@ impl Store for SqlStore {
         within(WRITE_MAX, self.release_epoch(epoch))
     }
 
-    fn commit<'a>(&'a self, epoch: Epoch, batch: &'a Batch) -> Answer<'a, ()> {
-        within(WRITE_MAX, self.commit(epoch, batch))
+    fn save<'a>(&'a self, epoch: Epoch, batch: &'a Batch) -> Answer<'a, ()> {
+        within(WRITE_MAX, self.save(epoch, batch))
     }
 
     fn is_known(&self, run: RunId) -> Answer<'_, bool> {

@@ -20,7 +20,7 @@ pub(super) const ROWS: usize = 500;
 const ROWS_PREPARED: usize = 8;
 
 impl SqlStore {
-    pub(super) async fn commit(&self, epoch: Epoch, batch: &Batch) -> Result<(), StoreError> {
+    pub(super) async fn save(&self, epoch: Epoch, batch: &Batch) -> Result<(), StoreError> {
         let mut connection = self.writer.acquire().await?;
         let written = transaction(batch, epoch, &mut connection).await;
         if written.is_err() {

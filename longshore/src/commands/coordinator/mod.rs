@@ -100,7 +100,7 @@ async fn when_ready(
     details: String,
 ) -> String {
     if timeout(LEAD_SOON, leading.wait_for(|leading| *leading)).await.is_err() {
-        screen::note(&format!("{NAME}: standing by: another coordinator leads, or led a moment ago"));
+        screen::note(&format!("{NAME}: standby: another coordinator leads, or led a moment ago"));
     }
     // Anybody may declare the queues, any number of times. The coordinator's consumers report refused queues and retry.
     while leading.wait_for(|leading| *leading).await.is_ok() {

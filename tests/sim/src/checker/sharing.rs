@@ -8,7 +8,7 @@ use longshore_protocol::{ExecutionId, ImageHash, Outcome, RunId};
 
 use super::{Checker, Key};
 use crate::plan::Cache;
-use crate::store::Committed;
+use crate::store::Saved;
 
 /// Without faults, a detached attempt ends within this time after its last follower.
 const ENDED_WITHIN_MS: Millis = 2_000;
@@ -43,7 +43,7 @@ struct Identity {
 }
 
 impl Checker<'_> {
-    pub(super) fn check_sharing(&mut self, seq: u64, row: &Committed) {
+    pub(super) fn check_sharing(&mut self, seq: u64, row: &Saved) {
         match &row.entry {
             Entry::Dispatched { execution, attempt, .. } => {
                 if let Some(identity) = self.identity(*execution) {

@@ -18,11 +18,11 @@ pub struct Noise {
     /// A message takes up to two seconds.
     pub delayed: u64,
     /// A transaction fails and writes nothing.
-    pub commit_failed: u64,
+    pub save_failed: u64,
     /// A transaction is written, but its answer is lost.
-    pub commit_unanswered: u64,
+    pub save_unanswered: u64,
     /// A transaction takes up to four seconds.
-    pub commit_slow: u64,
+    pub save_slow: u64,
     /// A process is killed before or after an effect.
     pub killed: u64,
 }
@@ -178,9 +178,9 @@ impl Noise {
             repeated: some(200),
             ack_lost: some(80),
             delayed: some(100),
-            commit_failed: some(30),
-            commit_unanswered: some(30),
-            commit_slow: some(40),
+            save_failed: some(30),
+            save_unanswered: some(30),
+            save_slow: some(40),
             killed: some(14),
         }
     }

@@ -23,12 +23,12 @@ use longshore_protocol::process::simulated::Process;
 use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, StepName};
 use tokio::time::sleep;
 
-pub use self::tables::{Committed, Tables};
+pub use self::tables::{Saved, Tables};
 use crate::plan::LEASE_TICKS;
 use crate::world::{World, elsewhere, lock};
 
 /// How long a transaction takes at most, in ms.
-const COMMIT_MS: u64 = 5;
+const SAVE_MS: u64 = 5;
 
 /// The same on a slow disk: long enough that the epoch may lapse meanwhile.
 const SLOW_MS: u64 = 4_000;
@@ -65,7 +65,7 @@ impl SimDatabase {
         *lock(&self.down) = down;
     }
 
-    /// Reads the committed tables.
+    /// Reads the saved tables.
     pub fn read<T>(&self, read: impl FnOnce(&Tables) -> T) -> T {
         read(&lock(&self.tables))
     }
@@ -94,20 +94,20 @@ impl SimStore {
         self.check_open()?;
         self.point().await;
         let world = &self.database.world;
-        let mut ms = world.rng().below(COMMIT_MS + 1);
-        if world.strikes("slow disk under the store", |noise| noise.commit_slow) {
+        let mut ms = world.rng().below(SAVE_MS + 1);
+        if world.strikes("slow disk under the store", |noise| noise.save_slow) {
             ms = world.rng().below(SLOW_MS);
         }
         if ms > 0 {
             sleep(Duration::from_millis(ms)).await;
         }
         self.check_open()?;
-        if world.strikes("transaction failed", |noise| noise.commit_failed) {
+        if world.strikes("transaction failed", |noise| noise.save_failed) {
             return Err(failed("the disk is full"));
         }
         let written = elsewhere(self.process.as_ref(), || act(&mut lock(&self.database.tables)))?;
         self.point().await;
-        if world.strikes("transaction without an answer", |noise| noise.commit_unanswered) {
+        if world.strikes("transaction without an answer", |noise| noise.save_unanswered) {
             return Err(failed("the connection was lost"));
         }
         Ok(written)
@@ -151,7 +151,7 @@ impl Store for SimStore {
         .boxed()
     }
 
-    fn commit<'a>(&'a self, epoch: Epoch, batch: &'a Batch) -> Answer<'a, ()> {
+    fn save<'a>(&'a self, epoch: Epoch, batch: &'a Batch) -> Answer<'a, ()> {
         self.write(move |tables| {
             tables.touch(epoch)?;
             let done: Vec<_> = batch.outbox_done.iter().filter_map(|id| tables.outbox.get(id)).cloned().collect();
@@ -159,7 +159,7 @@ impl Store for SimStore {
             for row in &batch.entries {
                 // A lease may end two ticks early: one was on its way already, and one is being counted.
                 let lease = Duration::from_secs(u64::from(LEASE_TICKS) - 2);
-                self.database.world.check(|checks| checks.committed(&row.entry, lease));
+                self.database.world.check(|checks| checks.saved(&row.entry, lease));
                 self.database.world.note("entry", row.seq, || format!("epoch {epoch} #{} {:?}", row.seq, row.entry));
             }
             for row in done {

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 /// A journal entry.
 #[derive(Debug)]
-pub struct Committed {
+pub struct Saved {
     pub at_ms: Millis,
     pub entry: Entry,
     /// The epoch of the writer, and the current one at that time.
@@ -56,14 +56,14 @@ struct LinesRow {
 
 type LogKey = (ExecutionId, Attempt);
 
-/// The committed tables.
+/// The saved tables.
 #[derive(Debug, Default)]
 pub struct Tables {
     epoch: u64,
     /// When the epoch was last renewed, by the database's clock. `None` if it was released.
     renewed: Option<Instant>,
     holder: String,
-    pub journal: BTreeMap<u64, Committed>,
+    pub journal: BTreeMap<u64, Saved>,
     /// The number of each worker's last `Heard` entry, which replaces the one before.
     heard: BTreeMap<WorkerId, u64>,
     pub runs: BTreeMap<RunId, RunRow>,
@@ -129,7 +129,7 @@ impl Tables {
             {
                 self.journal.remove(&before);
             }
-            self.journal.insert(row.seq, Committed { at_ms: row.at_ms, entry: row.entry.clone(), by, epoch });
+            self.journal.insert(row.seq, Saved { at_ms: row.at_ms, entry: row.entry.clone(), by, epoch });
         }
         for row in &batch.runs {
             let before = self.runs.get(&row.summary.run);

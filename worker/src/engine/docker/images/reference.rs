@@ -124,7 +124,7 @@ mod tests {
     #[test]
     fn references_are_completed_as_docker_does() {
         let digest = format!("sha256:{}", "0a".repeat(32));
-        for (written, meant) in [
+        for (written, normalised) in [
             ("alpine", "docker.io/library/alpine:latest"),
             ("alpine:3.20", "docker.io/library/alpine:3.20"),
             ("docker.io/alpine", "docker.io/library/alpine:latest"),
@@ -138,9 +138,9 @@ mod tests {
             (&format!("r.example:1/t:tag@{digest}"), &format!("r.example:1/t@{digest}")),
         ] {
             let reference = Reference::parse(written).unwrap();
-            assert_eq!(reference.to_string(), meant);
+            assert_eq!(reference.to_string(), normalised);
             assert!(!reference.version().is_empty(), "an empty version would pull every tag");
-            assert_eq!(Reference::parse(meant).unwrap(), reference);
+            assert_eq!(Reference::parse(normalised).unwrap(), reference);
         }
     }
 
