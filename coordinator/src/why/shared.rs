@@ -47,7 +47,35 @@ impl<'a> Timeline<'a> {
                 let text = "its command goes on, because equal steps wait for its result".to_owned();
                 self.add_of(*attempt, at, About::Cancelled, text);
             }
-            _ => {}
+            // Every other entry ends here. They are named, so that the compiler asks what `why` says of a new one.
+            (
+                Entry::Submitted { .. }
+                | Entry::CancelAsked { .. }
+                | Entry::StepCancelAsked { .. }
+                | Entry::RetryAsked { .. }
+                | Entry::EventsProcessed { .. }
+                | Entry::Joined { .. }
+                | Entry::WorkerReturned { .. }
+                | Entry::LeaseEnded { .. }
+                | Entry::Dispatched { .. }
+                | Entry::Accepted { .. }
+                | Entry::Started { .. }
+                | Entry::Ended { .. }
+                | Entry::Retried { .. }
+                | Entry::Settled { .. }
+                | Entry::RunSettled { .. }
+                | Entry::LogClosed { .. }
+                | Entry::SnapshotDropped { .. }
+                | Entry::Released { .. }
+                | Entry::FilesLost { .. }
+                | Entry::RebuildStarted { .. }
+                | Entry::Transferred { .. }
+                | Entry::ImageResolved { .. }
+                | Entry::Followed { .. }
+                | Entry::Reused { .. }
+                | Entry::Detached { .. },
+                _,
+            ) => {}
         }
     }
 }

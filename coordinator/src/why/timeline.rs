@@ -220,7 +220,7 @@ impl<'a> Timeline<'a> {
                     self.add_of(*attempt, at, About::Log, text);
                 }
             }
-            _ => {}
+            _ => self.follow_shared(at, entry),
         }
     }
 
