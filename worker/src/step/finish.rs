@@ -33,7 +33,7 @@ pub(super) async fn finish<E: Engine>(context: &Arc<Context<E>>, mut task: Task,
     }
     if matches!(stop, Some(StopReason::Cancelled(_) | StopReason::Abandoned)) {
         end.park = false;
-        discard_snapshot(context, &task.fence, end.snapshot.take()).await;
+        discard_ephemeral(context, &task.fence, &mut end.snapshot).await;
     }
     if end.may_still_run {
         let _ = tokio::time::timeout(ENGINE_RETURN_MAX, context.engine_back()).await;
@@ -51,7 +51,7 @@ pub(super) async fn finish<E: Engine>(context: &Arc<Context<E>>, mut task: Task,
     let lock = parked.clone().map(|parked| context.parked.park(parked));
     // Likewise before `finished`, so that the next sibling waits for the reset.
     let spare = siblings::offer(context, &mut task, &end);
-    let (removed, snapshot) = (end.may_still_run, end.snapshot.clone());
+    let (removed, mut snapshot) = (end.may_still_run, end.snapshot.clone());
     let reported = report(context, &task.attempt, finished(&task, end, output), parked.as_ref()).await;
     match lock {
         Some(lock) if reported => make_ready_later(context, lock, task.cleaned.is_some()).await,
@@ -67,7 +67,7 @@ pub(super) async fn finish<E: Engine>(context: &Arc<Context<E>>, mut task: Task,
                 remove::remove_later(context, task.container).await;
             }
             if !reported {
-                discard_snapshot(context, &task.fence, snapshot).await;
+                discard_ephemeral(context, &task.fence, &mut snapshot).await;
             }
         }
     }
@@ -140,9 +140,10 @@ async fn make_ready_later<E: Engine>(context: &Arc<Context<E>>, lock: ParkedLock
     context.cleanups.start(cleanup).await;
 }
 
-/// P12: removes a stale snapshot if it is the attempt's own. One with a cache key may belong to others too.
-async fn discard_snapshot<E: Engine>(context: &Context<E>, fence: &Fence, snapshot: Option<SnapshotId>) {
-    if snapshot.as_ref() == Some(&SnapshotId::ephemeral(fence)) {
-        snapshot::remove(context, &SnapshotId::ephemeral(fence)).await;
+/// P12: removes a stale snapshot if it is ephemeral. A cached one may be in use by others, so it stays in the result:
+/// the cleanup of runs removes only what the journal names (P27).
+async fn discard_ephemeral<E: Engine>(context: &Context<E>, fence: &Fence, snapshot: &mut Option<SnapshotId>) {
+    if let Some(ephemeral) = snapshot.take_if(|id| *id == SnapshotId::ephemeral(fence)) {
+        snapshot::remove(context, &ephemeral).await;
     }
 }

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
+use longshore_protocol::control::Control;
+use longshore_protocol::event::Event;
 use longshore_protocol::job::{Base, Job, Keep};
+use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::output::{Offsets, Stream};
 use longshore_protocol::{ImageHash, InfraCause, Outcome, SnapshotId};
 use longshore_worker::engine::Engine as _;
@@ -173,6 +176,29 @@ async fn files_that_no_snapshot_can_hold_are_reported_before_children_start() {
     let (finished, text) = fleet.run_and_read(&fleet.child("child", "cat /f /.wh.f", &parent)).await;
     assert_eq!((finished.result.outcome, text.as_str()), (Outcome::Passed, "one\ntwo\n"));
     worker.stop().await;
+}
+
+/// Otherwise no cleanup would know of the snapshot.
+#[tokio::test]
+async fn p27_a_step_that_is_cancelled_during_its_commit_removes_the_snapshot_or_reports_it() {
+    for (keep, left) in [(Keep::Snapshot, 0), (Keep::Cached { id: cache_key() }, 1)] {
+        let mut fleet = Fleet::new().await;
+        let (worker, _) = fleet.started().await;
+        let job = Job { keep, ..fleet.job("a", "echo kept > /f") };
+        let commit = fleet.engine.hold("commit");
+        fleet.start_job(&job).await;
+        commit.reached().await;
+        fleet.control(&worker, Control::Cancel { claim: claim(&job), by: CancelledBy::User }).await;
+        fleet.control(&worker, Control::Sync).await;
+        assert!(matches!(fleet.event().await, Event::Records { .. }));
+        drop(commit);
+
+        let result = fleet.finished().await.result;
+        assert_eq!(result.outcome, Outcome::Cancelled { by: CancelledBy::User });
+        let snapshots = fleet.snapshots().await;
+        assert_eq!((snapshots.len(), snapshots.first()), (left, result.snapshot.as_ref()));
+        worker.stop().await;
+    }
 }
 
 #[tokio::test]
