@@ -13,8 +13,9 @@ use crate::remote::RemoteError;
 const RETRIES_MAX: u32 = 4;
 const WAIT_FIRST: Duration = Duration::from_millis(200);
 
-/// A server that asks for a longer wait is not asked again.
-const WAIT_MAX: Duration = Duration::from_mins(1);
+/// Registries limit requests per minute, or per few minutes. A server that asks for a longer wait fails the transfer,
+/// so that the steps that wait for it end with the reason.
+const WAIT_MAX: Duration = Duration::from_mins(10);
 
 /// Enough for people, and keeps the event small.
 const LISTED_MAX: usize = 16;
@@ -74,5 +75,24 @@ impl Progress {
         if self.retried.len() < LISTED_MAX {
             self.retried.push(error.to_string());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::Instant;
+
+    use super::*;
+
+    fn asks_for(wait: Duration) -> TransferError {
+        RemoteError::Transient { reason: "429 Too Many Requests".to_owned(), wait }.into()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_server_gets_the_minutes_that_it_asks_for_but_no_hour() {
+        let (mut progress, began) = (Progress::default(), Instant::now());
+        assert!(progress.retry(asks_for(Duration::from_mins(5))).await.is_ok());
+        assert!(progress.retry(asks_for(Duration::from_hours(1))).await.is_err());
+        assert_eq!(began.elapsed().as_secs(), 5 * 60);
     }
 }
