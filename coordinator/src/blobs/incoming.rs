@@ -49,7 +49,7 @@ impl Incoming {
 
 impl Drop for Incoming {
     fn drop(&mut self) {
-        // A placed file has another name by now. If removing fails, a later start does it.
+        // A placed file has another name by now. If removing fails, a later cleanup does it.
         drop(std::fs::remove_file(&self.0));
     }
 }

@@ -86,12 +86,18 @@ pub struct Blobs {
 impl Blobs {
     /// Creates the directory and removes abandoned uploads. A blob may have at most `bytes_max` bytes.
     pub async fn open(dir: &Path, bucket: Option<Bucket>, bytes_max: u64) -> Result<Self, BlobError> {
-        let own = dir.to_owned();
-        blocking(move || incoming::remove_abandoned(&own)).await?;
-        if let Some(bucket) = &bucket {
+        let blobs = Self { bucket, bytes_max, ..Self::without_uploads(dir) };
+        blobs.remove_abandoned_uploads().await?;
+        if let Some(bucket) = &blobs.bucket {
             bucket.check().await?;
         }
-        Ok(Self { bucket, bytes_max, ..Self::without_uploads(dir) })
+        Ok(blobs)
+    }
+
+    /// Removes what a process that was killed during an upload has left, once it is a day old.
+    pub(crate) async fn remove_abandoned_uploads(&self) -> Result<(), BlobError> {
+        let dir = self.dir.clone();
+        Ok(blocking(move || incoming::remove_abandoned(&dir)).await?)
     }
 
     /// Opens a directory to read and remove blobs.

@@ -207,7 +207,7 @@ impl Collector {
         for blob in blobs {
             self.blobs.remove(blob, before_ms).await?;
         }
-        Ok(())
+        Ok(self.blobs.remove_abandoned_uploads().await?)
     }
 
     async fn delete_queues(&self, known: &mut Known, now: Millis, dry_run: bool) -> Result<Vec<WorkerId>, StoreError> {
