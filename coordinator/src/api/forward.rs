@@ -11,6 +11,7 @@ use axum::http::{HeaderName, Method};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
+use super::types::answer_timeout;
 use super::{ApiError, ApiState, BODY_BYTES_MAX};
 
 /// Marks a forwarded request, which is not forwarded again: two standbys that take each other for the leader would send
@@ -57,7 +58,7 @@ impl Forwarder {
             }
         }
         let sent = request.header(FORWARDED, "1").body(body).send();
-        match tokio::time::timeout(ANSWER_MAX, sent).await {
+        match tokio::time::timeout(answer_timeout(path, ANSWER_MAX), sent).await {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(error)) if error.is_connect() => Err(SendError::NoConnection(error)),
             Ok(Err(error)) => Err(SendError::NoAnswer(error.to_string())),

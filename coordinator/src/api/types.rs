@@ -1,5 +1,7 @@
 //! What the HTTP API takes and answers: one set of types for the server, the clients and the tests.
 
+use std::time::Duration;
+
 use longshore_protocol::RunId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -10,6 +12,15 @@ use crate::core::journal::NotPassed;
 use crate::core::view::{RunSummary, RunView, SnapshotView, StepView, WorkerView};
 use crate::pipeline::Pipeline;
 use crate::retention::KeptSnapshot;
+
+/// How long to wait for the answer to a request, if the `usual` limit is too short for it. Two routes wait for a whole
+/// cleanup, which may delete many thousand objects from a bucket one by one. `path` may have a query.
+pub fn answer_timeout(path: &str, usual: Duration) -> Duration {
+    match path.split('?').next() {
+        Some("/v1/gc" | "/v1/snapshots") => Duration::from_hours(1),
+        _ => usual,
+    }
+}
 
 /// The body of `POST /v1/runs`. Sending it again with the same id and pipeline gets the same answer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -7,6 +7,7 @@ use axum::Router;
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{BoxStream, StreamExt};
+use longshore_coordinator::api::types::answer_timeout;
 use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Method, StatusCode, Url};
 use tokio::fs::File;
@@ -182,8 +183,9 @@ async fn send_http(
     let response = if is_upload {
         builder.send().await
     } else {
-        let sent = tokio::time::timeout(RESPONSE_TIMEOUT, builder.send()).await;
-        sent.map_err(|_| unreachable(format!("no response within {} s", RESPONSE_TIMEOUT.as_secs())))?
+        let limit = answer_timeout(&request.path, RESPONSE_TIMEOUT);
+        let sent = tokio::time::timeout(limit, builder.send()).await;
+        sent.map_err(|_| unreachable(format!("no response within {} s", limit.as_secs())))?
     };
     let response = response.map_err(|error| unreachable(innermost(&error)))?;
     let status = response.status();
