@@ -10,7 +10,7 @@ use std::time::UNIX_EPOCH;
 
 use longshore_coordinator::blobs::{BlobError, BlobKind, Blobs, Listed};
 use longshore_coordinator::retention::{Garbage, KeptRun, Retention};
-use longshore_protocol::{BlobHash, RunId};
+use longshore_protocol::{BlobHash, RunId, SnapshotId};
 use serde_json::json;
 
 fn hash(text: &str) -> BlobHash {
@@ -53,6 +53,21 @@ fn runs_go_by_age_and_size_and_a_shared_source_counts_once() {
     assert_eq!(expired(Some(0), None), [first, second, third]);
     assert_eq!(expired(None, Some(120)), [first]);
     assert_eq!(expired(None, Some(0)), [first, second]);
+}
+
+#[test]
+fn snapshots_of_local_runs_count_and_a_shared_one_counts_once() {
+    let runs = [(1, "old"), (2, "shared"), (3, "shared")].map(|(settled_at_ms, snapshot)| {
+        let run = run(settled_at_ms, "source");
+        let kept = json!({ "run": run.summary.run, "step": "s", "engine": "e", "copies": [], "bytes": 1000 });
+        KeptRun { snapshots: [(SnapshotId(snapshot.into()), serde_json::from_value(kept).unwrap())].into(), ..run }
+    });
+    let expired = |count_snapshots| {
+        let retention = Retention { keep_bytes: Some(1500), count_snapshots, ..Retention::default() };
+        retention.expired(&runs, |_| false, &listed(&[("source", 0)]), 10)
+    };
+    assert_eq!(expired(true), [runs[0].summary.run]);
+    assert_eq!(expired(false), []);
 }
 
 #[test]

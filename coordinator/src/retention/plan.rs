@@ -21,6 +21,8 @@ pub struct Retention {
     pub keep_ms: Option<u64>,
     /// The newest runs that fit into so many bytes, with their logs and blobs. Protected runs do not count.
     pub keep_bytes: Option<u64>,
+    /// Whether their snapshots count too. For local runs, where no disk marks remove snapshots.
+    pub count_snapshots: bool,
     /// A blob that nothing refers to, after its last upload.
     pub uploads_ms: u64,
     /// The queues of a worker, after its lease has ended.
@@ -29,7 +31,7 @@ pub struct Retention {
 
 impl Default for Retention {
     fn default() -> Self {
-        Self { keep_ms: None, keep_bytes: None, uploads_ms: DAY_MS, queues_ms: DAY_MS }
+        Self { keep_ms: None, keep_bytes: None, count_snapshots: false, uploads_ms: DAY_MS, queues_ms: DAY_MS }
     }
 }
 
@@ -61,10 +63,15 @@ impl Retention {
     ) -> Vec<RunId> {
         let mut runs: Vec<&KeptRun> = runs.iter().filter(|run| !is_protected(&run.summary)).collect();
         runs.sort_by_key(|run| Reverse((run.changed_at_ms(), run.summary.run)));
-        let (mut bytes, mut counted, mut expired) = (0, BTreeSet::new(), Vec::new());
+        let (mut bytes, mut expired) = (0, Vec::new());
+        let (mut counted_blobs, mut counted_snapshots) = (BTreeSet::new(), BTreeSet::new());
         for (newer, run) in runs.into_iter().enumerate() {
-            let own = run.blobs.iter().filter(|blob| counted.insert(*blob)).filter_map(|blob| blobs.get(blob));
+            let own = run.blobs.iter().filter(|blob| counted_blobs.insert(*blob)).filter_map(|blob| blobs.get(blob));
             bytes += run.bytes + own.map(|blob| blob.bytes).sum::<u64>();
+            if self.count_snapshots {
+                let own = run.snapshots.iter().filter(|(id, _)| counted_snapshots.insert(*id));
+                bytes += own.filter_map(|(_, snapshot)| snapshot.bytes).sum::<u64>();
+            }
             let is_old = self.keep_ms.is_some_and(|keep| run.changed_at_ms().saturating_add(keep) <= now_ms);
             if is_old || (newer > 0 && self.keep_bytes.is_some_and(|keep| bytes > keep)) {
                 expired.push(run.summary.run);

@@ -12,7 +12,7 @@ pub(crate) struct KeepArgs {
     #[arg(long, env = "LONGSHORE_KEEP", value_name = "DURATION", value_parser = duration_ms)]
     pub(crate) keep: Option<u64>,
 
-    /// On this machine: delete the oldest runs beyond this size of journals, logs and sources [default: 10GiB]
+    /// On this machine: delete the oldest runs beyond this size of journals, logs, sources and snapshots [default: 10GiB]
     #[arg(long, env = "LONGSHORE_KEEP_BYTES", value_name = "SIZE", value_parser = size_bytes)]
     pub(crate) keep_bytes: Option<u64>,
 }

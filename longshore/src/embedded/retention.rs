@@ -21,7 +21,7 @@ use crate::state_dir::{StateDir, unusable};
 
 /// A month covers a holiday.
 const KEEP_MS: u64 = 30 * 24 * 60 * 60 * 1000;
-/// A hundred versions of large sources.
+/// A hundred versions of large sources, or ten of a large cached build.
 const KEEP_BYTES: u64 = 10 << 30;
 /// A cleanup opens every store, about a millisecond each.
 const INTERVAL_MS: u64 = 60 * 60 * 1000;
@@ -47,6 +47,7 @@ pub(crate) async fn collect(
     let retention = Retention {
         keep_ms: keep.keep.or(Some(KEEP_MS)),
         keep_bytes: keep.keep_bytes.or(Some(KEEP_BYTES)),
+        count_snapshots: true,
         ..Retention::default()
     };
     let (now, store) = (wall_ms(), Blobs::without_uploads(&state.blobs()));

@@ -84,6 +84,7 @@ fn config(args: &CoordinatorArgs, metrics: PrometheusHandle) -> Result<Config, F
         retention: Some(Retention {
             keep_ms: args.keep,
             keep_bytes: args.keep_bytes,
+            count_snapshots: false,
             uploads_ms: args.keep_uploads,
             queues_ms: args.keep_queues,
         }),
