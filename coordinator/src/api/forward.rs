@@ -89,7 +89,12 @@ pub(super) async fn forward(State(state): State<Arc<ApiState>>, request: Request
     let Ok(body) = to_bytes(body, BODY_BYTES_MAX).await else {
         return ApiError::TooLarge(format!("a request has at most {BODY_BYTES_MAX} bytes")).into_response();
     };
-    match forwarder.send(&leader, &parts, body.clone()).await {
+    let sent = tokio::select! {
+        biased;
+        sent = forwarder.send(&leader, &parts, body.clone()) => sent,
+        () = until_replaced(&state, &leader) => Err(SendError::NoAnswer("it no longer leads".to_owned())),
+    };
+    match sent {
         Ok(answer) => relay(answer),
         // This process may lead next, so the request waits for that.
         Err(SendError::NoConnection(error)) => {
@@ -100,6 +105,16 @@ pub(super) async fn forward(State(state): State<Arc<ApiState>>, request: Request
         Err(SendError::NoAnswer(reason)) => {
             tracing::warn!(leader, reason, "cannot forward a request to the leader");
             ApiError::NotLeading.into_response()
+        }
+    }
+}
+
+/// Returns when `leader` no longer leads. A cleanup may take long, but a frozen leader would never answer.
+async fn until_replaced(state: &ApiState, leader: &str) {
+    loop {
+        tokio::time::sleep(ANSWER_MAX).await;
+        if state.other_leader().await.is_none_or(|(_, current)| current != leader) {
+            return;
         }
     }
 }

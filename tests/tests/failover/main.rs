@@ -9,6 +9,7 @@ use longshore_tests::Fleet;
 use longshore_tests::pair::CoordinatorPair;
 use longshore_tests::postgres::Database;
 use longshore_tests::private_services::PrivateServices;
+use longshore_tests::wait::within_patience;
 
 use crate::takeover::{Fault, HANDLED, TAKEOVER};
 
@@ -57,6 +58,23 @@ async fn a_standby_serves_runs_and_forwards_what_only_the_leader_can_do() {
     assert!(status == 404 && refused.contains("not_found"), "{status}: {refused}");
     fleet.run(other).settles(RunOutcome::Passed).await;
     fleet.check_and_stop().await;
+}
+
+#[tokio::test]
+async fn a_standby_does_not_wait_for_the_cleanup_of_a_frozen_leader() {
+    let mut pair = CoordinatorPair::start().await;
+    let leader = pair.leader().await;
+    pair.until_standby(1 - leader).await;
+    let http = longshore_protocol::http::plain().no_proxy().build().expect("no TLS to set up");
+    let url = format!("http://{}/v1/gc", pair.address_of(1 - leader));
+    let gc = async || within_patience(http.post(&url).send()).await.expect("in time").expect("it answers").status();
+
+    pair.signal(leader, "STOP").await;
+    // 200 if it has taken over before the request arrives.
+    assert!(matches!(gc().await.as_u16(), 200 | 503));
+    pair.successor_of(leader).await;
+    assert_eq!(gc().await, 200);
+    pair.kill(leader).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
