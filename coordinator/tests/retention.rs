@@ -57,17 +57,19 @@ fn runs_go_by_age_and_size_and_a_shared_source_counts_once() {
 
 #[test]
 fn snapshots_of_local_runs_count_and_a_shared_one_counts_once() {
-    let runs = [(1, "old"), (2, "shared"), (3, "shared")].map(|(settled_at_ms, snapshot)| {
+    let mut runs = [(1, "old"), (2, "shared"), (3, "shared")].map(|(settled_at_ms, snapshot)| {
         let run = run(settled_at_ms, "source");
         let kept = json!({ "run": run.summary.run, "step": "s", "engine": "e", "copies": [], "bytes": 1000 });
         KeptRun { snapshots: [(SnapshotId(snapshot.into()), serde_json::from_value(kept).unwrap())].into(), ..run }
     });
-    let expired = |count_snapshots| {
+    let expired = |runs: &[KeptRun], count_snapshots| {
         let retention = Retention { keep_bytes: Some(1500), count_snapshots, ..Retention::default() };
-        retention.expired(&runs, |_| false, &listed(&[("source", 0)]), 10)
+        retention.expired(runs, |_| false, &listed(&[("source", 0)]), 10)
     };
-    assert_eq!(expired(true), [runs[0].summary.run]);
-    assert_eq!(expired(false), []);
+    assert_eq!(expired(&runs, true), [runs[0].summary.run]);
+    assert_eq!(expired(&runs, false), []);
+    runs[0].summary.outcome = None;
+    assert_eq!(expired(&runs, true), [], "a killed run has no ephemeral snapshots left");
 }
 
 #[test]

@@ -69,7 +69,9 @@ impl Retention {
             let own = run.blobs.iter().filter(|blob| counted_blobs.insert(*blob)).filter_map(|blob| blobs.get(blob));
             bytes += run.bytes + own.map(|blob| blob.bytes).sum::<u64>();
             if self.count_snapshots {
-                let own = run.snapshots.iter().filter(|(id, _)| counted_snapshots.insert(*id));
+                // The ephemeral snapshots of a killed run were removed without an entry in its journal.
+                let exists = |id: &SnapshotId| run.summary.outcome.is_some() || id.is_cached();
+                let own = run.snapshots.iter().filter(|(id, _)| exists(id) && counted_snapshots.insert(*id));
                 bytes += own.filter_map(|(_, snapshot)| snapshot.bytes).sum::<u64>();
             }
             let is_old = self.keep_ms.is_some_and(|keep| run.changed_at_ms().saturating_add(keep) <= now_ms);
