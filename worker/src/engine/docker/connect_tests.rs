@@ -7,6 +7,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 
 use super::*;
+use crate::engine::layers::Layers as _;
 
 /// What `GET /version` of Podman 4.3.1 says, without what nobody reads.
 const PODMAN_SAYS: &str = r#"{"Platform": {"Name": "linux/amd64/debian-12"}, "Version": "4.3.1", "ApiVersion": "1.41",
@@ -80,6 +81,17 @@ async fn every_request_names_the_version_that_was_agreed_on() {
         let pull = heard.iter().find(|(line, _)| line.contains("/images/create?")).unwrap();
         assert!(pull.1, "without its credentials: {pull:?}");
     }
+}
+
+/// A worker does both before it is ready.
+#[tokio::test]
+async fn measuring_the_disk_does_not_repeat_the_slow_info_call() {
+    let dir = tempfile::tempdir().unwrap();
+    let heard = server(&dir.path().join("sock"), docker_says("1.43"));
+    let engine = engine(dir.path()).await.unwrap();
+    engine.info().await.unwrap();
+    engine.disk_usage().await.unwrap();
+    assert_eq!(heard.lock().unwrap().iter().filter(|(line, _)| line.ends_with("/info")).count(), 1);
 }
 
 #[tokio::test]

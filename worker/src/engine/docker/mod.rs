@@ -88,6 +88,7 @@ impl Engine for DockerEngine {
     async fn info(&self) -> Result<EngineInfo, EngineError> {
         let client = self.parts.api.client();
         let info = self.parts.api.limited("info", QUESTION, client.info()).await?;
+        self.parts.storage.note(&info);
         let version = client.client_version();
         Ok(EngineInfo {
             id: EngineId::from(info.id.unwrap_or_default()),

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use bollard::models::SystemInfo;
 use longshore_protocol::process::blocking;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -111,9 +112,21 @@ impl Storage {
             return Ok(layout.clone());
         }
         let info = self.api.limited("info", QUESTION, self.api.client().info()).await?;
-        let root = info.docker_root_dir.filter(|_| self.api.is_local()).map(PathBuf::from);
+        Ok(known.insert((Instant::now(), self.layout_of(&info))).1.clone())
+    }
+
+    /// Takes the layout from an answer that somebody else got. Asking again would delay a worker's start by some 25 ms.
+    pub(crate) fn note(&self, info: &SystemInfo) {
+        // Whoever has the lock knows the layout, or is asking for it.
+        if let Ok(mut known) = self.layout.try_lock() {
+            *known = Some((Instant::now(), self.layout_of(info)));
+        }
+    }
+
+    fn layout_of(&self, info: &SystemInfo) -> Layout {
+        let root = info.docker_root_dir.as_ref().filter(|_| self.api.is_local()).map(PathBuf::from);
         let overlay = root.clone().filter(|_| info.driver.as_deref() == Some("overlay2")).map(Overlay);
         let needs_whole = info.driver_status.iter().flatten().flatten().any(|word| word.starts_with("io.containerd."));
-        Ok(known.insert((Instant::now(), Layout { root, overlay, needs_whole })).1.clone())
+        Layout { root, overlay, needs_whole }
     }
 }
