@@ -10,7 +10,8 @@ use axum::middleware::Next;
 use axum::response::Response;
 use longshore_protocol::RunId;
 
-use super::{ApiError, ApiState};
+use super::error::ApiError;
+use super::state::ApiState;
 use crate::core::view::RunSummary;
 
 /// The tenant of all runs if no tokens are set.

@@ -15,7 +15,8 @@ use longshore_protocol::process::spawn;
 use serde::Deserialize;
 use tokio::time::timeout;
 
-use super::{ApiError, ApiState};
+use super::error::ApiError;
+use super::state::ApiState;
 use crate::blobs::BlobKind;
 
 /// How long a refused layer is still read. Closing the connection at once would lose the answer, which says why.

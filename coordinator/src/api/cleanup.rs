@@ -11,8 +11,9 @@ use longshore_protocol::RunId;
 use serde::Deserialize;
 
 use super::auth::Caller;
+use super::error::ApiError;
+use super::state::ApiState;
 use super::types::{ListedSnapshot, SnapshotList};
-use super::{ApiError, ApiState};
 use crate::driver::request::Request;
 use crate::retention::{CleanupError, Collector, Garbage};
 

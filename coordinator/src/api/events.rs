@@ -18,8 +18,9 @@ use longshore_protocol::process::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::auth::Caller;
+use super::error::ApiError;
+use super::state::ApiState;
 use super::types::RunEvent;
-use super::{ApiError, ApiState};
 use crate::store::runs::Changed;
 use crate::store::{Store, StoreError};
 

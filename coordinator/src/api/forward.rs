@@ -11,8 +11,9 @@ use axum::http::{HeaderName, Method};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
-use super::types::answer_timeout;
-use super::{ApiError, ApiState, BODY_BYTES_MAX};
+use super::error::ApiError;
+use super::state::ApiState;
+use super::types::{BODY_BYTES_MAX, answer_timeout};
 
 /// Marks a forwarded request, which is not forwarded again: two standbys that take each other for the leader would send
 /// it back and forth.

@@ -18,10 +18,11 @@ use longshore_protocol::{Attempt, RunId, StepName};
 use serde::Deserialize;
 
 use super::auth::Caller;
+use super::error::ApiError;
 use super::events::{Wake, last_event_id, sse};
 use super::log_stream::{Followed, LogStream, Partials, find_log};
+use super::state::ApiState;
 use super::steps::known_name;
-use super::{ApiError, ApiState};
 use crate::logs::event::LogEvent;
 use crate::logs::parts::{self, LogPart};
 use crate::logs::reader::{LogReader, Position};

@@ -49,9 +49,6 @@ pub(crate) use forward::Forwarder;
 pub(crate) use state::{ApiState, Live};
 pub use tokens::Tokens;
 
-/// The largest JSON body. The texts of a pipeline have at most 32 MiB, and JSON may double them.
-const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
-
 /// Every route.
 pub(crate) fn router(state: ApiState) -> Router {
     // Shared, because each request clones it once for each layer and handler.
@@ -76,7 +73,7 @@ pub(crate) fn router(state: ApiState) -> Router {
         .route("/metrics", get(health::metrics))
         .layer(from_fn_with_state(state.clone(), forward::forward))
         .layer(from_fn_with_state(state.clone(), auth::authenticate))
-        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
+        .layer(DefaultBodyLimit::max(types::BODY_BYTES_MAX));
     let open = Router::new().route("/healthz", get(health::healthz)).route("/readyz", get(health::readyz));
     guarded.merge(open).fallback(async || ApiError::NotFound("page")).with_state(state)
 }

@@ -9,8 +9,9 @@ use axum::{Extension, Json};
 use longshore_protocol::RunId;
 
 use super::auth::Caller;
+use super::error::ApiError;
+use super::state::ApiState;
 use super::types::RetryRequest;
-use super::{ApiError, ApiState};
 use crate::core::NotRetried;
 use crate::core::view::RunSummary;
 use crate::driver::request::Request;

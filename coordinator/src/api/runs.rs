@@ -11,8 +11,9 @@ use longshore_protocol::outcome::CancelledBy;
 use serde::Deserialize;
 
 use super::auth::Caller;
+use super::error::ApiError;
+use super::state::ApiState;
 use super::types::{RunList, WorkerList};
-use super::{ApiError, ApiState};
 use crate::core::view::{RunSummary, RunView};
 use crate::driver::request::Request;
 

@@ -7,7 +7,9 @@ use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use super::{ApiError, Forwarder, Tokens};
+use super::error::ApiError;
+use super::forward::Forwarder;
+use super::tokens::Tokens;
 use crate::blobs::Blobs;
 use crate::core::view::WorkerView;
 use crate::driver::feed::Feed;

@@ -10,8 +10,9 @@ use axum::{Extension, Json};
 use longshore_protocol::{RunId, StepName};
 
 use super::auth::Caller;
+use super::error::ApiError;
+use super::state::ApiState;
 use super::types::StepList;
-use super::{ApiError, ApiState};
 use crate::core::view::StepView;
 use crate::driver::request::Request;
 use crate::pipeline::{find_name, select_names};

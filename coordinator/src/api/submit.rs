@@ -10,8 +10,9 @@ use axum::{Extension, Json};
 use longshore_protocol::BlobHash;
 
 use super::auth::Caller;
+use super::error::ApiError;
+use super::state::ApiState;
 use super::types::SubmitRequest;
-use super::{ApiError, ApiState};
 use crate::core::view::RunSummary;
 use crate::driver::request::{Request, SubmitReply};
 use crate::pipeline::{Pipeline, validate};

@@ -13,6 +13,9 @@ use crate::core::view::{RunSummary, RunView, SnapshotView, StepView, WorkerView}
 use crate::pipeline::Pipeline;
 use crate::retention::KeptSnapshot;
 
+/// The largest JSON body. The texts of a pipeline have at most 32 MiB, and JSON may double them.
+pub(super) const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
+
 /// How long to wait for the answer to a request, if the `usual` limit is too short for it. Two routes wait for a whole
 /// cleanup, which may delete many thousand objects from a bucket one by one. `path` may have a query.
 pub fn answer_timeout(path: &str, usual: Duration) -> Duration {

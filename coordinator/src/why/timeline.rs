@@ -161,6 +161,7 @@ impl<'a> Timeline<'a> {
 
     fn follow(&mut self, at: Millis, entry: &'a Entry) {
         self.progress.follow(entry);
+        let own = self.execution;
         match entry {
             Entry::CancelAsked { by, .. } => self.run_cancelled(at, by),
             Entry::RetryAsked { only, steps, .. } => self.reopened(at, only, steps),
@@ -173,55 +174,43 @@ impl<'a> Timeline<'a> {
                 let text = format!("{} rebuilds the files of {}", self.name_of(*rebuild), self.name_of(*execution));
                 self.add(at, About::Files, text);
             }
-            Entry::StepCancelAsked { execution, .. }
-            | Entry::Dispatched { execution, .. }
-            | Entry::Accepted { execution, .. }
-            | Entry::Started { execution, .. }
-            | Entry::Ended { execution, .. }
-            | Entry::Retried { execution, .. }
-            | Entry::LogClosed { execution, .. }
-                if *execution == self.execution =>
-            {
-                self.follow_own(at, entry);
+            Entry::StepCancelAsked { execution, .. } if *execution == own => {
+                self.cancelled = true;
+                self.add(at, About::Cancelled, "the user cancelled this step".to_owned());
+            }
+            Entry::Dispatched { execution, attempt, queue, base, cache, .. } if *execution == own => {
+                self.dispatched(at, *attempt, queue, base, cache.as_ref());
+            }
+            Entry::Accepted { execution, attempt, worker, .. } if *execution == own => {
+                self.accepted(at, *attempt, worker);
+            }
+            Entry::Started { execution, attempt, .. } if *execution == own => self.started(at, *attempt),
+            Entry::Ended { execution, attempt, end, .. } if *execution == own => self.ended(at, *attempt, end),
+            Entry::Retried { execution, because, not_before_ms, .. } if *execution == own => {
+                self.retried(at, *because, *not_before_ms);
+            }
+            Entry::LogClosed { execution, attempt, gap, .. } if *execution == own => {
+                if let Some(missing) = Missing::at_end(*gap) {
+                    self.add_of(*attempt, at, About::Log, format!("its log ends with a gap: {}", missing.sentence()));
+                }
             }
             _ => self.follow_shared(at, entry),
         }
     }
 
-    /// Entries about the step's own attempts.
-    fn follow_own(&mut self, at: Millis, entry: &'a Entry) {
-        match entry {
-            Entry::StepCancelAsked { .. } => {
-                self.cancelled = true;
-                self.add(at, About::Cancelled, "the user cancelled this step".to_owned());
-            }
-            Entry::Dispatched { attempt, queue, base, cache, .. } => {
-                self.dispatched(at, *attempt, queue, base, cache.as_ref());
-            }
-            Entry::Accepted { attempt, worker, .. } => {
-                let Some(current) = &mut self.attempt else { return };
-                (current.owner, current.accepted_at) = (Some(worker), Some(at));
-                let waited = time(at.saturating_sub(current.dispatched_at));
-                let text = format!("{} claimed attempt {attempt} after {waited} in the queue", words::worker(worker));
-                self.add_of(*attempt, at, About::Claimed, text);
-            }
-            Entry::Started { attempt, .. } => {
-                let Some(current) = &mut self.attempt else { return };
-                current.started_at = Some(at);
-                let took = time(at.saturating_sub(current.accepted_at.unwrap_or(at)));
-                let text = format!("its command started; preparing the container took {took}");
-                self.add_of(*attempt, at, About::Started, text);
-            }
-            Entry::Ended { attempt, end, .. } => self.ended(at, *attempt, end),
-            Entry::Retried { because, not_before_ms, .. } => self.retried(at, *because, *not_before_ms),
-            Entry::LogClosed { attempt, gap, .. } => {
-                if let Some(missing) = Missing::at_end(*gap) {
-                    let text = format!("its log ends with a gap: {}", missing.sentence());
-                    self.add_of(*attempt, at, About::Log, text);
-                }
-            }
-            _ => self.follow_shared(at, entry),
-        }
+    fn accepted(&mut self, at: Millis, attempt: Attempt, worker: &'a WorkerId) {
+        let Some(current) = &mut self.attempt else { return };
+        (current.owner, current.accepted_at) = (Some(worker), Some(at));
+        let waited = time(at.saturating_sub(current.dispatched_at));
+        let text = format!("{} claimed attempt {attempt} after {waited} in the queue", words::worker(worker));
+        self.add_of(attempt, at, About::Claimed, text);
+    }
+
+    fn started(&mut self, at: Millis, attempt: Attempt) {
+        let Some(current) = &mut self.attempt else { return };
+        current.started_at = Some(at);
+        let took = time(at.saturating_sub(current.accepted_at.unwrap_or(at)));
+        self.add_of(attempt, at, About::Started, format!("its command started; preparing the container took {took}"));
     }
 
     fn run_cancelled(&mut self, at: Millis, by: &CancelledBy) {
