@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+use crate::extras::Extras;
 use crate::hashes::BlobHash;
 pub use crate::hashes::RecipeHash;
 use crate::ids::PoolName;
@@ -37,6 +38,9 @@ pub struct Recipe<'a> {
     /// A test that passed on one kind of host says nothing about another.
     #[serde(skip_serializing_if = "Option::is_none")]
     pool: Option<&'a PoolName>,
+    /// Secrets count by their names. Inputs and values of other steps come later: see [`RecipeHash::with`].
+    #[serde(skip_serializing_if = "Extras::is_empty")]
+    extras: Extras,
 }
 
 impl<'a> Recipe<'a> {
@@ -61,6 +65,7 @@ impl<'a> Recipe<'a> {
             files: None,
             network: (spec.network != Network::default()).then_some(spec.network),
             pool: (spec.pool != PoolName::default()).then_some(&spec.pool),
+            extras: deciding(&spec.extras),
         }
     }
 
@@ -77,6 +82,17 @@ impl<'a> Recipe<'a> {
     pub fn hash(&self) -> RecipeHash {
         RecipeHash::of(&serde_json::to_vec(self).expect("a record of texts is JSON"))
     }
+}
+
+/// Without limits and without builds' packs, whose times differ in every checkout.
+fn deciding(extras: &Extras) -> Extras {
+    let mut extras = Extras { build: None, ..extras.clone() }; // the build counts as the image
+    extras.shape.shm_bytes = None;
+    extras.shape.ulimits.clear();
+    for build in extras.services.iter_mut().filter_map(|service| service.build.as_mut()) {
+        build.blob.take_if(|_| build.content.is_some());
+    }
+    extras
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{AttemptId, Epoch, Incarnation, RunId, WorkerId};
 use crate::outcome::CancelledBy;
 use crate::output::Offsets;
+use crate::secret::SecretsAnswer;
 use crate::snapshot::SnapshotId;
 use crate::transfer::{Fetch, Push};
 
@@ -49,6 +50,13 @@ pub enum Control {
         stamp_ms: u64,
         /// The exclusive attempts that the heartbeat listed and that the worker owns.
         claims: Vec<AttemptId>,
+    },
+    /// The worker owns this attempt, whose step has secrets (P29). It keeps them in memory only.
+    Secrets {
+        /// Which attempt.
+        claim: AttemptId,
+        /// The secrets, or why there are none.
+        answer: SecretsAnswer,
     },
     /// The attempt is no longer wanted. The worker ends it (TERM, grace, KILL) and reports `finished` as cancelled. It
     /// ignores this for an attempt that has ended.

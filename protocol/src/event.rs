@@ -8,10 +8,12 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::ids::AttemptId;
 
+use crate::extras::Outputs;
 use crate::hashes::ImageHash;
 use crate::ids::{EngineId, Incarnation, PoolName, RunId, WorkerId};
 use crate::outcome::Outcome;
 use crate::output::Offsets;
+use crate::secret::PublicKey;
 use crate::snapshot::SnapshotId;
 use crate::transfer::Transfer;
 
@@ -79,6 +81,10 @@ pub struct Hello {
     /// Whether it understands `push`, `fetch`, `resolve` and `evict`. Workers of 0.1.0 do not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub transfers: bool,
+    /// The key to which this incarnation's secrets are sealed (P29). A worker that has one also runs steps with
+    /// [`Extras`](crate::extras::Extras) (P28). Workers of 0.1.0 have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<PublicKey>,
     /// The attempts that it adopted from its last incarnation, and those that had ended but were not settled.
     pub records: Vec<AttemptRecord>,
 }
@@ -132,6 +138,9 @@ pub struct AttemptResult {
     /// The image that its files started from. Older workers send `None`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<ImageHash>,
+    /// The files and values that it handed out, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outputs: Option<Box<Outputs>>,
 }
 
 impl AttemptResult {
@@ -147,6 +156,7 @@ impl AttemptResult {
             phases: Phases::default(),
             usage: None,
             image: None,
+            outputs: None,
         }
     }
 }

@@ -106,6 +106,12 @@ impl RecipeHash {
         Self(hasher.finalize().to_hex()[..40].to_owned())
     }
 
+    /// The hash with something that was not known at submission: the inputs of a step, or values in its command.
+    #[must_use]
+    pub fn with(&self, later: &BlobHash) -> Self {
+        Self::of(format!("{self} {later}").as_bytes())
+    }
+
     /// A hash for one attempt's snapshot of this recipe. Two attempts may write different files, and a name must stand
     /// for the same files on every host.
     #[must_use]

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::event::AttemptRecord;
 use crate::ids::{AttemptId, EngineId, Epoch, Incarnation, PoolName, WorkerId};
+use crate::secret::PublicKey;
 use crate::snapshot::SnapshotId;
 
 /// A message in the heartbeat queue.
@@ -73,6 +74,12 @@ pub struct Heartbeat {
     /// Whether it understands `push`, `fetch`, `resolve` and `evict`. Workers of 0.1.0 do not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub transfers: bool,
+    /// As in its [`Hello`](crate::event::Hello::key), which may be lost.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<PublicKey>,
+    /// Attempts whose secrets it lacks. The coordinator sends them (again) (P29).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub needs_secrets: Vec<AttemptId>,
 }
 
 /// Keeps a heartbeat below 256 KiB: each entry has about 100 bytes.

@@ -4,8 +4,10 @@ use indexmap::IndexMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::extras::Extras;
 use crate::hashes::{BlobHash, ImageHash};
 use crate::ids::{Attempt, Epoch, ExecutionId, PoolName, RunId, Shard, StepName};
+pub use crate::resources::Resources;
 use crate::snapshot::SnapshotId;
 
 /// Asks a worker to run one attempt. The coordinator sends it to a pool's queue, or to the queue of the worker whose
@@ -33,6 +35,10 @@ pub struct Job {
     pub base: Base,
     /// What to do with the step's files afterwards.
     pub keep: Keep,
+    /// Whether the files are also committed if the command fails, because a clean-up step starts from them. They get
+    /// the attempt's ephemeral name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_failed: bool,
     /// When the coordinator dispatched it, ms since the Unix epoch, for the latency from queue to start.
     pub dispatched_at_ms: u64,
 }
@@ -140,6 +146,9 @@ pub struct StepSpec {
     /// The workers that may run it.
     #[serde(default)]
     pub pool: PoolName,
+    /// What it has beside its command.
+    #[serde(default, skip_serializing_if = "Extras::is_empty")]
+    pub extras: Extras,
 }
 
 /// A script for a shell, or an argv without one.
@@ -176,20 +185,6 @@ pub struct Source {
     pub bytes: u64,
     /// The directory in the container that receives it: absolute; created if missing.
     pub target: String,
-}
-
-/// Limits of a step's container. `None` is the worker's own default.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct Resources {
-    /// Memory, swap included.
-    #[serde(default)]
-    pub memory_bytes: Option<u64>,
-    /// Processor time in cores: 0.5 is half of one.
-    #[serde(default)]
-    pub cpus: Option<f64>,
-    /// Processes and threads.
-    #[serde(default)]
-    pub pids: Option<u32>,
 }
 
 /// What a step can reach.

@@ -11,7 +11,7 @@
 //! The modules in layers, each of which imports only those above it:
 //!
 //! 1. [`ids`], [`hashes`], [`snapshot`]: the names of runs, attempts, workers, images and snapshots. [`outcome`]: how
-//!    an attempt ended.
+//!    an attempt ended. [`extras`]: what a step has beside its command. [`secret`]: how secrets are sealed.
 //! 2. The messages: [`job`], [`output`], [`event`], [`heartbeat`], [`control`], [`transfer`]. Beside them [`cache`],
 //!    the keys of cached snapshots, and [`lease`], how much of a lease an exclusive step may use (P18).
 //! 3. [`wire`]: messages as versioned JSON (P1). [`topology`]: the queues.
@@ -20,12 +20,13 @@
 //! Coordinator and worker also share [`process`], their access to tasks, time and random numbers, and [`metric`], the
 //! table of their metrics, and [`http`], where their HTTP clients begin.
 //!
-//! The rules `P1` … `P27` are numbered in `docs/protocol.md`, the promises 1 to 8 in `docs/architecture.md`.
+//! The rules `P1` … `P29` are numbered in `docs/protocol.md`, the promises 1 to 8 in `docs/architecture.md`.
 
 pub mod broker;
 pub mod cache;
 pub mod control;
 pub mod event;
+pub mod extras;
 pub mod hashes;
 pub mod heartbeat;
 pub mod http;
@@ -36,6 +37,8 @@ pub mod metric;
 pub mod outcome;
 pub mod output;
 pub mod process;
+mod resources;
+pub mod secret;
 pub mod snapshot;
 mod tls;
 pub mod topology;

@@ -26,14 +26,19 @@ pub enum Outcome {
     TimedOut,
     /// The kernel's OOM killer ended the command.
     OomKilled,
+    /// The step is wrong in a way that shows only when it runs: an output that does not exist, a missing secret.
+    Error {
+        /// For its author.
+        reason: String,
+    },
     /// Ended, or never started, because it is no longer wanted.
     Cancelled {
         /// Who or what cancelled it.
         by: CancelledBy,
     },
-    /// Never started, because another step did not pass.
+    /// Never started, because another step did not pass, or its `when` is false.
     Skipped {
-        /// That step.
+        /// That step, or [`Outcome::CONDITION`].
         because: String,
     },
     /// The fleet failed, not the user's command. The fleet retries it.
@@ -58,6 +63,8 @@ pub enum CancelledBy {
     RunTimeout,
     /// Another step of the run failed, and this one's `keep_going` is not set.
     Sibling(String),
+    /// A newer run of the same concurrency group was submitted.
+    NewerRun,
 }
 
 /// The phase in which the fleet failed.
@@ -172,6 +179,9 @@ impl From<&str> for InfraReason {
 }
 
 impl Outcome {
+    /// The reason of a step that is skipped because its `when` is false.
+    pub const CONDITION: &str = "its condition";
+
     /// Whether children may start.
     pub fn is_passed(&self) -> bool {
         matches!(self, Self::Passed)
@@ -190,9 +200,12 @@ impl Outcome {
         }
     }
 
-    /// Whether the user's `retry` rule applies: the user's command failed (promise 5).
+    /// Whether the user's command or pipeline failed, and not the fleet (promise 5).
     pub fn is_users_failure(&self) -> bool {
-        matches!(self, Self::Failed { .. } | Self::Signaled { .. } | Self::TimedOut | Self::OomKilled)
+        matches!(
+            self,
+            Self::Failed { .. } | Self::Signaled { .. } | Self::TimedOut | Self::OomKilled | Self::Error { .. }
+        )
     }
 
     /// The outcome in one word, as in `kind`, for metrics labels and tables.
@@ -203,6 +216,7 @@ impl Outcome {
             Self::Signaled { .. } => "signaled",
             Self::TimedOut => "timed_out",
             Self::OomKilled => "oom_killed",
+            Self::Error { .. } => "error",
             Self::Cancelled { .. } => "cancelled",
             Self::Skipped { .. } => "skipped",
             Self::Infra { .. } => "infra",
@@ -210,8 +224,8 @@ impl Outcome {
     }
 
     /// Every word that [`word`](Self::word) returns.
-    pub const WORDS: [&'static str; 8] =
-        ["passed", "failed", "signaled", "timed_out", "oom_killed", "cancelled", "skipped", "infra"];
+    pub const WORDS: [&'static str; 9] =
+        ["passed", "failed", "signaled", "timed_out", "oom_killed", "error", "cancelled", "skipped", "infra"];
 
     /// An `infra` outcome.
     pub fn infra(stage: InfraStage, reason: impl Into<InfraReason>) -> Self {
@@ -239,6 +253,7 @@ impl fmt::Display for CancelledBy {
             Self::User => f.write_str("the user"),
             Self::RunTimeout => f.write_str("the run's timeout"),
             Self::Sibling(step) => write!(f, "the failure of {step}"),
+            Self::NewerRun => f.write_str("a newer run of its group"),
         }
     }
 }
@@ -249,6 +264,7 @@ impl fmt::Display for Outcome {
         match self {
             Self::Failed { exit } => write!(f, "failed{{{exit}}}"),
             Self::Signaled { signal } => write!(f, "signaled{{{signal}}}"),
+            Self::Error { reason } => write!(f, "error: {reason}"),
             Self::Cancelled { by } => write!(f, "cancelled by {by}"),
             Self::Skipped { because } => write!(f, "skipped because of {because}"),
             Self::Infra { stage, reason, .. } => write!(f, "infra{{{stage}, {reason}}}"),

@@ -5,6 +5,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::extras::Build;
 use crate::hashes::{ImageHash, RecipeHash};
 use crate::ids::Fence;
 
@@ -43,10 +44,15 @@ impl SnapshotId {
         self.0.starts_with("longshore/image:")
     }
 
+    /// Whether it is an image that a worker has [built](Build).
+    pub fn is_built(&self) -> bool {
+        self.0.split_once(':').is_some_and(|(repository, _)| repository == Build::REPOSITORY)
+    }
+
     /// The worker in the name of an [ephemeral](Self::ephemeral) snapshot, in lower case.
     pub fn owner(&self) -> Option<&str> {
         let (owner, _) = self.0.strip_prefix("longshore/")?.split_once(':')?;
-        (!self.is_cached() && !self.is_image()).then_some(owner)
+        (!self.is_cached() && !self.is_image() && !self.is_built()).then_some(owner)
     }
 
     /// Whether `name` is this snapshot's name, or its name without the image.

@@ -75,6 +75,12 @@ impl Topology {
         self.queue("jobs", format!("{shard}.pool.{pool}"), kind)
     }
 
+    /// The same for runs with [`Extras`](crate::extras::Extras). Workers of 0.1.0 do not read it (P28).
+    pub fn pool2_jobs(&self, shard: Shard, pool: &PoolName) -> Queue {
+        let kind = QueueKind::Quorum { delivery_limit: Some(JOB_DELIVERY_LIMIT) };
+        self.queue("jobs", format!("{shard}.pool2.{pool}"), kind)
+    }
+
     /// Jobs that need the host of this worker.
     pub fn worker_jobs(&self, shard: Shard, worker: &WorkerId) -> Queue {
         let kind = QueueKind::Quorum { delivery_limit: Some(JOB_DELIVERY_LIMIT) };
@@ -128,7 +134,7 @@ impl Topology {
         let mut queues = vec![self.dead_letters(), self.control(worker)];
         for shard in (0..Shard::COUNT).map(Shard) {
             queues.extend([self.events(shard), self.heartbeats(shard), self.output(shard)]);
-            queues.extend([self.pool_jobs(shard, pool), self.worker_jobs(shard, worker)]);
+            queues.extend([self.pool_jobs(shard, pool), self.pool2_jobs(shard, pool), self.worker_jobs(shard, worker)]);
         }
         queues
     }
@@ -166,7 +172,7 @@ mod tests {
         let worker = "jobs".parse().unwrap();
         let queues = topology.of_worker(&worker, &PoolName::default());
         let purposes: Vec<&str> = queues.iter().map(|queue| topology.purpose(&queue.name)).collect();
-        assert_eq!(purposes, ["dead", "control", "events", "heartbeats", "output", "jobs", "jobs"]);
+        assert_eq!(purposes, ["dead", "control", "events", "heartbeats", "output", "jobs", "jobs", "jobs"]);
         assert_eq!(topology.purpose("another.fleet.jobs.0"), "other");
     }
 }

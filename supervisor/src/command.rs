@@ -2,6 +2,7 @@
 
 use std::os::fd::{AsFd, OwnedFd};
 
+use longshore_supervisor::mask::Masker;
 use longshore_supervisor::wire::{
     CannotStart, Ended, EndedBy, Exit, Fault, Lease, Offsets, Progress, StartCommand, State, Status, Stop, Stream,
     Usage,
@@ -11,8 +12,10 @@ use rustix::pipe::{PipeFlags, pipe_with};
 use rustix::process::Uid;
 
 use crate::clock;
+use crate::directory::Owner;
 use crate::oom::OomCounter;
 use crate::prepare;
+use crate::provide::Provided;
 use crate::ring::Ring;
 use crate::sys;
 
@@ -26,6 +29,8 @@ pub(crate) struct Source {
     /// `None` once the stream has ended.
     pub(crate) pipe: Option<OwnedFd>,
     pub(crate) ring: Ring,
+    /// Set if the command has secrets. They never get into the ring, so offsets count masked bytes.
+    masker: Option<Masker>,
 }
 
 impl Source {
@@ -33,6 +38,20 @@ impl Source {
     /// and the exit must not wait for a worker that waits for the exit.
     pub(crate) fn room(&self, processes_gone: bool) -> usize {
         if processes_gone { usize::MAX } else { self.ring.room() }
+    }
+
+    fn push(&mut self, bytes: &[u8]) {
+        match self.masker.as_mut().map(|masker| masker.push(bytes)) {
+            Some(masked) if masked.is_empty() => {}
+            masked => self.ring.push(masked.as_deref().unwrap_or(bytes), clock::wall_ms()),
+        }
+    }
+
+    fn end(&mut self) {
+        self.pipe = None;
+        if let Some(rest) = self.masker.take().map(|mut masker| masker.finish()).filter(|rest| !rest.is_empty()) {
+            self.ring.push(&rest, clock::wall_ms());
+        }
     }
 }
 
@@ -61,6 +80,8 @@ pub(crate) struct Command {
     processes_gone: bool,
     usage: Usage,
     oom_before: Option<u64>,
+    /// Until its processes are gone.
+    provided: Option<Provided>,
     /// Set when both streams have ended and nothing runs any more.
     pub(crate) exit: Option<Exit>,
     /// Whether the worker was told on this connection.
@@ -72,6 +93,7 @@ pub(crate) const STREAMS: [Stream; 2] = [Stream::Stdout, Stream::Stderr];
 impl Command {
     pub(crate) fn start(start: &StartCommand, oom: &OomCounter) -> Result<Self, CannotStart> {
         let plan = prepare::prepare(start)?;
+        let provided = Some(Provided::new(start, Owner { uid: plan.uid, gid: plan.gid })?);
         let io = |error: std::io::Error| CannotStart {
             id: start.id.clone(),
             exit: None,
@@ -86,7 +108,9 @@ impl Command {
         // Taken before the start, so that the reported time is never too short.
         let now = clock::boot_ms();
         let pid = sys::spawn(&plan, stdio).map_err(|error| prepare::explain(start, &error))?;
-        let source = |pipe| Source { pipe: Some(pipe), ring: Ring::default() };
+        let secrets = start.secrets.iter().map(|secret| secret.value.as_str());
+        let masker = (!start.secrets.is_empty()).then(|| Masker::new(secrets));
+        let source = |pipe| Source { pipe: Some(pipe), ring: Ring::default(), masker: masker.clone() };
         Ok(Self {
             id: start.id.clone(),
             pid,
@@ -103,6 +127,7 @@ impl Command {
             processes_gone: false,
             usage: Usage::default(),
             oom_before,
+            provided,
             exit: None,
             exit_sent: false,
         })
@@ -137,13 +162,13 @@ impl Command {
             return;
         }
         match rustix::io::read(pipe, &mut scratch[..room]) {
-            Ok(0) => source.pipe = None,
-            Ok(read) => source.ring.push(&scratch[..read], clock::wall_ms()),
+            Ok(0) => source.end(),
+            Ok(read) => source.push(&scratch[..read]),
             // No writer is left: the pipe is still open because its other end lies in a socket's queue, perhaps for
             // ever.
-            Err(Errno::AGAIN) if self.processes_gone => source.pipe = None,
+            Err(Errno::AGAIN) if self.processes_gone => source.end(),
             Err(Errno::AGAIN | Errno::INTR) => {}
-            Err(_) => source.pipe = None,
+            Err(_) => source.end(),
         }
     }
 
@@ -235,6 +260,7 @@ impl Command {
         }
         if !self.processes_gone {
             self.processes_gone = !sys::signal_all(libc::SIGKILL);
+            self.provided.take_if(|_| self.processes_gone);
         }
         let Some(status) = self.main_status else { return };
         if self.exit.is_none() && self.processes_gone && self.sources.iter().all(|source| source.pipe.is_none()) {

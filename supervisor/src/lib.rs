@@ -2,6 +2,8 @@
 //!
 //! - [`wire`]: the messages between them;
 //! - [`injection`]: which files may be injected into a container;
+//! - [`extraction`]: which files a step hands out, and their tar;
+//! - [`mask`]: how secrets are hidden in output;
 //! - [`attributes`]: how both read extended attributes.
 //!
 //! The supervisor itself is this crate's binary (`src/main.rs`): process 1 of a container, a static program that starts
@@ -10,5 +12,7 @@
 #![forbid(unsafe_code)]
 
 pub mod attributes;
+pub mod extraction;
 pub mod injection;
+pub mod mask;
 pub mod wire;

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use longshore_supervisor::wire::{Decoder, FromSupervisor, ToSupervisor, WireError, encode};
 use rustix::io::Errno;
@@ -64,6 +64,11 @@ pub(crate) struct Link {
 impl Link {
     pub(crate) fn new(path: PathBuf) -> Self {
         Self { path, connection: None, retry_at_ms: 0, pause_ms: RETRY_MS_MIN, scratch: vec![0; READ_BYTES] }
+    }
+
+    /// The worker's socket.
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
     }
 
     /// When to connect again; `None` while connected.

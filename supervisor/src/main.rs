@@ -1,19 +1,23 @@
 //! The supervisor: process 1 of a container. `docs/decisions/supervisor.md` says why it is as it is.
 //!
 //! Read [`supervisor`], the loop, first. It talks to the worker through a [`link`], starts a [`command`] that was
-//! [`prepare`]d, keeps its output in a [`ring`], [`unpack`]s tars, and [`clean`]s the container for the next command.
+//! [`prepare`]d and [`provide`]d for, keeps its output in a [`ring`], [`unpack`]s tars, [`extract`]s files, and
+//! [`clean`]s the container for the next command. A second process of this program may [`probe`] a service.
 //! There is one thread, for ever: when a step has filled the process table, nothing here needs a new entry to end it.
 
 mod clean;
 mod clock;
 mod command;
 mod directory;
+mod extract;
 mod files;
 mod incoming;
 mod link;
 mod mounts;
 mod oom;
 mod prepare;
+mod probe;
+mod provide;
 mod requests;
 mod ring;
 mod supervisor;
@@ -34,6 +38,9 @@ const EXIT_SYSTEM: u8 = 71;
 const EXIT_ORPHANED: u8 = 75;
 
 fn main() -> ExitCode {
+    if std::env::args_os().nth(1).is_some_and(|first| first == "probe") {
+        return run_probe(&std::env::args().skip(2).collect::<Vec<_>>());
+    }
     let mut arguments = std::env::args_os().skip(1);
     let (socket, orphan, more) = (arguments.next(), arguments.next(), arguments.next());
     // P17: it also counts if the worker dies before it ever connects.
@@ -58,6 +65,21 @@ fn main() -> ExitCode {
         Err(error) => {
             eprintln!("longshore-supervisor: {error}");
             ExitCode::from(EXIT_SYSTEM)
+        }
+    }
+}
+
+/// `probe HOST PORT [PATH]`
+fn run_probe(arguments: &[String]) -> ExitCode {
+    let (Some(host), Some(Ok(port))) = (arguments.first(), arguments.get(1).map(|port| port.parse())) else {
+        eprintln!("usage: longshore-supervisor probe HOST PORT [PATH]");
+        return ExitCode::from(EXIT_USAGE);
+    };
+    match probe::probe(host, port, arguments.get(2).map(String::as_str)) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("{error}");
+            ExitCode::FAILURE
         }
     }
 }

@@ -25,7 +25,9 @@ pub(crate) fn prepare(start: &StartCommand) -> Result<ExecPlan, CannotStart> {
     let owner = Owner { uid: identity.uid, gid: identity.gid };
     make_workdir(workdir, owner).map_err(|reason| refused(None, format!("working directory {workdir:?}: {reason}")))?;
 
-    let env = environment(&start.env, &identity.home);
+    let secrets = start.secrets.iter().filter(|secret| secret.file.is_none());
+    let secrets = secrets.map(|secret| (secret.name.clone(), secret.value.clone()));
+    let env = environment(&start.env.iter().cloned().chain(secrets).collect::<Vec<_>>(), &identity.home);
     let path = env.iter().find_map(|(name, value)| (name == "PATH").then_some(value.as_str())).unwrap_or_default();
     let searched = !program.contains('/');
     let programs = if searched { candidates(program, path) } else { vec![program.clone()] };

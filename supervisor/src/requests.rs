@@ -1,13 +1,16 @@
-//! What the worker asks of the supervisor: to start, extend and stop commands, to unpack tars, and to clean up.
+//! What the worker asks of the supervisor: to start, extend and stop commands, to unpack and pack tars, and to clean up.
+
+use std::time::Duration;
 
 use longshore_supervisor::wire::{
-    CannotStart, Clean, Cleaned, Contents, Fault, FileTime, FromSupervisor, Inject, InjectFailed, StartCommand,
+    CannotStart, Clean, Cleaned, Contents, EXTRACT_SOCKET, Fault, FileTime, FromSupervisor, Inject, InjectFailed, StartCommand,
     Started, ToSupervisor, VERSION,
 };
 
 use crate::clock;
 use crate::command::Command;
 use crate::directory::Owner;
+use crate::extract;
 use crate::incoming::Incoming;
 use crate::link::Lost;
 use crate::supervisor::{End, Supervisor};
@@ -92,6 +95,13 @@ impl Supervisor {
             }
             // The rest of a tar that has failed.
             ToSupervisor::InjectData(_) | ToSupervisor::InjectEnd => {}
+            // It would keep the loop from ending the command in time.
+            ToSupervisor::Extract(_) if self.is_busy() => {}
+            ToSupervisor::Extract(request) => {
+                let socket = self.link.path().with_file_name(EXTRACT_SOCKET);
+                // The worker sees an error as the early end of that connection.
+                let _ = extract::send(&socket, &request, Duration::from_millis(self.orphan_ms.max(1)));
+            }
             ToSupervisor::Clean(clean) => {
                 let mut contents = None;
                 let mut unfit = self.clean_up(&clean, &mut contents).err();
@@ -135,7 +145,8 @@ impl Supervisor {
             Err(mut cannot) => {
                 shorten(&mut cannot.reason);
                 self.link.send(&FromSupervisor::CannotStart(cannot.clone()));
-                (self.command, self.refused) = (None, Some(cannot));
+                // The worker asks again for a busy cache, also after a restart.
+                (self.command, self.refused) = (None, (cannot.fault != Fault::Busy).then_some(cannot));
             }
         }
     }

@@ -60,7 +60,8 @@ impl Ring {
         RING_BYTES_MAX.saturating_sub(self.bytes.len())
     }
 
-    /// Appends what was read. Only the rest of a command that has ended may exceed [`Self::room`].
+    /// Appends what was read. Only masked output, and the rest of a command that has ended, may exceed
+    /// [`Self::room`].
     pub(crate) fn push(&mut self, bytes: &[u8], at_ms: u64) {
         let offset = self.have();
         let known = self.marks.back().is_some_and(|mark| mark.at_ms == at_ms);

@@ -20,7 +20,7 @@ pub(super) const EDGES_MAX: usize = 200_000;
 
 /// Most text in scripts, arguments and environments, after expansion. It is submitted, journalled and kept in memory as
 /// a whole.
-pub(super) const TEXT_BYTES_MAX: usize = 32 * 1024 * 1024;
+pub const TEXT_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// Names of steps and pipelines are shown in log lines, and in tables beside other columns.
 const NAME_CHARS_MAX: usize = 100;
@@ -38,7 +38,7 @@ const INSTANCE_CHARS_MAX: usize = 255;
 const ARG_BYTES_MAX: usize = 128 * 1024 - 1;
 
 /// Linux takes a quarter of the stack limit (8 MiB) for all arguments and the environment together, including pointers.
-const ARGS_BYTES_MAX: usize = 1024 * 1024;
+pub(super) const ARGS_BYTES_MAX: usize = 1024 * 1024;
 
 /// A week. What runs longer is a service.
 const TIMEOUT_MS_MAX: u64 = 7 * 24 * 3600 * 1000;
@@ -83,7 +83,7 @@ const SNAPSHOTS: &str = "longshore/";
 /// Linux's own limit for a path. Also used for images and users.
 const PATH_BYTES_MAX: usize = 4096;
 
-type Check = Result<(), String>;
+pub(super) type Check = Result<(), String>;
 
 /// Characters that have a meaning where names are typed or shown: `/` and `\` separate parts of an address, `[` and `]`
 /// enclose matrix values, `*` and `?` are patterns, `~` numbers rebuilds (`build~1`), `|` ends the name in a log, and
@@ -148,8 +148,12 @@ pub(super) fn env_value(name: &str, value: &str) -> Check {
     arg(&format!("`{name}`"), value, name.len() + 1)
 }
 
+pub(super) fn env<'a>(env: impl IntoIterator<Item = (&'a String, &'a String)>) -> Check {
+    env.into_iter().try_for_each(|(name, value)| env_name(name).and_then(|()| env_value(name, value)))
+}
+
 /// `before` counts bytes of the same entry.
-fn arg(what: &str, text: &str, before: usize) -> Check {
+pub(super) fn arg(what: &str, text: &str, before: usize) -> Check {
     if text.contains('\0') {
         return Err(format!("{what} contains a NUL character, which arguments and variables cannot have"));
     }
@@ -240,7 +244,7 @@ pub(super) fn user(user: &str) -> Check {
     Ok(())
 }
 
-fn plain(what: &str, text: &str) -> Check {
+pub(super) fn plain(what: &str, text: &str) -> Check {
     match text {
         "" => Err(format!("{what} is empty")),
         long if long.len() > PATH_BYTES_MAX => Err(format!("{what} has more than {PATH_BYTES_MAX} bytes")),
@@ -292,13 +296,17 @@ pub(super) fn priority(priority: i32) -> Check {
     Ok(())
 }
 
-pub(super) fn concurrency(concurrency: &Concurrency) -> Check {
-    let group = &concurrency.group;
+pub(super) fn group(group: &str) -> Check {
     if group.is_empty() || group.chars().count() > GROUP_CHARS_MAX || group.contains(char::is_control) {
         return Err(format!(
             "the name of a concurrency group must have 1 to {GROUP_CHARS_MAX} characters and no line breaks"
         ));
     }
+    Ok(())
+}
+
+pub(super) fn concurrency(concurrency: &Concurrency) -> Check {
+    group(&concurrency.group)?;
     if concurrency.max == 0 || concurrency.max as usize > STEPS_MAX {
         return Err(format!("`max` of `concurrency` must be 1 to {STEPS_MAX}"));
     }

@@ -9,47 +9,67 @@
 //! Beside them:
 //!
 //! * [`model`] a resolved pipeline, and [`retry`] its rule for retries;
-//! * [`limits`] the limits of every value, [`units`] durations and sizes;
+//! * [`submission`] what templates know beyond the file, [`expression`] their syntax, [`matrix`] a step's instances;
+//! * [`deferred`] what depends on other steps, and [`scope`] how the core evaluates it;
+//! * [`limits`] and [`extra_limits`] the limits of every value, [`units`] durations and sizes;
 //! * [`normalize`] one spelling for each name, [`select`] the steps that a typed name selects;
 //! * [`diagnostic`] errors with their place in the file and a hint; [`show`] what `longshore plan` prints.
 
 #![deny(clippy::disallowed_methods)] // pure: see clippy.toml
 
+mod deferred;
 mod diagnostic;
+mod expression;
+mod extra_limits;
 mod file;
 mod limits;
+mod matrix;
 mod model;
 mod normalize;
 mod resolve;
 mod retry;
+mod scope;
 mod select;
 mod show;
+mod submission;
 mod units;
 mod validate;
 
+pub use deferred::{Axis, ComputedMatrix, Deferred, Part, Template};
 pub use diagnostic::{Diagnostic, PipelineErrors};
 pub use file::json_schema;
-pub use limits::{FILE_BYTES_MAX, STEPS_MAX};
-pub use model::{Blob, CacheRule, Concurrency, Parent, Pipeline, PlannedStep, SnapshotRule, SourceDir};
+pub use limits::{FILE_BYTES_MAX, STEPS_MAX, TEXT_BYTES_MAX};
+pub use matrix::instance_dir;
+pub use model::{Blob, CacheRule, Concurrency, Parent, Pipeline, PlannedInput, PlannedStep, RunGroup, SnapshotRule, SourceDir, When};
 pub use normalize::{find_name, normalized};
 pub use retry::{Retry, RetryOn};
+pub use scope::{Instance, Scope, StepResult};
 pub use select::select_names;
-pub use show::{to_dot, to_text};
+pub use show::{to_dot, to_text, warnings};
+pub use submission::{Checkout, Git, Submission};
 pub use units::{duration_ms, duration_text, size_bytes};
 pub use validate::validate;
 
 use diagnostic::Diagnostics;
 
-/// Reads a pipeline file, YAML or JSON, and resolves it: the result has no defaults, matrices or templates left, and
-/// its steps are in a topological order. Reads nothing but `text`; `file_name` is for messages.
+/// [`parse_for`] without parameters and without a directory.
 ///
 /// # Errors
 /// Everything that is wrong with the file, each error with its place.
 pub fn parse(file_name: &str, text: &str) -> Result<Pipeline, PipelineErrors> {
+    parse_for(&Submission::default(), file_name, text)
+}
+
+/// Reads a pipeline file, YAML or JSON, and resolves it: defaults are merged, matrices expanded, templates rendered,
+/// and the steps are in a topological order. `file_name` is for messages.
+///
+/// # Errors
+/// Everything that is wrong with the file, each error with its place.
+pub fn parse_for(submission: &Submission, file_name: &str, text: &str) -> Result<Pipeline, PipelineErrors> {
     // The byte-order mark that Windows writes does not count for lines and columns.
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let mut diagnostics = Diagnostics::default();
-    let pipeline = read(text, &mut diagnostics);
+    let pipeline = read(submission, text, &mut diagnostics);
     match pipeline {
         Some(pipeline) if diagnostics.is_empty() => Ok(pipeline),
         _ => Err(diagnostics.into_errors(file_name, text)),
@@ -57,9 +77,9 @@ pub fn parse(file_name: &str, text: &str) -> Result<Pipeline, PipelineErrors> {
 }
 
 /// `None` only after an error was added.
-fn read(text: &str, diagnostics: &mut Diagnostics) -> Option<Pipeline> {
+fn read(submission: &Submission, text: &str, diagnostics: &mut Diagnostics) -> Option<Pipeline> {
     let (raw, root) = file::read(text, diagnostics)?;
-    let pipeline = resolve::resolve(&raw, &root, text, diagnostics)?;
+    let pipeline = resolve::resolve(submission, &raw, &root, text, diagnostics)?;
     if diagnostics.is_empty()
         && let Err(message) = validate(&pipeline)
     {

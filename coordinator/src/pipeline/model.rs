@@ -1,13 +1,15 @@
 //! A resolved pipeline: what is submitted, journalled and executed.
 
+use longshore_protocol::extras::{Build, Extras};
 use longshore_protocol::job::StepSpec;
 use longshore_protocol::{BlobHash, StepName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::deferred::Deferred;
 use super::retry::Retry;
 
-/// A resolved pipeline, without defaults, matrices or templates. Its JSON is submitted over HTTP and journalled.
+/// A resolved pipeline: only what depends on steps is left to [evaluate](Deferred). Its JSON is submitted over HTTP and journalled.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Pipeline {
     /// For people. Runs are identified by their ids.
@@ -18,6 +20,9 @@ pub struct Pipeline {
     /// Whether cached steps run whatever results exist. Their new results replace those.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_cache: bool,
+    /// Runs of one group run one after the other.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub concurrency: Option<RunGroup>,
     /// INVARIANT: in a topological order: a step comes after those it waits for. [`validate`](super::validate) checks
     /// it.
     pub steps: Vec<PlannedStep>,
@@ -30,7 +35,7 @@ pub struct PlannedStep {
     pub name: StepName,
     /// What its container starts from.
     pub parent: Parent,
-    /// Steps that must pass before it starts. No step comes twice, and the parent is not included.
+    /// Steps that it waits for, also for their outputs or values. No step comes twice, and the parent is not included.
     #[serde(default)]
     pub needs: Vec<StepName>,
     /// What runs. Its `sources` are always empty here: the coordinator fills those of the job from
@@ -64,6 +69,56 @@ pub struct PlannedStep {
     /// Limits how many steps of a group run at the same time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub concurrency: Option<Concurrency>,
+    /// After which ends of the steps that it waits for it runs.
+    #[serde(default, skip_serializing_if = "When::is_passed")]
+    pub when: When,
+    /// Outputs of other steps that it gets. It waits for each of them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub inputs: Vec<PlannedInput>,
+    /// What depends on the values and outcomes of other steps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deferred: Option<Box<Deferred>>,
+}
+
+/// When a step runs. `Failed` and `Always` make it a *clean-up step*, which a first cancel does not end.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum When {
+    /// If all that it waits for passed.
+    #[default]
+    Passed,
+    /// If one of them failed.
+    Failed,
+    /// However they ended.
+    Always,
+}
+
+impl When {
+    /// Whether it is not a clean-up step.
+    pub fn is_passed(&self) -> bool {
+        *self == Self::Passed
+    }
+}
+
+/// Outputs of one step that another one gets.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PlannedInput {
+    /// The step that hands them out.
+    pub from: StepName,
+    /// The file or directory among them, without a leading `/`; empty for all.
+    pub path: String,
+    /// The directory that receives them: absolute, without `..`.
+    pub target: String,
+}
+
+/// A concurrency group of whole runs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RunGroup {
+    /// The group's name. Each tenant has its own groups.
+    pub group: String,
+    /// Whether this run cancels the older ones. It waits for their end in either case.
+    #[serde(default)]
+    pub cancel: bool,
 }
 
 /// How a step is cached, beside its [key](PlannedStep::cache_key). The default is `cache: true`.
@@ -140,7 +195,35 @@ pub enum SnapshotRule {
     Always,
 }
 
+impl Pipeline {
+    /// Whether it has something that 0.1.0 does not know. No worker or coordinator of that version may get it (P28).
+    pub fn is_extended(&self) -> bool {
+        self.concurrency.is_some() || self.steps.iter().any(|step| step.is_evaluated() || !step.spec.extras.is_empty())
+    }
+
+    /// The images that its steps and their services build.
+    pub fn builds(&self) -> impl Iterator<Item = &Build> {
+        self.steps.iter().flat_map(|step| {
+            let Extras { build, services, .. } = &step.spec.extras;
+            build.iter().chain(services.iter().flat_map(|service| &service.build)).map(|build| &**build)
+        })
+    }
+
+    /// The same, to fill in their blobs.
+    pub fn builds_mut(&mut self) -> impl Iterator<Item = &mut Build> {
+        self.steps.iter_mut().flat_map(|step| {
+            let Extras { build, services, .. } = &mut step.spec.extras;
+            build.iter_mut().chain(services.iter_mut().flat_map(|service| &mut service.build)).map(|build| &mut **build)
+        })
+    }
+}
+
 impl PlannedStep {
+    /// Whether the core must look at other steps' results before it runs this one.
+    pub fn is_evaluated(&self) -> bool {
+        !self.when.is_passed() || !self.inputs.is_empty() || self.deferred.is_some()
+    }
+
     /// Whether it takes the result of an equal step.
     pub fn is_cached(&self) -> bool {
         self.cache_key.is_some() || self.cache.is_some()

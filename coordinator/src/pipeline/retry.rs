@@ -76,7 +76,9 @@ impl Retry {
 
     /// Whether this outcome is retried, regardless of how many retries are left.
     pub fn covers(&self, outcome: &Outcome) -> bool {
-        outcome.is_users_failure() && (self.on.is_empty() || self.on.iter().any(|on| on.covers(outcome)))
+        // Another attempt would not repair the pipeline.
+        let of_command = outcome.is_users_failure() && !matches!(outcome, Outcome::Error { .. });
+        of_command && (self.on.is_empty() || self.on.iter().any(|on| on.covers(outcome)))
     }
 }
 

@@ -3,10 +3,11 @@
 use std::collections::{HashMap, HashSet};
 use std::fmt::Write as _;
 
-use longshore_protocol::job::Network;
+use longshore_protocol::job::{Command, Network};
 use unicode_width::UnicodeWidthStr;
 
-use super::model::{Parent, Pipeline, PlannedStep, SnapshotRule};
+use super::expression::references;
+use super::model::{Parent, Pipeline, PlannedStep, SnapshotRule, When};
 use super::units::duration_text;
 
 /// Names in one cell. More would push the next column off the screen.
@@ -152,13 +153,55 @@ fn with(step: &PlannedStep) -> String {
     for source in &step.sources {
         words.push(format!("{} → {}", source.path, source.target));
     }
-    if step.keep_going {
+    words.extend(extras(step));
+    if step.keep_going && step.when.is_passed() {
         words.push("keep going".to_owned());
     }
     if spec.exclusive {
         words.push("exclusive".to_owned());
     }
     words.join(", ")
+}
+
+fn extras(step: &PlannedStep) -> Vec<String> {
+    let (extras, mut words) = (&step.spec.extras, Vec::new());
+    let deferred = step.deferred.as_deref();
+    words.extend(match step.when {
+        When::Failed => Some("when failed".to_owned()),
+        When::Always => Some("when always".to_owned()),
+        When::Passed => deferred.and_then(|deferred| Some(format!("when {}", deferred.condition.as_ref()?))),
+    });
+    let mut list = |what: &str, mut names: Vec<&str>| {
+        names.dedup();
+        words.extend((!names.is_empty()).then(|| format!("{what} {}", names.join(" "))));
+    };
+    let matrix = deferred.and_then(|deferred| deferred.matrix.as_ref());
+    list("computed matrix", matrix.iter().flat_map(|matrix| matrix.axes.keys()).map(String::as_str).collect());
+    list("inputs", step.inputs.iter().filter_map(|input| input.from.as_str().split('[').next()).collect());
+    list("outputs", extras.outputs.iter().map(String::as_str).collect());
+    list("secrets", extras.secrets.iter().map(|secret| &*secret.name).collect());
+    list("services", extras.services.iter().map(|service| &*service.name).collect());
+    list("caches", extras.shape.caches.iter().map(|cache| &*cache.path).collect());
+    words.extend(extras.entrypoint.then(|| "entrypoint".to_owned()));
+    words
+}
+
+/// What is allowed but risky: a step's value that becomes part of a script. Once for each step of the file.
+pub fn warnings(pipeline: &Pipeline) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for step in pipeline.steps.iter().filter(|step| matches!(step.spec.command, Command::Script { .. })) {
+        let Some(deferred) = &step.deferred else { continue };
+        // Outcomes are five known words.
+        let is_value = |code: &&str| references(code).is_ok_and(|all| all.is_empty() || all.iter().any(|it| !it.is_outcome));
+        if let Some(code) = deferred.command.iter().flat_map(|script| script.codes()).find(is_value) {
+            let name = step.name.as_str().split('[').next().unwrap_or_default();
+            warnings.push(format!(
+                "step `{name}`: the value of `{code}` becomes shell code in `run`; put it under `env`, and use the variable"
+            ));
+        }
+    }
+    warnings.dedup();
+    warnings
 }
 
 /// The graph for Graphviz. Solid edges pass files on, dashed ones only define the order.

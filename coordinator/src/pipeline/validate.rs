@@ -3,7 +3,12 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::limits::{self, EDGES_MAX, STEPS_MAX, TEXT_BYTES_MAX};
+use longshore_protocol::job::Command;
+
+use super::deferred::{self, Deferred};
+use super::extra_limits;
+use super::limits::{self, EDGES_MAX, MATRIX_NAMES_MAX, STEPS_MAX, TEXT_BYTES_MAX};
+use super::matrix::ADJUSTMENTS_MAX;
 use super::model::{Parent, Pipeline, PlannedStep};
 
 /// Checks a resolved pipeline without its file. The result of [`parse`](super::parse) always passes.
@@ -13,12 +18,13 @@ use super::model::{Parent, Pipeline, PlannedStep};
 pub fn validate(pipeline: &Pipeline) -> Result<(), String> {
     limits::name(&pipeline.name)?;
     pipeline.timeout_ms.map_or(Ok(()), limits::timeout_ms)?;
+    pipeline.concurrency.as_ref().map_or(Ok(()), |concurrency| limits::group(&concurrency.group))?;
     let count = pipeline.steps.len();
     if count == 0 || count > STEPS_MAX {
         return Err(format!("the pipeline has {count} steps, but must have 1 to {STEPS_MAX}"));
     }
     let mut names = HashSet::new();
-    let mut cache_keys = HashMap::new();
+    let (mut cache_keys, mut computed) = (HashMap::new(), HashSet::new());
     let (mut edges, mut text_bytes) = (0, 0);
     for step in &pipeline.steps {
         let in_step = |message| format!("step `{}`: {message}", step.name);
@@ -30,6 +36,10 @@ pub fn validate(pipeline: &Pipeline) -> Result<(), String> {
             edges += 1;
         }
         self::step(step).map_err(in_step)?;
+        if matches!(&step.parent, Parent::Step(parent) if computed.contains(parent)) {
+            return Err(in_step("its parent has a computed matrix".to_owned()));
+        }
+        computed.extend(step.deferred.as_ref().filter(|deferred| deferred.matrix.is_some()).map(|_| &step.name));
         if !names.insert(&step.name) {
             return Err(in_step("another step has the same name".to_owned()));
         }
@@ -53,7 +63,10 @@ fn step(step: &PlannedStep) -> Result<(), String> {
     let spec = &step.spec;
     limits::instance_name(step.name.as_str())?;
     match &step.parent {
+        Parent::Image(_) if spec.extras.build.is_some() => {}
+        Parent::Image(_) if step.deferred.as_ref().is_some_and(|deferred| deferred.image.is_some()) => {}
         Parent::Image(reference) => limits::image(reference)?,
+        Parent::Step(_) if spec.extras.build.is_some() => return Err("it has both a parent and a build".to_owned()),
         Parent::Step(parent) if step.needs.contains(parent) => {
             return Err("its parent is also in `needs`".to_owned());
         }
@@ -62,10 +75,12 @@ fn step(step: &PlannedStep) -> Result<(), String> {
     if step.needs.iter().collect::<HashSet<_>>().len() != step.needs.len() {
         return Err("`needs` has a step twice".to_owned());
     }
-    limits::command(&spec.command)?;
-    spec.env
-        .iter()
-        .try_for_each(|(name, value)| limits::env_name(name).and_then(|()| limits::env_value(name, value)))?;
+    if !spec.extras.entrypoint || spec.command != Command::Argv(Vec::new()) {
+        limits::command(&spec.command)?;
+    }
+    limits::env(&spec.env)?;
+    extra_limits::extras(&spec.extras)?;
+    evaluated(step)?;
     limits::total(spec)?;
     spec.workdir.as_deref().map_or(Ok(()), |path| limits::absolute("`workdir`", path))?;
     spec.user.as_deref().map_or(Ok(()), limits::user)?;
@@ -90,4 +105,34 @@ fn step(step: &PlannedStep) -> Result<(), String> {
         cache.files.iter().try_for_each(|pattern| limits::cache_pattern(pattern))?;
     }
     step.cache_key.as_deref().map_or(Ok(()), limits::cache_key)
+}
+
+/// The core reads the results of other steps for this, so the step must wait for them.
+fn evaluated(step: &PlannedStep) -> Result<(), String> {
+    if !step.is_evaluated() {
+        return Ok(());
+    }
+    let waits_for: HashSet<_> = step.waits_for().collect();
+    let named = step.deferred.iter().flat_map(|deferred| deferred.steps.values().flatten().chain(&deferred.may_fail));
+    if let Some(other) = step.inputs.iter().map(|input| &input.from).chain(named).find(|it| !waits_for.contains(it)) {
+        return Err(format!("it uses the results of `{other}`, but does not wait for it"));
+    }
+    step.inputs.iter().try_for_each(extra_limits::input)?;
+    step.deferred.as_deref().map_or(Ok(()), |deferred| self::deferred(step, deferred))
+}
+
+fn deferred(step: &PlannedStep, deferred: &Deferred) -> Result<(), String> {
+    deferred.codes().try_for_each(deferred::check_code)?;
+    deferred.env.keys().try_for_each(|name| limits::env_name(name))?;
+    let names_image = matches!(step.parent, Parent::Image(_)) && step.spec.extras.build.is_none();
+    if deferred.image.is_some() && !(names_image && deferred.matrix.is_some()) {
+        return Err("only the name of an image in a computed matrix can be deferred".to_owned());
+    }
+    let Some(matrix) = &deferred.matrix else { return Ok(()) };
+    let adjustments = || matrix.include.iter().chain(&matrix.exclude);
+    let mut sizes = adjustments().map(indexmap::IndexMap::len).chain([matrix.axes.len(), matrix.inherited.len()]);
+    if sizes.any(|names| names > MATRIX_NAMES_MAX) || adjustments().count() > 2 * ADJUSTMENTS_MAX {
+        return Err("its matrix has too many names or entries".to_owned());
+    }
+    Ok(())
 }

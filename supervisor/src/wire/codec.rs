@@ -70,6 +70,7 @@ mod kind {
     pub(super) const CLEAN: u8 = 8;
     pub(super) const END: u8 = 9;
     pub(super) const EXTEND: u8 = 10;
+    pub(super) const EXTRACT: u8 = 11;
 
     pub(super) const SUPERVISOR_HELLO: u8 = 65;
     pub(super) const STARTED: u8 = 66;
@@ -238,6 +239,7 @@ impl Message for ToSupervisor {
                 Ok(kind::INJECT_DATA)
             }
             Self::InjectEnd => Ok(kind::INJECT_END),
+            Self::Extract(extract) => json(kind::EXTRACT, extract, out),
             Self::Clean(clean) => json(kind::CLEAN, clean, out),
             Self::End => Ok(kind::END),
         }
@@ -253,6 +255,7 @@ impl Message for ToSupervisor {
             kind::INJECT => Self::Inject(from_json(kind, payload)?),
             kind::INJECT_DATA => Self::InjectData(payload.to_vec()),
             kind::INJECT_END => Self::InjectEnd,
+            kind::EXTRACT => Self::Extract(from_json(kind, payload)?),
             kind::CLEAN => Self::Clean(from_json(kind, payload)?),
             kind::END => Self::End,
             _ => return Ok(None),

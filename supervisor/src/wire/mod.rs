@@ -20,6 +20,7 @@
 //!    |-- Extend* -------------------->|   P18: the command's lease ends later
 //!    |-- Stop ----------------------->|
 //!    |<- Exited ----------------------|   after the last byte of both streams
+//!    |-- Extract -------------------->|   the tar comes through a connection of its own
 //!    |-- Clean ---------------------->|   before the next Start
 //!    |<- Cleaned ---------------------|
 //!    |-- End ------------------------>|   the supervisor exits, and with it the container
@@ -27,6 +28,7 @@
 
 mod codec;
 mod contents;
+mod provided;
 mod undo;
 
 use serde::{Deserialize, Serialize};
@@ -35,7 +37,10 @@ pub use codec::{
     Decoded, Decoder, FRAME_BYTES_MAX, Message, OUTPUT_BYTES_MAX, WireError, encode, encode_inject_data, encode_output,
 };
 pub use contents::{Contents, SparseFile};
+pub use provided::{CacheMount, PRIVATE_DIR, Secret, VALUES_PATH};
 pub use undo::{FileTime, Undo};
+
+use crate::extraction::Extract;
 
 /// Both hellos carry this. A supervisor closes the connection of a worker that has another version; a worker gives up a
 /// container whose supervisor has another version.
@@ -43,6 +48,9 @@ pub const VERSION: u32 = 2;
 
 /// P17: how long a supervisor lives without a worker, if neither its arguments nor a hello say otherwise.
 pub const ORPHAN_MS_DEFAULT: u64 = 600_000;
+
+/// The socket beside the usual one at which the worker takes the answer to [`ToSupervisor::Extract`].
+pub const EXTRACT_SOCKET: &str = "out";
 
 /// From the worker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,6 +73,9 @@ pub enum ToSupervisor {
     InjectData(Vec<u8>),
     /// The tar has ended. If the worker could not read all of it, the tar lacks its end mark, and fails.
     InjectEnd,
+    /// Packs files while no command runs. The supervisor connects to [`EXTRACT_SOCKET`], and sends the tar in chunks
+    /// (`length u32 LE | bytes`), an empty chunk, and an [`Extracted`](crate::extraction::Extracted) as JSON.
+    Extract(Extract),
     /// Removes all that a command left behind, except its files. The answer is `Cleaned`.
     Clean(Clean),
     /// Kills everything and exits at once. The answer is the end of the connection. It is also accepted before a hello:
@@ -103,7 +114,7 @@ pub struct WorkerHello {
 }
 
 /// [`ToSupervisor::Start`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StartCommand {
     /// The attempt's fence. At most 255 bytes.
     pub id: String,
@@ -128,6 +139,15 @@ pub struct StartCommand {
     /// nobody could tell what the image put there.
     #[serde(default)]
     pub volumes: Vec<String>,
+    /// They are masked in its output.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub secrets: Vec<Secret>,
+    /// Whether it gets an empty file at [`VALUES_PATH`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub values: bool,
+    /// They are locked while it runs. If one is in use, the answer is [`Fault::Busy`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub caches: Vec<CacheMount>,
 }
 
 /// [`StartCommand::lease`], for commands of exclusive steps.
@@ -403,6 +423,8 @@ pub enum Fault {
     /// The container's: its disk or process table is full, or something else runs there.
     #[serde(rename = "io")]
     Container,
+    /// Nobody's: another command has one of its caches. The reason is that cache's path.
+    Busy,
 }
 
 /// [`FromSupervisor::Cleaned`].

@@ -13,6 +13,8 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Deserialize;
 use serde_json::json;
 
+use super::extra_keys::{RawCacheDir, RawImage, RawInput, RawMatrix, RawParameter, RawResources, RawRunGroup, RawSecret, RawService};
+use super::scalars::{DurationText, Either, Scalar, SizeText};
 use crate::pipeline::model::SnapshotRule;
 use crate::pipeline::normalize::normalized;
 
@@ -23,6 +25,12 @@ use crate::pipeline::normalize::normalized;
 pub(in crate::pipeline) struct RawPipeline {
     /// The pipeline's name: up to 100 characters in any language, except `/ \ [ ] * ? ~ | $`.
     pub(in crate::pipeline) name: String,
+    /// Values that the submitter gives with `--set NAME=VALUE`. Templates know them as `parameters.NAME`.
+    #[serde(default)]
+    pub(in crate::pipeline) parameters: IndexMap<String, RawParameter>,
+    /// The name of a group: only one of your runs in it runs at a time. Or a group, and whether this run cancels the
+    /// older ones.
+    pub(in crate::pipeline) concurrency: Option<Either<String, RawRunGroup>>,
     /// Environment variables of every step.
     #[serde(default)]
     pub(in crate::pipeline) env: RawEnv,
@@ -59,7 +67,7 @@ pub(in crate::pipeline) type RawEnv = IndexMap<String, Scalar>;
 #[serde(deny_unknown_fields)]
 pub(in crate::pipeline) struct RawDefaults {
     /// Image of steps that have neither `image` nor `from`.
-    pub(in crate::pipeline) image: Option<String>,
+    pub(in crate::pipeline) image: Option<RawImage>,
     /// Environment variables of every step. A step's own `env` overrides them one by one.
     #[serde(default)]
     pub(in crate::pipeline) env: RawEnv,
@@ -88,6 +96,14 @@ pub(in crate::pipeline) struct RawDefaults {
     pub(in crate::pipeline) shell: Option<Vec<String>>,
     /// Whether steps run although another step failed.
     pub(in crate::pipeline) keep_going: Option<bool>,
+    /// Local directories for the steps that start from an image.
+    pub(in crate::pipeline) sources: Option<Vec<RawSource>>,
+    /// Directories that stay on the host between runs.
+    pub(in crate::pipeline) caches: Option<Vec<RawCacheDir>>,
+    /// Secrets of every step.
+    pub(in crate::pipeline) secrets: Option<Vec<Either<String, RawSecret>>>,
+    /// Containers beside every step. Each step gets its own.
+    pub(in crate::pipeline) services: Option<Vec<RawService>>,
 }
 
 /// One command in one container.
@@ -96,8 +112,8 @@ pub(in crate::pipeline) struct RawDefaults {
 pub(in crate::pipeline) struct RawStep {
     /// The step's name, unique in the file: up to 100 characters in any language, except `/ \ [ ] * ? ~ | $`.
     pub(in crate::pipeline) name: String,
-    /// Image that the step starts from. Not together with `from`.
-    pub(in crate::pipeline) image: Option<String>,
+    /// Image that the step starts from, or how to build it. Not together with `from`.
+    pub(in crate::pipeline) image: Option<RawImage>,
     /// Step whose files this one continues with, once it has passed. Not together with `image`.
     pub(in crate::pipeline) from: Option<String>,
     /// Steps that must pass before this one starts. It does not get their files.
@@ -115,10 +131,26 @@ pub(in crate::pipeline) struct RawStep {
     /// User who runs the command: a name or an id, optionally with `:group`; the image's by default.
     pub(in crate::pipeline) user: Option<Scalar>,
     /// Local directories that are copied into the container before the command runs.
+    pub(in crate::pipeline) sources: Option<Vec<RawSource>>,
+    /// Outputs of other steps that are copied into the container, after the sources. The step waits for those steps.
     #[serde(default)]
-    pub(in crate::pipeline) sources: Vec<RawSource>,
-    /// Runs the step once for each combination of these values.
-    pub(in crate::pipeline) matrix: Option<IndexMap<String, Vec<Scalar>>>,
+    pub(in crate::pipeline) inputs: Vec<RawInput>,
+    /// Files and directories that the step hands out, also if it fails: paths or patterns, relative to `workdir`.
+    #[serde(default)]
+    pub(in crate::pipeline) outputs: Vec<String>,
+    /// `passed` (the default), `failed`, `always`, or an expression over outcomes, values and parameters.
+    pub(in crate::pipeline) when: Option<Scalar>,
+    /// Secrets that the command gets: the name of one, which is then a variable, or a name and a file.
+    pub(in crate::pipeline) secrets: Option<Vec<Either<String, RawSecret>>>,
+    /// Containers that run beside the step, which reaches them by their names.
+    pub(in crate::pipeline) services: Option<Vec<RawService>>,
+    /// Directories that stay on the host between runs, and are in no snapshot.
+    pub(in crate::pipeline) caches: Option<Vec<RawCacheDir>>,
+    /// Whether the image's own entrypoint runs, with `command` as its arguments; `false` by default.
+    pub(in crate::pipeline) entrypoint: Option<bool>,
+    /// Runs the step once for each combination of these values. Each name has a list, or a template that gives one.
+    /// `exclude` removes combinations, and `include` extends or adds some.
+    pub(in crate::pipeline) matrix: Option<RawMatrix>,
     /// How long the command may run; `1h` by default.
     pub(in crate::pipeline) timeout: Option<DurationText>,
     /// How long the step may wait for a worker once the steps it needs have passed; no limit by default.
@@ -262,72 +294,6 @@ impl JsonSchema for RawConcurrency {
         let mut schema = RawGroup::json_schema(generator);
         schema.insert("type".to_owned(), json!(["string", "object"]));
         schema
-    }
-}
-
-/// Limits of a container; the worker's own by default.
-#[derive(Debug, Default, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(in crate::pipeline) struct RawResources {
-    /// Processor time in cores: 0.5 is half a core.
-    pub(in crate::pipeline) cpus: Option<f64>,
-    /// Memory, including swap.
-    pub(in crate::pipeline) memory: Option<SizeText>,
-    /// Number of processes and threads.
-    #[schemars(range(min = 1))]
-    pub(in crate::pipeline) pids: Option<u32>,
-}
-
-/// A string. Numbers and booleans are taken as they are written: `3.10` stays `3.10`.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(transparent)]
-pub(in crate::pipeline) struct Scalar(pub(in crate::pipeline) String);
-
-impl JsonSchema for Scalar {
-    fn schema_name() -> Cow<'static, str> {
-        "Scalar".into()
-    }
-
-    fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        schemars::json_schema!({ "type": ["string", "number", "boolean"] })
-    }
-}
-
-/// A duration with units.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(transparent)]
-pub(in crate::pipeline) struct DurationText(pub(in crate::pipeline) String);
-
-impl JsonSchema for DurationText {
-    fn schema_name() -> Cow<'static, str> {
-        "Duration".into()
-    }
-
-    fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        schemars::json_schema!({
-            "type": "string",
-            "pattern": "^(?=[0-9])([0-9]+d)?([0-9]+h)?([0-9]+m)?([0-9]+s)?$",
-            "examples": ["90s", "10m", "1h30m"],
-        })
-    }
-}
-
-/// A size with a unit.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(transparent)]
-pub(in crate::pipeline) struct SizeText(pub(in crate::pipeline) String);
-
-impl JsonSchema for SizeText {
-    fn schema_name() -> Cow<'static, str> {
-        "Size".into()
-    }
-
-    fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        schemars::json_schema!({
-            "type": "string",
-            "pattern": "^[0-9]+(KiB|MiB|GiB)$",
-            "examples": ["512MiB", "2GiB"],
-        })
     }
 }
 

@@ -2,10 +2,12 @@
 //!
 //! 1. [`tree`] parses YAML or JSON into nodes that know their place in the file; [`not_yaml`] has hints if that fails;
 //! 2. [`shape`] checks the tree against the schema: [`unknown`] keys, missing keys, wrong kinds of values;
-//! 3. [`keys`] has a type for each mapping in the file. They define the schema, so it cannot differ from what is read.
+//! 3. [`keys`], [`extra_keys`] and [`scalars`] have a type for each value. They define the schema, so it cannot differ from what is read.
 
+pub(super) mod extra_keys;
 pub(super) mod keys;
 mod not_yaml;
+pub(super) mod scalars;
 mod shape;
 pub(super) mod tree;
 mod unknown;

@@ -68,6 +68,7 @@ fn list(items: &[Node], schema: &Json, what: &str, diagnostics: &mut Diagnostics
     let what = match what {
         "`steps`" => "a step".to_owned(),
         "`sources`" => "a source".to_owned(),
+        "`services`" => "a service".to_owned(),
         list => format!("an entry of {list}"),
     };
     let values: Vec<_> = items.iter().map(|item| node(item, &schema["items"], &what, diagnostics)).collect();
@@ -130,6 +131,7 @@ fn wrong_kind(node: &Node, schema: &Json, what: &str, diagnostics: &mut Diagnost
         ["integer", "object"] => "a whole number or a mapping",
         ["boolean", "object"] => "true, false or a mapping",
         ["string", "object"] => "a string or a mapping",
+        ["string", "array"] => "a list",
         _ => "a string, a number or a boolean",
     };
     let message = match node.kind() {
@@ -151,7 +153,7 @@ fn hint(node: &Node, wanted: &str, what: &str) -> Option<String> {
         ("a string", "a number") if matches!(what, "`timeout`" | "`queue_timeout`" | "`backoff`") => {
             format!("add a unit: \"{text}s\", \"{text}m\" or \"{text}h\"")
         }
-        ("a string", "a number") if matches!(what, "`memory`" | "`output_max`") => {
+        ("a string", "a number") if matches!(what, "`memory`" | "`output_max`" | "`shm`") => {
             format!("add a unit: \"{text}MiB\" or \"{text}GiB\"")
         }
         ("a string" | "a string or a mapping", "a number" | "a boolean") => format!("put it in quotes: \"{text}\""),
@@ -162,6 +164,9 @@ fn hint(node: &Node, wanted: &str, what: &str) -> Option<String> {
             } else {
                 format!("put a command line under `run`: `run: {text}`")
             }
+        }
+        ("true or false", "a string" | "a list") if what == "`entrypoint`" => {
+            "put the program and its arguments under `command`: `command: [make, test]`".to_owned()
         }
         ("a string", "a list") if what == "`run`" => unknown::RUN.to_owned(),
         ("a list", "a string") if text.contains([',', ':', '#', '"', '\'', '[', ']', '{', '}']) => {

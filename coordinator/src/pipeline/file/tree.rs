@@ -11,7 +11,7 @@ use super::not_yaml;
 use crate::pipeline::diagnostic::{Diagnostic, Diagnostics, Span};
 use crate::pipeline::limits::FILE_BYTES_MAX;
 
-/// The schema has five levels. More are an error, or an attack on the stack.
+/// The schema has seven levels. More are an error, or an attack on the stack.
 const DEPTH_MAX: usize = 32;
 
 /// Most memory for copies of aliased nodes, counted as text and 64 bytes for each node: sixteen times the largest file.

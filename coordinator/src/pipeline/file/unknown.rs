@@ -1,4 +1,4 @@
-//! Hints for unknown keys: the key is planned, belongs elsewhere, has another name in other tools, or is misspelt.
+//! Hints for unknown keys: the key belongs elsewhere, has another name in other tools, or is misspelt.
 
 use serde_json::{Map, Value as Json};
 
@@ -7,18 +7,19 @@ use super::not_yaml::hint_for_line;
 use super::tree::Entry;
 use crate::pipeline::diagnostic::{Diagnostic, nearest};
 
-/// Planned keys. They have an error of their own, so that nobody thinks they are misspelt, or worse, that they work.
-const PLANNED: [&str; 6] = ["array", "arrays", "artifacts", "outputs", "secrets", "services"];
-
 /// How to write a script.
 pub(super) const RUN: &str = "put shell commands under `run: |`, one per line";
 
 /// Names that other tools use for our keys, in lower case and with `_` for `-`; then our key, and a hint if the name
 /// alone does not suffice.
-const OTHER_NAMES: [(&[&str], &str, Option<&str>); 13] = [
+const OTHER_NAMES: [(&[&str], &str, Option<&str>); 17] = [
+    (&["artifact", "artifacts"], "outputs", None),
+    (&["condition", "if", "only", "rules"], "when", None),
+    (&["paths"], "ttl", Some("put directories that stay between runs under `caches`, beside `cache`")),
+    (&["health", "healthcheck"], "ready", None),
     (&["bash", "cmd", "cmds", "commands", "exec", "script", "scripts", "sh"], "run", Some(RUN)),
     (
-        &["args", "arguments", "entrypoint"],
+        &["args", "arguments"],
         "command",
         Some("put the program and its arguments under `command`: `command: [make, test]`"),
     ),
@@ -32,7 +33,7 @@ const OTHER_NAMES: [(&[&str], &str, Option<&str>); 13] = [
     (&["cwd", "dir", "directory", "working_dir", "working_directory", "workingdir"], "workdir", None),
     (&["container", "docker", "docker_image"], "image", None),
     (&["id", "label", "title"], "name", None),
-    (&["parallel", "strategy"], "matrix", None),
+    (&["array", "arrays", "parallel", "strategy"], "matrix", None),
     (&["cpu"], "cpus", None),
     (&["from", "source", "src"], "path", None),
     (&["dest", "destination", "dst", "to"], "target", None),
@@ -42,9 +43,6 @@ const OTHER_NAMES: [(&[&str], &str, Option<&str>); 13] = [
 /// The error for an unknown key. `what` names the mapping that has it, and `properties` are the keys of that mapping.
 pub(super) fn key(entry: &Entry, properties: Option<&Map<String, Json>>, what: &str) -> Diagnostic {
     let key = entry.key.as_str();
-    if PLANNED.contains(&key) || (what, key) == ("`cache`", "paths") {
-        return Diagnostic::new(format!("`{key}` is not supported yet")).at(entry.key_span.clone(), "planned");
-    }
     let error = Diagnostic::new(format!("unknown key `{key}` in {what}")).at(entry.key_span.clone(), "unknown key");
     let known: Vec<&str> = properties.into_iter().flat_map(Map::keys).map(String::as_str).collect();
     error.hint(hint(key, what, &known))

@@ -1,7 +1,7 @@
 //! Resolves a step's `cache`.
 
-use super::matrix::Values;
-use super::step::Resolver;
+use super::resolver::Resolver;
+use crate::pipeline::matrix::Values;
 use crate::pipeline::file::keys::{RawCache, RawStep};
 use crate::pipeline::file::tree::Node;
 use crate::pipeline::model::CacheRule;

@@ -1,35 +1,50 @@
 //! Resolves the keys of a file to a [`Pipeline`]: merges defaults and environments, expands matrices, finds steps by
 //! name, renders templates, and checks the limits of every value.
 //!
-//! 1. [`matrix`] expands a step to its instances;
-//! 2. [`names`] finds the steps that `from` and `needs` name, and orders all steps;
-//! 3. [`step`] resolves one step: its parent, [`spec`] what runs, [`waiting`] how it waits and is retried;
-//! 4. [`template`] renders `${{ … }}` in their texts.
+//! 1. [`parameters`] takes the submitter's values, with which [`template`] renders `${{ … }}`;
+//! 2. [`matrix`] reads a step's matrix, and [`expand`] joins it with its parent's;
+//! 3. [`links`] finds the steps that each one waits for by their [`names`], which also orders all steps;
+//! 4. [`step`] resolves each instance with a [`resolver`]: [`images`], [`spec`] (what runs), [`resources`], [`extras`],
+//!    [`services`], [`results`] of other steps and its [`condition`], [`waiting`] (and retries), [`cache`].
 
 mod cache;
+mod condition;
+mod errors;
+mod expand;
+mod extras;
+mod images;
+mod links;
 mod matrix;
 mod names;
+mod parameters;
+mod resolver;
+mod resources;
+mod results;
+mod services;
 mod spec;
 mod step;
 mod template;
 mod waiting;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use longshore_protocol::StepName;
 
+use super::deferred::Deferred;
 use super::diagnostic::{Diagnostic, Diagnostics};
 use super::file::keys::{RawEnv, RawPipeline, RawStep};
 use super::file::tree::Node;
-use super::limits::{self, EDGES_MAX, STEPS_MAX, TEXT_BYTES_MAX};
+use super::limits::{self, EDGES_MAX, TEXT_BYTES_MAX};
 use super::model::{Pipeline, PlannedStep};
-use matrix::Values;
+use super::submission::Submission;
+use links::Links;
+use matrix::{Expansion, MatrixReader};
 use names::{Link, Names, Target};
-use step::{Links, Resolver};
+use resolver::Resolver;
 use template::Templates;
 
 /// `None` only after an error was added. With a pipeline, there may be errors as well.
-pub(super) fn resolve(raw: &RawPipeline, root: &Node, text: &str, diagnostics: &mut Diagnostics) -> Option<Pipeline> {
+pub(super) fn resolve(submission: &Submission, raw: &RawPipeline, root: &Node, text: &str, diagnostics: &mut Diagnostics) -> Option<Pipeline> {
     if let Err(message) = limits::name(&raw.name) {
         diagnostics.add(Diagnostic::new(message).at(root.place("name"), "invalid name"));
     }
@@ -39,66 +54,49 @@ pub(super) fn resolve(raw: &RawPipeline, root: &Node, text: &str, diagnostics: &
     }
     let nodes = root.get("steps")?.items();
     names::check(&raw.steps, nodes, diagnostics);
-    let instances = expand(&raw.steps, nodes, root, diagnostics)?;
-    let names = Names::new(&raw.steps, &instances);
-    let links: Vec<Links> =
-        raw.steps.iter().zip(nodes).map(|(step, node)| links(step, node, &names, diagnostics)).collect();
-    let edges: Vec<Vec<Link>> =
-        links.iter().map(|links| links.parent.iter().chain(&links.needs).cloned().collect()).collect();
+    let parameters = parameters::values(&submission.parameters, raw, root, diagnostics)?;
+    let templates = Templates::new(submission, &raw.name, parameters);
+    let reader = MatrixReader { templates: &templates, text, errors: Vec::new() };
+    let expansions = &expand::expand(&raw.steps, root, reader, diagnostics)?;
+    let names = Names::new(&raw.steps, expansions);
+    let links = links::of_steps(&raw.steps, root, text, &names, diagnostics);
+    let edges: Vec<Vec<Link>> = links.iter().map(|links| links.all().cloned().collect()).collect();
     let order = names::order(&raw.steps, &edges, diagnostics);
-    check_edges(root, &instances, &edges, diagnostics)?;
-    check_text(raw, root, &instances, diagnostics)?;
+    check_edges(root, expansions, &names, &links, diagnostics)?;
+    check_text(raw, root, expansions, diagnostics)?;
 
-    let mut resolver =
-        Resolver { raw, root, text, names, instances: &instances, templates: Templates::new(), diagnostics };
+    let named = links.iter().flat_map(|links| &links.named).filter(|named| !named.reference.is_outcome);
+    let read: HashSet<usize> = named.map(|named| named.link.target.step()).collect();
+    let builds = images::named_builds(raw, root, diagnostics);
+    let (computed, deferred) = (Vec::new(), Deferred::default());
+    let mut resolver = Resolver { raw, root, text, names, expansions, builds, templates, diagnostics, computed, deferred };
     // If there are cycles, the steps are still resolved to find their errors, in the order of the file.
     let order = order.unwrap_or_else(|| (0..raw.steps.len()).collect());
-    let steps: Vec<PlannedStep> = order.into_iter().flat_map(|at| resolver.step(at, &nodes[at], &links[at])).collect();
-    let timeout_ms = resolver.run_timeout();
+    let steps: Vec<PlannedStep> =
+        order.into_iter().flat_map(|at| resolver.step(at, &nodes[at], &links[at], read.contains(&at))).collect();
+    let (timeout_ms, concurrency) = (resolver.run_timeout(), resolver.run_group());
     check_cache_keys(raw, &steps, nodes, resolver.diagnostics);
-    Some(Pipeline { name: raw.name.clone(), timeout_ms: timeout_ms?, no_cache: false, steps })
-}
-
-/// The instances of every step; none for a step with an invalid matrix. `None` if there are too many.
-fn expand(steps: &[RawStep], nodes: &[Node], root: &Node, diagnostics: &mut Diagnostics) -> Option<Vec<Vec<Values>>> {
-    let mut count = 0;
-    let mut all = Vec::with_capacity(steps.len());
-    for (step, node) in steps.iter().zip(nodes) {
-        let instances = matrix::expand(step, node, diagnostics).unwrap_or_default();
-        count += instances.len();
-        if count > STEPS_MAX {
-            let error = Diagnostic::new(format!("the matrices expand to more than {STEPS_MAX} steps"));
-            diagnostics.add(error.at(node.place("name"), "with this step").at(root.place("steps"), "from here"));
-            return None;
-        }
-        all.push(instances);
-    }
-    Some(all)
-}
-
-fn links(step: &RawStep, node: &Node, names: &Names<'_>, diagnostics: &mut Diagnostics) -> Links {
-    let mut find = |name: &str, key: &str, span| {
-        names.find(name, key, span).map_err(|error| diagnostics.add(error.may_follow())).ok()
-    };
-    let parent = step.from.as_deref().and_then(|from| find(from, "from", node.place("from")));
-    let places = node.get("needs").map(Node::items).unwrap_or_default();
-    let needs = step.needs.iter().zip(places).filter_map(|(name, place)| find(name, "needs", place.head())).collect();
-    Links { parent, needs }
+    Some(Pipeline { name: raw.name.clone(), timeout_ms: timeout_ms?, no_cache: false, concurrency: concurrency?, steps })
 }
 
 /// Checks the number of dependencies between instances before they are created.
 fn check_edges(
     root: &Node,
-    instances: &[Vec<Values>],
-    edges: &[Vec<Link>],
+    expansions: &[Expansion],
+    names: &Names<'_>,
+    links: &[Links],
     diagnostics: &mut Diagnostics,
 ) -> Option<()> {
     let width = |link: &Link| match link.target {
-        Target::Step(step) => instances[step].len(),
+        Target::Step(step) => expansions[step].instances.len(),
         Target::Instance(..) => 1,
     };
-    let count: usize =
-        edges.iter().zip(instances).map(|(links, own)| own.len() * links.iter().map(width).sum::<usize>()).sum();
+    let of_step = |(links, Expansion { instances, .. }): (&Links, &Expansion)| {
+        let is_one = |link: &Link| instances.iter().all(|own| names.same_values(link.target.step(), own).is_some());
+        let paired = links.paired().map(|link| if is_one(link) { 1 } else { width(link) });
+        instances.len() * links.needs.iter().map(width).chain(paired).sum::<usize>()
+    };
+    let count: usize = links.iter().zip(expansions).map(of_step).sum();
     if count <= EDGES_MAX {
         return Some(());
     }
@@ -109,14 +107,14 @@ fn check_edges(
 }
 
 /// Checks the size of all texts before they are copied to the instances.
-fn check_text(raw: &RawPipeline, root: &Node, instances: &[Vec<Values>], diagnostics: &mut Diagnostics) -> Option<()> {
+fn check_text(raw: &RawPipeline, root: &Node, expansions: &[Expansion], diagnostics: &mut Diagnostics) -> Option<()> {
     let of_env = |env: &RawEnv| env.iter().map(|(name, value)| name.len() + value.0.len()).sum::<usize>();
     let shared = of_env(&raw.env) + of_env(&raw.defaults.env);
     let of_step = |step: &RawStep| {
         let command = step.command.iter().flatten().map(|word| word.0.len()).sum::<usize>();
         shared + of_env(&step.env) + step.run.as_ref().map_or(0, String::len) + command
     };
-    let bytes: usize = raw.steps.iter().zip(instances).map(|(step, own)| own.len() * of_step(step)).sum();
+    let bytes: usize = raw.steps.iter().zip(expansions).map(|(step, own)| own.instances.len() * of_step(step)).sum();
     if bytes <= TEXT_BYTES_MAX {
         return Some(());
     }

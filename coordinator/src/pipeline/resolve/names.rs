@@ -9,17 +9,20 @@ use petgraph::Direction::{Incoming, Outgoing};
 use petgraph::algo::kosaraju_scc;
 use petgraph::graph::{DiGraph, NodeIndex};
 
-use super::matrix::{Values, instance_name};
+use super::matrix::Expansion;
 use crate::pipeline::diagnostic::{Diagnostic, Diagnostics, Span};
 use crate::pipeline::file::keys::RawStep;
 use crate::pipeline::file::tree::Node;
 use crate::pipeline::limits;
+use crate::pipeline::matrix::{Values, instance_name};
 use crate::pipeline::normalize::comparable;
 
 /// Finds steps and their instances by name.
 pub(super) struct Names<'a> {
     steps: HashMap<Cow<'a, str>, usize>,
     instances: HashMap<String, (usize, usize)>,
+    /// For each step: its name, and the names that its instances have values for, the longest list first.
+    matrices: Vec<(&'a str, Vec<Vec<&'a String>>)>,
     /// How many names were not found.
     misses: Cell<usize>,
 }
@@ -67,9 +70,13 @@ pub(super) fn check(steps: &[RawStep], nodes: &[Node], diagnostics: &mut Diagnos
 }
 
 impl<'a> Names<'a> {
-    pub(super) fn new(steps: &'a [RawStep], instances: &[Vec<Values>]) -> Self {
-        let mut exact = HashMap::new();
-        for (at, (step, instances)) in steps.iter().zip(instances).enumerate() {
+    pub(super) fn new(steps: &'a [RawStep], expansions: &'a [Expansion]) -> Self {
+        let (mut exact, mut matrices) = (HashMap::new(), Vec::new());
+        for (at, (step, Expansion { instances, .. })) in steps.iter().zip(expansions).enumerate() {
+            let mut names: Vec<Vec<_>> = instances.iter().map(|values| values.keys().collect()).collect();
+            names.sort_unstable_by(|a, b| b.len().cmp(&a.len()).then_with(|| a.cmp(b)));
+            names.dedup();
+            matrices.push((step.name.as_str(), names));
             for (which, values) in instances.iter().enumerate().filter(|(_, values)| !values.is_empty()) {
                 exact.insert(instance_name(&step.name, values), (at, which));
             }
@@ -80,7 +87,7 @@ impl<'a> Names<'a> {
         instances.sort_unstable_by_key(|(_, at)| Reverse(*at));
         exact.extend(instances);
         let steps = steps.iter().enumerate().map(|(at, step)| (comparable(&step.name), at)).collect();
-        Self { steps, instances: exact, misses: Cell::new(0) }
+        Self { steps, instances: exact, matrices, misses: Cell::new(0) }
     }
 
     pub(super) fn find(&self, name: &str, key: &str, span: Span) -> Result<Link, Diagnostic> {
@@ -105,10 +112,12 @@ impl<'a> Names<'a> {
     }
 
     /// The instance of `parent` with the same values as `child`.
-    pub(super) fn same_values(&self, parent: &RawStep, child: &Values) -> Option<usize> {
-        let keys = parent.matrix.as_ref()?.keys();
-        let values: Option<Values> = keys.map(|key| Some((key.clone(), child.get(key)?.clone()))).collect();
-        self.instances.get(&instance_name(&parent.name, &values?)).map(|(_, instance)| *instance)
+    pub(super) fn same_values(&self, parent: usize, child: &Values) -> Option<usize> {
+        let (parent, lists) = &self.matrices[parent];
+        lists.iter().find_map(|keys| {
+            let values: Option<Values> = keys.iter().map(|&key| Some((key.clone(), child.get(key)?.clone()))).collect();
+            self.instances.get(&instance_name(parent, &values?)).map(|(_, instance)| *instance)
+        })
     }
 }
 

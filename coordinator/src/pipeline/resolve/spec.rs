@@ -1,16 +1,18 @@
-//! The keys that say what runs: command, environment, user, limits and sources.
+//! The keys that say what runs: command, environment, user and sources.
 
 use indexmap::IndexMap;
 use longshore_protocol::PoolName;
-use longshore_protocol::job::{Command, Resources, StepSpec};
+use longshore_protocol::job::{Command, StepSpec};
 
-use super::matrix::Values;
-use super::step::Resolver;
+use super::resolver::Resolver;
+use crate::pipeline::matrix::Values;
 use crate::pipeline::diagnostic::Diagnostic;
-use crate::pipeline::file::keys::{RawStep, Scalar, SizeText};
+use crate::pipeline::file::keys::RawStep;
+use crate::pipeline::file::scalars::Scalar;
+use crate::pipeline::deferred::Template;
 use crate::pipeline::file::tree::Node;
 use crate::pipeline::model::SourceDir;
-use crate::pipeline::{limits, units};
+use crate::pipeline::limits;
 
 /// An hour: long enough for most builds, short enough to notice a hung step on the same day.
 const TIMEOUT_DEFAULT_MS: u64 = 3600 * 1000;
@@ -39,7 +41,9 @@ impl Resolver<'_> {
         };
         let output_max = step.output_max.as_ref().or(defaults.output_max.as_ref());
         let output_max = self.size(output_max, place("output_max"), limits::output_max);
-        let resources = self.resources(step, node);
+        let of_defaults = root.get("defaults").and_then(|defaults| defaults.get("resources"));
+        let resources = self.resources(&[(&defaults.resources, of_defaults), (&step.resources, node.get("resources"))]);
+        let extras = self.extras(step, node, resources.clone().map(|(_, shape)| shape).unwrap_or_default(), values);
         Some(StepSpec {
             command: command?,
             env: env?,
@@ -50,27 +54,31 @@ impl Resolver<'_> {
             grace_ms: GRACE_MS,
             output_max: output_max?,
             exclusive: step.exclusive.unwrap_or_default(),
-            resources: resources?,
+            resources: resources?.0,
             network: step.network.or(defaults.network).unwrap_or_default(),
             pool: pool?,
+            extras: extras?,
         })
     }
 
     fn command(&mut self, step: &RawStep, node: &Node, values: &Values) -> Option<Command> {
-        let (command, place) = match (&step.run, &step.command) {
+        let (command, templates, place) = match (&step.run, &step.command) {
             (Some(script), _) => {
                 let default = || vec!["/bin/sh".to_owned(), "-e".to_owned()];
                 let shell = step.shell.clone().or_else(|| self.raw.defaults.shell.clone()).unwrap_or_else(default);
                 let place = node.get("run");
-                (Command::Script { script: self.render(script, place, values)?, shell }, place)
+                let script = self.template(script, place, values)?;
+                (Command::Script { script: script.to_string(), shell }, vec![script], place)
             }
             (None, Some(words)) => {
                 let place = node.get("command");
                 let places = place.map(Node::items).unwrap_or_default();
-                let argv: Option<Vec<_>> =
-                    words.iter().zip(places).map(|(word, place)| self.render(&word.0, Some(place), values)).collect();
-                (Command::Argv(argv?), place)
+                let words = words.iter().zip(places).map(|(word, place)| self.template(&word.0, Some(place), values));
+                let words: Vec<_> = words.collect::<Option<_>>()?;
+                (Command::Argv(words.iter().map(ToString::to_string).collect()), words, place)
             }
+            // The image's own command.
+            (None, None) if step.entrypoint == Some(true) => return Some(Command::Argv(Vec::new())),
             (None, None) => {
                 let message = format!("step `{}` has no `run` and no `command`", step.name);
                 self.diagnostics.add(Diagnostic::new(message).at(node.head(), "nothing to run").may_follow());
@@ -78,6 +86,9 @@ impl Resolver<'_> {
             }
         };
         self.check(limits::command(&command), place)?;
+        if !templates.iter().all(Template::is_plain) {
+            self.deferred.command = templates;
+        }
         Some(command)
     }
 
@@ -88,10 +99,16 @@ impl Resolver<'_> {
         let mut env = IndexMap::new();
         let mut valid = true;
         for entry in layers.into_iter().flatten().flat_map(Node::entries) {
-            let Some(value) = self.render(entry.node.text(), Some(&entry.node), values) else {
+            let Some(template) = self.template(entry.node.text(), Some(&entry.node), values) else {
                 valid = false;
                 continue;
             };
+            let value = template.to_string();
+            if template.is_plain() {
+                self.deferred.env.shift_remove(&entry.key);
+            } else {
+                self.deferred.env.insert(entry.key.clone(), template);
+            }
             valid &= self.check(limits::env_value(&entry.key, &value), Some(&entry.node)).is_some();
             if let Err(message) = limits::env_name(&entry.key) {
                 valid = false;
@@ -102,37 +119,17 @@ impl Resolver<'_> {
         valid.then_some(env)
     }
 
-    fn resources(&mut self, step: &RawStep, node: &Node) -> Option<Resources> {
-        let (own, default) = (&step.resources, &self.raw.defaults.resources);
-        let root = self.root;
-        let place = |key: &str| {
-            let own = node.get("resources").and_then(|resources| resources.get(key));
-            own.or_else(|| root.get("defaults")?.get("resources")?.get(key))
-        };
-        let memory_bytes = self.size(own.memory.as_ref().or(default.memory.as_ref()), place("memory"), limits::memory);
-        let cpus = own.cpus.or(default.cpus);
-        self.check(cpus.map_or(Ok(()), limits::cpus), place("cpus"))?;
-        Some(Resources { memory_bytes: memory_bytes?, cpus, pids: own.pids.or(default.pids) })
-    }
-
-    #[expect(clippy::option_option, reason = "the outer one is `None` after an error, the inner one without a value")]
-    fn size(
-        &mut self,
-        text: Option<&SizeText>,
-        place: Option<&Node>,
-        check: impl Fn(u64) -> Result<(), String>,
-    ) -> Option<Option<u64>> {
-        let Some(text) = text else { return Some(None) };
-        let bytes = units::size_bytes(&text.0).and_then(|bytes| check(bytes).map(|()| bytes));
-        self.check(bytes, place).map(Some)
-    }
-
+    /// Those of `defaults` are for steps that start from an image: the others have the files already.
     pub(super) fn sources(&mut self, step: &RawStep, node: &Node, values: &Values) -> Option<Vec<SourceDir>> {
-        let place = node.get("sources");
-        self.check(limits::sources(step.sources.len()), place)?;
+        let (written, place) = match (&step.sources, &step.from) {
+            (None, None) => (&self.raw.defaults.sources, self.own_or_default(node, "sources")),
+            (own, _) => (own, node.get("sources")),
+        };
+        let written = written.as_deref().unwrap_or_default();
+        self.check(limits::sources(written.len()), place)?;
         let places = place.map(Node::items).unwrap_or_default();
-        let mut sources = Vec::with_capacity(step.sources.len());
-        for (source, place) in step.sources.iter().zip(places) {
+        let mut sources = Vec::with_capacity(written.len());
+        for (source, place) in written.iter().zip(places) {
             let path = self.render(&source.path, place.get("path"), values);
             let path = path.filter(|path| self.check(limits::source_path(path), place.get("path")).is_some());
             let target = self.render(&source.target, place.get("target"), values);

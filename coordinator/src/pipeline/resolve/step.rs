@@ -2,64 +2,65 @@
 
 use std::collections::HashSet;
 
-use indexmap::IndexMap;
 use longshore_protocol::StepName;
+use longshore_protocol::extras::{Build, VALUES_VARIABLE};
 
-use super::matrix::{self, Values};
-use super::names::{Link, Names, Target};
-use super::template::Templates;
-use crate::pipeline::diagnostic::{Diagnostic, Diagnostics};
-use crate::pipeline::file::keys::{RawPipeline, RawStep};
+use super::links::Links;
+use super::names::{Link, Target};
+use super::resolver::Resolver;
+use crate::pipeline::deferred::Deferred;
+use crate::pipeline::diagnostic::Diagnostic;
+use crate::pipeline::file::keys::RawStep;
 use crate::pipeline::file::tree::Node;
 use crate::pipeline::limits;
+use crate::pipeline::matrix::{self, Values};
 use crate::pipeline::model::{Parent, PlannedStep};
-
-/// The steps that a step waits for, according to the file.
-pub(super) struct Links {
-    pub(super) parent: Option<Link>,
-    pub(super) needs: Vec<Link>,
-}
-
-/// What all steps need to be resolved. Its methods return `None` only after an error was added.
-pub(super) struct Resolver<'a> {
-    pub(super) raw: &'a RawPipeline,
-    pub(super) root: &'a Node,
-    pub(super) text: &'a str,
-    pub(super) names: Names<'a>,
-    pub(super) instances: &'a [Vec<Values>],
-    pub(super) templates: Templates,
-    pub(super) diagnostics: &'a mut Diagnostics,
-}
 
 impl Resolver<'_> {
     /// The instances of a step. Stops at the first one with an error, because the others would have the same.
-    pub(super) fn step(&mut self, at: usize, node: &Node, links: &Links) -> Vec<PlannedStep> {
-        let (raw, instances) = (self.raw, self.instances);
-        let step = &raw.steps[at];
-        self.check_choices(step, node);
-        instances[at].iter().map_while(|values| self.instance(step, node, links, values)).collect()
+    /// `has_readers`: another step uses its values.
+    pub(super) fn step(&mut self, at: usize, node: &Node, links: &Links, has_readers: bool) -> Vec<PlannedStep> {
+        let (raw, expansion) = (self.raw, &self.expansions[at]);
+        self.check_choices(&raw.steps[at], node);
+        let names = expansion.computed.iter().flat_map(|(matrix, _)| {
+            matrix.axes.keys().chain(matrix.include.iter().flat_map(Values::keys)).cloned()
+        });
+        self.computed = names.collect();
+        let mut instances: Vec<_> =
+            expansion.instances.iter().map_while(|values| self.instance(at, node, links, values)).collect();
+        self.computed.clear();
+        for spec in instances.iter_mut().map(|instance| &mut instance.spec) {
+            spec.extras.values = has_readers || spec.command.argv().iter().any(|word| word.contains(VALUES_VARIABLE));
+        }
+        instances
     }
 
-    fn instance(&mut self, step: &RawStep, node: &Node, links: &Links, values: &Values) -> Option<PlannedStep> {
+    fn instance(&mut self, at: usize, node: &Node, links: &Links, values: &Values) -> Option<PlannedStep> {
+        let step = &self.raw.steps[at];
         let name = matrix::instance_name(&step.name, values);
         // The name without values was checked before.
         if !values.is_empty() && limits::name(&step.name).is_ok() {
-            self.check(limits::instance_name(&name), node.get("matrix"));
+            self.check(limits::instance_name(&name), node.get("matrix").or(node.get("from")));
         }
         // All parts are resolved before the first `?`, so that a user sees the errors of each.
         let parent = self.parent(step, node, links, values);
-        let needs = self.needs(links, parent.as_ref());
+        let needs = self.needs(links, parent.as_ref().map(|(parent, _)| parent), values);
         let spec = self.spec(step, node, values);
         let sources = self.sources(step, node, values);
+        let inputs = self.inputs(step, node, links, values);
+        let when = self.when(step, node, values);
         let retry = self.retry(step, node);
         let queue_timeout_ms = self.queue_timeout(step, node);
         let concurrency = self.concurrency(step, node, values);
-        let (cache_key, cache) = self.cache(step, node, values)?;
-        let (spec, sources) = (spec?, sources?);
+        let cache = self.cache(step, node, values);
+        let deferred = self.take_deferred(at, links, values)?;
+        let (mut spec, sources, (cache_key, cache), (parent, build), when) = (spec?, sources?, cache?, parent?, when?);
         self.check(limits::total(&spec), node.get("name"))?;
+        spec.extras.build = build;
+        let follows_failures = !when.is_passed() || !deferred.may_fail.is_empty();
         Some(PlannedStep {
             name: StepName::from(name),
-            parent: parent?,
+            parent,
             needs,
             spec,
             sources,
@@ -67,10 +68,13 @@ impl Resolver<'_> {
             cache_key,
             cache,
             snapshot: step.snapshot.unwrap_or_default(),
-            keep_going: step.keep_going.or(self.raw.defaults.keep_going).unwrap_or_default(),
+            keep_going: follows_failures || step.keep_going.or(self.raw.defaults.keep_going).unwrap_or_default(),
             priority: step.priority.or(self.raw.priority).unwrap_or_default(),
             queue_timeout_ms: queue_timeout_ms?,
             concurrency: concurrency?,
+            when,
+            inputs: inputs?,
+            deferred: (deferred != Deferred::default()).then(|| Box::new(deferred)),
         })
     }
 
@@ -93,134 +97,64 @@ impl Resolver<'_> {
         }
     }
 
-    fn parent(&mut self, step: &RawStep, node: &Node, links: &Links, values: &Values) -> Option<Parent> {
+    fn parent(
+        &mut self,
+        step: &RawStep,
+        node: &Node,
+        links: &Links,
+        values: &Values,
+    ) -> Option<(Parent, Option<Box<Build>>)> {
         if step.from.is_some() {
             // If the name was not found, there is an error already.
-            return self.parent_step(links.parent.as_ref()?, step, values).map(Parent::Step);
+            return Some((Parent::Step(self.parent_step(links.parent.as_ref()?, step, values)?), None));
         }
-        let default = self.root.get("defaults").and_then(|defaults| defaults.get("image"));
-        let (image, place) = match (&step.image, &self.raw.defaults.image) {
-            (Some(image), _) => (image, node.get("image")),
-            (None, Some(image)) => (image, default),
-            (None, None) => {
-                let message =
-                    format!("step `{}` has no `image` and no `from`, and `defaults` has no `image`", step.name);
-                self.diagnostics.add(Diagnostic::new(message).at(node.head(), "nothing to start from").may_follow());
-                return None;
-            }
+        let Some(image) = step.image.as_ref().or(self.raw.defaults.image.as_ref()) else {
+            let message = format!("step `{}` has no `image` and no `from`, and `defaults` has no `image`", step.name);
+            self.diagnostics.add(Diagnostic::new(message).at(node.head(), "nothing to start from").may_follow());
+            return None;
         };
-        let image = self.render(image, place, values)?;
-        self.check(limits::image(&image), place)?;
-        Some(Parent::Image(image))
+        let (image, build) = self.step_image(image, self.own_or_default(node, "image"), values)?;
+        Some((Parent::Image(image), build))
     }
 
     fn parent_step(&mut self, link: &Link, step: &RawStep, values: &Values) -> Option<StepName> {
-        let parent = &self.raw.steps[link.target.step()];
-        let instance = match link.target {
-            Target::Instance(_, instance) => instance,
-            Target::Step(_) if parent.matrix.is_none() => 0,
-            Target::Step(_) => {
-                let instance = self.names.same_values(parent, values);
-                if instance.is_none() {
-                    self.diagnostics.add(ambiguous_parent(link, step, parent, values));
-                }
-                instance?
-            }
-        };
+        let at = link.target.step();
+        let (parent, expansion) = (&self.raw.steps[at], &self.expansions[at]);
+        if expansion.computed.is_some() {
+            let error = Diagnostic::new(format!("`{}` cannot continue from `{}`: its matrix is computed", step.name, parent.name));
+            let hint = "give it `outputs`, and take those with `inputs`";
+            self.diagnostics.add(error.at(link.span.clone(), "no files of its own").hint(hint));
+            return None;
+        }
         // If the parent's matrix is invalid, it has no instances, and there is an error already.
-        let parent_values = self.instances[link.target.step()].get(instance)?;
-        Some(StepName::from(matrix::instance_name(&parent.name, parent_values)))
-    }
-
-    /// The needed instances, each once and without the parent.
-    fn needs(&self, links: &Links, parent: Option<&Parent>) -> Vec<StepName> {
-        let mut seen = HashSet::new();
-        let mut needs = Vec::new();
-        for link in &links.needs {
-            let at = link.target.step();
-            let instances = match link.target {
-                Target::Step(_) => &self.instances[at][..],
-                Target::Instance(_, instance) => &self.instances[at][instance..=instance],
-            };
-            for values in instances {
-                let name = StepName::from(matrix::instance_name(&self.raw.steps[at].name, values));
-                let is_parent = matches!(parent, Some(Parent::Step(parent)) if *parent == name);
-                if !is_parent && seen.insert(name.clone()) {
-                    needs.push(name);
-                }
-            }
-        }
-        needs
-    }
-
-    /// Renders and checks a value that may be missing.
-    #[expect(clippy::option_option, reason = "the outer one is `None` after an error, the inner one without a value")]
-    pub(super) fn optional(
-        &mut self,
-        text: Option<&String>,
-        place: Option<&Node>,
-        values: &Values,
-        check: impl Fn(&str) -> Result<(), String>,
-    ) -> Option<Option<String>> {
-        let Some(text) = text else { return Some(None) };
-        let text = self.render(text, place, values)?;
-        self.check(check(&text), place)?;
-        Some(Some(text))
-    }
-
-    /// Renders the templates of a text.
-    pub(super) fn render(&mut self, text: &str, place: Option<&Node>, values: &Values) -> Option<String> {
-        let error = match self.templates.render(text, values) {
-            Ok(text) => return Some(text),
-            Err(error) => error,
+        let first = expansion.instances.first()?;
+        let instance = match link.target {
+            Target::Instance(_, instance) => Some(instance),
+            Target::Step(_) if first.is_empty() => Some(0),
+            Target::Step(_) => self.names.same_values(at, values),
         };
-        let mut span = place.map_or(0..0, |place| place.span.clone());
-        // Points at the template. If quotes or folding changed the text, it is not found, and the whole value is shown.
-        if let Some(at) = self.text.get(span.clone()).and_then(|source| source.find(&error.part)) {
-            span = span.start + at..span.start + at + error.part.len();
+        if instance.is_none() {
+            self.diagnostics.add(no_such_parent(link, step, parent, first, values));
         }
-        let diagnostic = Diagnostic::new(error.message).at(span, "here");
-        self.diagnostics.add(match error.hint {
-            Some(hint) => diagnostic.hint(hint),
-            None => diagnostic,
-        });
-        None
+        Some(StepName::from(matrix::instance_name(&parent.name, &expansion.instances[instance?])))
     }
 
-    /// Adds an error for the value at a place.
-    pub(super) fn check<T>(&mut self, result: Result<T, String>, place: Option<&Node>) -> Option<T> {
-        let span = place.map_or_else(|| self.root.head(), Node::head);
-        result.map_err(|message| self.diagnostics.add(Diagnostic::new(message).at(span, "invalid value"))).ok()
+    /// The instances that it waits for, each once and without the parent.
+    fn needs(&self, links: &Links, parent: Option<&Parent>, values: &Values) -> Vec<StepName> {
+        let mut seen = HashSet::new();
+        let needs = links.needs.iter().flat_map(|link| self.linked(link, None));
+        let paired = links.paired().skip(links.parent.iter().len()).flat_map(|link| self.linked(link, Some(values)));
+        let is_parent = |name: &StepName| matches!(parent, Some(Parent::Step(parent)) if parent == name);
+        needs.chain(paired).filter(|name| !is_parent(name) && seen.insert(name.clone())).collect()
     }
 }
 
-/// The error if `from` names a matrix step, and the values do not choose an instance of it.
-fn ambiguous_parent(link: &Link, step: &RawStep, parent: &RawStep, values: &Values) -> Diagnostic {
-    let matrix = parent.matrix.iter().flat_map(IndexMap::keys);
-    let missing: Vec<_> = matrix.clone().filter(|key| !values.contains_key(*key)).map(String::as_str).collect();
-    let message = if missing.is_empty() {
-        let values: Vec<_> = matrix.filter_map(|key| Some(format!("{key}={}", values.get(key)?))).collect();
-        format!(
-            "`{}` cannot continue from `{}`, which has no instance with {}",
-            step.name,
-            parent.name,
-            values.join(", ")
-        )
-    } else {
-        let missing = missing.join("`, `");
-        format!(
-            "`{}` has several instances, and `{}` does not choose one: it has no `{missing}`",
-            parent.name, step.name
-        )
-    };
-    let error = Diagnostic::new(message).at(link.span.clone(), "which instance?");
-    let example = parent.matrix.iter().flatten().map(|(key, values)| Some(format!("{key}={}", values.first()?.0)));
-    match example.collect::<Option<Vec<_>>>() {
-        Some(example) => error.hint(format!(
-            "give the step a matrix with the same names and values, or name one instance: `{}[{}]`",
-            parent.name,
-            example.join(",")
-        )),
-        None => error,
-    }
+/// The error if `from` names a matrix step, and none of its instances agrees with the step's own values.
+fn no_such_parent(link: &Link, step: &RawStep, parent: &RawStep, example: &Values, values: &Values) -> Diagnostic {
+    let values: Vec<_> = example.keys().filter_map(|key| Some(format!("{key}={}", values.get(key)?))).collect();
+    let (name, values) = (&parent.name, values.join(", "));
+    let message = format!("`{}` cannot continue from `{name}`, which has no instance with {values}", step.name);
+    let example = matrix::instance_name(name, example);
+    let hint = format!("give the step a matrix with the same names and values, or name one instance: `{example}`");
+    Diagnostic::new(message).at(link.span.clone(), "which instance?").hint(hint)
 }

@@ -2,15 +2,28 @@
 //! `$VAR`, `${VAR}`, `${#VAR}`, `{{ … }}` and `{% … %}` belong to the shell or to other tools. So we look for the
 //! braces ourselves and only evaluate expressions: an engine's own templates would remove comments (`{#`), blocks and
 //! the last newline.
+//!
+//! An expression that depends on steps is not rendered, but checked and [deferred](crate::pipeline::deferred).
 
-use indexmap::IndexMap;
-use minijinja::value::ValueKind;
-use minijinja::{Environment, ErrorKind, UndefinedBehavior};
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, PoisonError};
 
+use longshore_protocol::BlobHash;
+use minijinja::value::{Rest, Serde, ValueKind};
+use minijinja::{Environment, ErrorKind, UndefinedBehavior, Value};
+use serde_json::Value as Json;
+
+use crate::pipeline::deferred::{Known, Part, Template, check_code};
 use crate::pipeline::diagnostic::nearest;
+use crate::pipeline::expression::{self, CLOSE, Failure, OPEN, Piece, Token};
+use crate::pipeline::matrix::Values;
+use crate::pipeline::scope::FILTERS;
+use crate::pipeline::submission::{Checkout, Git, Submission};
 
-const OPEN: &str = "${{";
-const CLOSE: &str = "}}";
+const NO_DIRECTORY: &str = "the pipeline has no directory";
+
+type Group = BTreeMap<String, Json>;
 
 /// An error in a text, and the part of the text that has it.
 #[derive(Debug, PartialEq, Eq)]
@@ -20,92 +33,196 @@ pub(super) struct TemplateError {
     pub(super) hint: Option<String>,
 }
 
+/// The matrix of the instance that a text is rendered for.
+#[derive(Clone, Copy)]
+pub(super) struct Matrix<'a> {
+    pub(super) values: &'a Values,
+    /// The names whose values are not known yet.
+    pub(super) computed: &'a [String],
+}
+
 /// Evaluates expressions. Creating it costs more than using it, so all texts share one.
 pub(super) struct Templates {
     environment: Environment<'static>,
+    parameters: Group,
+    run: Group,
+    checkout: Option<Arc<dyn Checkout>>,
+    git: OnceCell<Result<Group, String>>,
 }
 
 impl Templates {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(submission: &Submission, name: &str, parameters: Group) -> Self {
         let mut environment = Environment::new();
         environment.set_undefined_behavior(UndefinedBehavior::Strict);
-        Self { environment }
+        let (checkout, hashes) = (submission.checkout.clone(), Mutex::default());
+        environment.add_function("hash", move |patterns: Rest<String>| {
+            hash(checkout.as_deref(), &hashes, &patterns)
+                .map_err(|reason| minijinja::Error::new(ErrorKind::InvalidOperation, reason))
+        });
+        let id = submission.run.map_or_else(|| uuid::Uuid::nil().to_string(), |run| run.to_string());
+        let run = group([("id", id), ("name", submission.name.as_deref().unwrap_or(name).to_owned())]);
+        Self { environment, parameters, run, checkout: submission.checkout.clone(), git: OnceCell::new() }
     }
 
-    /// The text with every `${{ … }}` replaced, for one instance of a matrix.
-    pub(super) fn render(&self, text: &str, matrix: &IndexMap<String, String>) -> Result<String, TemplateError> {
-        let mut out = String::new();
-        let mut rest = text;
-        while let Some(start) = rest.find(OPEN) {
-            let after = &rest[start + OPEN.len()..];
-            let Some(length) = end_of(after) else {
-                let part = rest[start..].lines().next().unwrap_or_default().to_owned();
-                let hint = Some("to get the three characters themselves, write `${{ \"${{\" }}`".to_owned());
-                return Err(TemplateError { message: format!("`{OPEN}` is never closed with `{CLOSE}`"), part, hint });
+    /// The text with every `${{ … }}` replaced that can be. What the others need is added to `known`.
+    pub(super) fn render(&self, text: &str, matrix: Matrix<'_>, known: &mut Known) -> Result<Template, TemplateError> {
+        let mut parts = Vec::new();
+        for piece in expression::pieces(text) {
+            let text = match piece {
+                Piece::Text(text) => text.to_owned(),
+                Piece::Unclosed(line) => {
+                    let hint = Some("to get the three characters themselves, write `${{ \"${{\" }}`".to_owned());
+                    let message = format!("`{OPEN}` is never closed with `{CLOSE}`");
+                    return Err(TemplateError { message, part: line.to_owned(), hint });
+                }
+                Piece::Expression { code, whole } => {
+                    let text = self.evaluate(code, whole, matrix, known, text_in(code))?;
+                    let Some(text) = text else {
+                        parts.push(Part::Expression(code.to_owned()));
+                        continue;
+                    };
+                    text
+                }
             };
-            out.push_str(&rest[..start]);
-            let whole = &rest[start..start + OPEN.len() + length + CLOSE.len()];
-            out.push_str(&self.evaluate(after[..length].trim(), whole, matrix)?);
-            rest = &after[length + CLOSE.len()..];
-        }
-        out.push_str(rest);
-        Ok(out)
-    }
-
-    fn evaluate(&self, code: &str, whole: &str, matrix: &IndexMap<String, String>) -> Result<String, TemplateError> {
-        let error = |message: String, hint| TemplateError { message, part: whole.to_owned(), hint };
-        let known = matrix.keys().map(|key| format!("matrix.{key}")).collect::<Vec<_>>();
-        let expression = self.environment.compile_expression(code).map_err(|bad| {
-            let detail = bad.detail().map(|detail| format!(": {detail}")).unwrap_or_default();
-            error(format!("`{whole}` is not a valid expression{detail}"), None)
-        })?;
-        // Sorted, so that a file always has the same errors.
-        let mut used: Vec<_> = expression.undeclared_variables(true).into_iter().collect();
-        used.sort();
-        for name in used {
-            if name != "matrix" && !known.contains(&name) {
-                let hint = match nearest(&name, known.iter().map(String::as_str)) {
-                    Some(near) => format!("did you mean `{near}`?"),
-                    None if known.is_empty() => "only matrix values can be used, and the step has no matrix".to_owned(),
-                    None => format!("known names: {}", known.join(", ")),
-                };
-                return Err(error(format!("unknown name `{name}`"), Some(hint)));
+            match parts.last_mut() {
+                Some(Part::Text(last)) => last.push_str(&text),
+                _ => parts.push(Part::Text(text)),
             }
         }
-        let values = matrix.iter().map(|(key, value)| (key.as_str(), value.as_str()));
-        let context = minijinja::Value::from_pairs([("matrix", minijinja::Value::from_pairs(values))]);
-        let value = expression.eval(context).map_err(|bad| {
-            let message = match (bad.kind(), bad.detail()) {
-                (ErrorKind::UndefinedError, None) => format!("`{whole}` uses a value that does not exist"),
-                (_, Some(detail)) => format!("`{whole}` fails: {detail}"),
-                (kind, None) => format!("`{whole}` fails: {kind}"),
-            };
-            error(message, None)
+        Ok(Template(parts))
+    }
+
+    /// An expression's result. `None` if it is deferred: then what it needs is added to `known`.
+    pub(super) fn evaluate<T>(
+        &self,
+        code: &str,
+        whole: &str,
+        matrix: Matrix<'_>,
+        known: &mut Known,
+        convert: fn(&Value) -> Result<T, Failure>,
+    ) -> Result<Option<T>, TemplateError> {
+        let error = |(message, hint)| TemplateError { message, part: whole.to_owned(), hint };
+        let expression = self.environment.compile_expression(code).map_err(|bad| {
+            let detail = bad.detail().map(|detail| format!(": {detail}")).unwrap_or_default();
+            error((format!("`{whole}` is not a valid expression{detail}"), None))
         })?;
-        match value.kind() {
-            ValueKind::String | ValueKind::Number | ValueKind::Bool => Ok(value.to_string()),
-            ValueKind::Undefined => Err(error(format!("`{whole}` uses a value that does not exist"), None)),
-            kind => Err(error(format!("`{whole}` is a {kind}, not a text"), None)),
+        // Sorted, so that a file always has the same errors.
+        let mut names: Vec<_> = expression.undeclared_variables(true).into_iter().collect();
+        names.sort();
+        let (mut used, mut is_deferred) = (Known::new(), false);
+        for name in &names {
+            is_deferred |= self.look_up(name, matrix, &mut used).map_err(error)?;
         }
+        if !is_deferred {
+            let value = expression::evaluate(&self.environment, code, Value::from(Serde(&used)));
+            return value.and_then(|value| convert(&value)).map(Some).map_err(|bad| error((bad.sentence(whole), None)));
+        }
+        check_deferred(code, &names).map_err(error)?;
+        for (group, values) in used {
+            known.entry(group).or_default().extend(values);
+        }
+        Ok(None)
+    }
+
+    /// Adds the value of a name to `used`. Returns whether it is only known later; the error has a hint.
+    fn look_up(&self, name: &str, matrix: Matrix<'_>, used: &mut Known) -> Result<bool, (String, Option<String>)> {
+        let mut path = name.split('.');
+        let (root, key) = (path.next().unwrap_or_default(), path.next());
+        let of_matrix = || matrix.values.iter().map(|(key, value)| (key.clone(), Json::from(&**value))).collect();
+        let values: &Group = match root {
+            "hash" => return Ok(false),
+            "steps" | "outcome" => return Ok(true),
+            "matrix" if key.map_or(!matrix.computed.is_empty(), |key| matrix.computed.iter().any(|it| it == key)) => {
+                return Ok(true);
+            }
+            "matrix" => &of_matrix(),
+            "parameters" => &self.parameters,
+            "run" => &self.run,
+            "git" => self.git().map_err(|reason| (format!("`{name}` is not known: {reason}"), None))?,
+            "secrets" => {
+                let hint = "name it under `secrets`: the command then has it as a variable";
+                return Err(("templates do not know secrets".to_owned(), Some(hint.to_owned())));
+            }
+            _ => return Err(self.unknown(name, matrix)),
+        };
+        if key.is_some_and(|key| !values.contains_key(key)) {
+            return Err(self.unknown(name, matrix));
+        }
+        let wanted = values.iter().filter(|(other, _)| key.is_none_or(|key| key == *other));
+        used.entry(root.to_owned()).or_default().extend(wanted.map(|(key, value)| (key.clone(), value.clone())));
+        Ok(false)
+    }
+
+    fn git(&self) -> Result<&Group, &String> {
+        let read = || {
+            let Git { commit, branch, tag } = self.checkout.as_ref().ok_or(NO_DIRECTORY)?.git()?;
+            Ok(group([("commit", commit), ("branch", branch), ("tag", tag)]))
+        };
+        self.git.get_or_init(read).as_ref()
+    }
+
+    fn unknown(&self, name: &str, matrix: Matrix<'_>) -> (String, Option<String>) {
+        let of_matrix = matrix.values.keys().chain(matrix.computed).map(|key| format!("matrix.{key}"));
+        let mut known: Vec<_> = of_matrix.chain(self.parameters.keys().map(|key| format!("parameters.{key}"))).collect();
+        known.extend(["run.id", "run.name", "git.commit", "git.branch", "git.tag"].map(str::to_owned));
+        let hint = match nearest(name, known.iter().map(String::as_str)) {
+            Some(near) => format!("did you mean `{near}`?"),
+            None if name.starts_with("matrix") && !known[0].starts_with("matrix") => "the step has no matrix".to_owned(),
+            None => format!("known names: {}, steps.NAME.KEY", known.join(", ")),
+        };
+        (format!("unknown name `{name}`"), Some(hint))
     }
 }
 
-/// The offset of the first `}}` that is not in quotes.
-fn end_of(text: &str) -> Option<usize> {
-    let mut quote = None;
-    let mut chars = text.char_indices();
-    while let Some((at, c)) = chars.next() {
-        match (quote, c) {
-            (Some(_), '\\') => {
-                chars.next();
-            }
-            (Some(open), _) if c == open => quote = None,
-            (None, '"' | '\'') => quote = Some(c),
-            (None, '}') if text[at..].starts_with(CLOSE) => return Some(at),
-            _ => {}
+fn group<const N: usize>(values: [(&str, String); N]) -> Group {
+    values.into_iter().map(|(key, value)| (key.to_owned(), Json::from(value))).collect()
+}
+
+/// How the result of an expression is written. Those that 0.1.0 could evaluate keep its spelling of booleans.
+fn text_in(code: &str) -> fn(&Value) -> Result<String, Failure> {
+    if ["parameters", "run", "git", "hash"].iter().any(|word| expression::tokens(code).contains(&Token::Word((*word).into()))) {
+        return expression::text_of;
+    }
+    |value| if value.kind() == ValueKind::Bool { Ok(value.to_string()) } else { expression::text_of(value) }
+}
+
+/// Finds now what would fail in the coordinator.
+fn check_deferred(code: &str, names: &[String]) -> Result<(), (String, Option<String>)> {
+    check_code(code).map_err(|message| (message, None))?;
+    expression::references(code).map_err(|message| (message.to_owned(), None))?;
+    if names.iter().any(|name| name == "hash") {
+        let hint = "give it a `${{ … }}` of its own".to_owned();
+        return Err(("`hash` cannot be part of an expression that depends on steps".to_owned(), Some(hint)));
+    }
+    for pair in expression::tokens(code).windows(2) {
+        if let [Token::Sign('|'), Token::Word(filter)] = pair
+            && !FILTERS.contains(&filter.as_str())
+        {
+            let message = format!("an expression that depends on steps cannot use the filter `{filter}`");
+            return Err((message, Some(format!("it can use {}", FILTERS.join(", ")))));
         }
     }
-    None
+    Ok(())
+}
+
+/// `hash("Cargo.lock", …)`. Each pattern is read once, however many instances use it.
+fn hash(
+    checkout: Option<&dyn Checkout>,
+    known: &Mutex<HashMap<String, BlobHash>>,
+    patterns: &[String],
+) -> Result<String, String> {
+    let (checkout, mut all) = (checkout.ok_or(NO_DIRECTORY)?, String::new());
+    let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
+    for pattern in patterns {
+        if !known.contains_key(pattern) {
+            known.insert(pattern.clone(), checkout.hash(pattern).map_err(|reason| format!("{pattern}: {reason}"))?);
+        }
+        all.push_str(known[pattern].as_str());
+    }
+    if patterns.is_empty() {
+        return Err("it needs the pattern of some files".to_owned());
+    }
+    Ok(BlobHash::of(all.as_bytes()).as_str()[..32].to_owned())
 }
 
 #[cfg(test)]
@@ -115,7 +232,9 @@ mod tests {
     fn render(text: &str) -> Result<String, TemplateError> {
         let matrix = [("cc", "gcc"), ("py", "3.10"), ("jobs", "4")];
         let matrix = matrix.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        Templates::new().render(text, &matrix.into_iter().collect())
+        let matrix = Matrix { values: &matrix.into_iter().collect(), computed: &[] };
+        let templates = Templates::new(&Submission::default(), "p", Group::new());
+        templates.render(text, matrix, &mut Known::new()).map(|rendered| rendered.to_string())
     }
 
     #[test]

@@ -1,10 +1,11 @@
 //! The keys that say how a step waits, in which group, and how it is retried.
 
-use super::matrix::Values;
-use super::step::Resolver;
-use crate::pipeline::file::keys::{DurationText, RawConcurrency, RawGroup, RawRetry, RawRetryRule, RawStep};
+use super::resolver::Resolver;
+use crate::pipeline::matrix::Values;
+use crate::pipeline::file::scalars::{DurationText, Either};
+use crate::pipeline::file::keys::{RawConcurrency, RawGroup, RawRetry, RawRetryRule, RawStep};
 use crate::pipeline::file::tree::Node;
-use crate::pipeline::model::Concurrency;
+use crate::pipeline::model::{Concurrency, RunGroup};
 use crate::pipeline::retry::{Retry, RetryOn};
 use crate::pipeline::{limits, units};
 
@@ -14,6 +15,17 @@ impl Resolver<'_> {
     pub(super) fn run_timeout(&mut self) -> Option<Option<u64>> {
         let (timeout, place) = (self.raw.timeout.as_ref(), self.root.get("timeout"));
         self.duration(timeout, place, limits::timeout_ms)
+    }
+
+    /// The concurrency group of the whole run.
+    pub(super) fn run_group(&mut self) -> Option<Option<RunGroup>> {
+        let place = self.root.get("concurrency");
+        let (group, cancel, place) = match &self.raw.concurrency {
+            None => return Some(None),
+            Some(Either::Short(group)) => (group, false, place),
+            Some(Either::Long(long)) => (&long.group, long.cancel.unwrap_or_default(), place?.get("group")),
+        };
+        Some(Some(RunGroup { group: self.checked(group, place, &Values::new(), limits::group)?, cancel }))
     }
 
     /// The step's own value, that of `defaults`, or that of the pipeline.

@@ -1,0 +1,190 @@
+//! Evaluates what was [deferred](Deferred), once the steps that it names are settled.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use indexmap::IndexMap;
+use longshore_protocol::StepName;
+use longshore_protocol::job::{Command, StepSpec};
+use minijinja::value::Serde;
+use minijinja::{Environment, ErrorKind, UndefinedBehavior, Value, filters, tests};
+
+use super::deferred::{Axis, ComputedMatrix, Deferred, Part, Template};
+use super::expression::{self, CLOSE, Failure, OPEN};
+use super::limits::{self, ARGS_BYTES_MAX};
+use super::matrix::{self, Values};
+
+/// The filters of expressions that depend on steps. None makes a result much larger than its input.
+pub(super) const FILTERS: [&str; 12] =
+    ["default", "first", "float", "int", "last", "length", "lines", "lower", "replace", "split", "trim", "upper"];
+
+static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
+    let mut environment = Environment::empty();
+    environment.set_undefined_behavior(UndefinedBehavior::Strict);
+    environment.add_filter("default", filters::default);
+    environment.add_filter("first", filters::first);
+    environment.add_filter("float", filters::float);
+    environment.add_filter("int", filters::int);
+    environment.add_filter("last", filters::last);
+    environment.add_filter("length", filters::length);
+    environment.add_filter("lines", filters::lines);
+    environment.add_filter("lower", filters::lower);
+    environment.add_filter("replace", replace);
+    environment.add_filter("split", filters::split);
+    environment.add_filter("trim", filters::trim);
+    environment.add_filter("upper", filters::upper);
+    environment.add_test("defined", tests::is_defined);
+    environment.add_test("startingwith", tests::is_startingwith);
+    environment.add_test("endingwith", tests::is_endingwith);
+    environment
+});
+
+fn replace(text: &str, from: &str, to: &str) -> Result<String, minijinja::Error> {
+    if text.len().saturating_add(text.matches(from).count().saturating_mul(to.len())) > ARGS_BYTES_MAX {
+        return Err(minijinja::Error::new(ErrorKind::InvalidOperation, "the result of `replace` is too long"));
+    }
+    Ok(text.replace(from, to))
+}
+
+/// What expressions see of a settled step, or of all instances of a matrix.
+#[derive(Debug)]
+pub struct StepResult<'a> {
+    /// `passed`, `failed`, `infra`, `cancelled` or `skipped`.
+    pub outcome: &'static str,
+    /// What it appended to `$LONGSHORE_OUTPUT`.
+    pub values: Option<&'a BTreeMap<String, String>>,
+}
+
+/// One instance of a computed matrix.
+#[derive(Debug)]
+pub struct Instance {
+    /// `test[dir=api]`.
+    pub name: StepName,
+    /// Its matrix values.
+    pub values: Values,
+}
+
+/// All that the expressions of one step can see. Errors are for the step's author.
+#[derive(Debug)]
+pub struct Scope<'a> {
+    deferred: &'a Deferred,
+    results: BTreeMap<&'a str, StepResult<'a>>,
+    context: BTreeMap<&'a str, Value>,
+}
+
+impl<'a> Scope<'a> {
+    /// `result_of` is asked for each entry of [`Deferred::steps`].
+    pub fn new(deferred: &'a Deferred, result_of: impl Fn(&[StepName]) -> StepResult<'a>) -> Self {
+        let results: BTreeMap<_, _> = deferred.steps.iter().map(|(name, steps)| (&**name, result_of(steps))).collect();
+        let mut context: BTreeMap<_, _> =
+            deferred.known.iter().map(|(group, values)| (&**group, Value::from(Serde(values)))).collect();
+        let values_of = |result: &StepResult<'_>| texts(result.values.into_iter().flatten());
+        context.insert("steps", Value::from_pairs(results.iter().map(|(name, result)| (*name, values_of(result)))));
+        let outcomes: BTreeMap<_, _> = results.iter().map(|(name, it)| ((*name).to_owned(), it.outcome)).collect();
+        let outcome = move |name: &str| outcomes.get(name).map_or(Value::UNDEFINED, |word| Value::from(*word));
+        context.insert("outcome", Value::from_function(outcome));
+        Self { deferred, results, context }
+    }
+
+    /// Whether the step's condition is true, or it has none.
+    pub fn holds(&self) -> Result<bool, String> {
+        self.deferred.condition.as_ref().map_or(Ok(true), |code| self.evaluate(code, expression::truth_of))
+    }
+
+    /// The instances of a computed matrix of the step with this name.
+    pub fn instances(&self, step: &StepName, computed: &ComputedMatrix) -> Result<Vec<Instance>, String> {
+        let mut axes = IndexMap::new();
+        for (key, axis) in &computed.axes {
+            let values = match axis {
+                Axis::Values(values) => values.clone(),
+                Axis::Computed(code) => self.evaluate(code, expression::list_of)?,
+            };
+            values.iter().try_for_each(|value| matrix::check_value(value)).map_err(|why| format!("`{key}`: {why}"))?;
+            axes.insert(key.clone(), values);
+        }
+        let base = step.as_str().split('[').next().unwrap_or_default();
+        let instance = |own: Values| {
+            let values: Values = computed.inherited.clone().into_iter().chain(own).collect();
+            let name = matrix::instance_name(base, &values);
+            limits::instance_name(&name).map(|()| Instance { name: name.into(), values })
+        };
+        matrix::instances(base, &axes, &computed.include, &computed.exclude)?.into_iter().map(instance).collect()
+    }
+
+    /// From now on `matrix` has the values of this instance.
+    pub fn enter(&mut self, instance: &Instance) {
+        self.context.insert("matrix", texts(&instance.values));
+    }
+
+    /// The step's image, if that was deferred.
+    pub fn image(&self) -> Result<Option<String>, String> {
+        let image = self.deferred.image.as_ref().map(|image| self.render(image)).transpose()?;
+        image.as_deref().map_or(Ok(()), limits::image).map(|()| image)
+    }
+
+    /// The command if it was deferred, and the variables that were. They are checked together with the rest of `spec`.
+    pub fn command_and_env(&self, spec: &StepSpec) -> Result<(Option<Command>, IndexMap<String, String>), String> {
+        let mut room = ARGS_BYTES_MAX.saturating_sub(limits::text_bytes(spec));
+        let mut render = |template: &Template| {
+            let text = self.render(template)?;
+            room = (room + template.to_string().len()).checked_sub(text.len()).ok_or_else(too_long)?;
+            Ok::<_, String>(text)
+        };
+        let words = self.deferred.command.iter().map(&mut render).collect::<Result<Vec<_>, _>>()?;
+        let command = (!words.is_empty()).then(|| match &spec.command {
+            Command::Script { shell, .. } => Command::Script { script: words.concat(), shell: shell.clone() },
+            Command::Argv(_) => Command::Argv(words),
+        });
+        command.as_ref().map_or(Ok(()), limits::command)?;
+        let mut env = IndexMap::new();
+        for (name, template) in &self.deferred.env {
+            let value = render(template)?;
+            limits::env_value(name, &value)?;
+            env.insert(name.clone(), value);
+        }
+        Ok((command, env))
+    }
+
+    fn render(&self, template: &Template) -> Result<String, String> {
+        let mut text = String::new();
+        for part in &template.0 {
+            match part {
+                Part::Text(part) => text.push_str(part),
+                Part::Expression(code) => text.push_str(&self.evaluate(code, expression::text_of)?),
+            }
+            if text.len() > ARGS_BYTES_MAX {
+                return Err(too_long());
+            }
+        }
+        Ok(text)
+    }
+
+    fn evaluate<T>(&self, code: &str, convert: fn(&Value) -> Result<T, Failure>) -> Result<T, String> {
+        let context = Value::from_pairs(self.context.iter().map(|(name, value)| (*name, value.clone())));
+        expression::evaluate(&ENVIRONMENT, code, context).and_then(|value| convert(&value)).map_err(|failure| {
+            let sentence = failure.sentence(&format!("{OPEN} {code} {CLOSE}"));
+            if matches!(failure, Failure::Undefined) { sentence + &self.what_exists(code) } else { sentence }
+        })
+    }
+
+    /// Lists the values of the steps that an expression names.
+    fn what_exists(&self, code: &str) -> String {
+        let named = expression::references(code).unwrap_or_default().into_iter().filter(|named| !named.is_outcome);
+        let describe = |step: String| {
+            let keys = self.results.get(&*step).and_then(|result| result.values).into_iter().flat_map(BTreeMap::keys);
+            match keys.take(20).map(String::as_str).collect::<Vec<_>>().join(", ") {
+                keys if keys.is_empty() => format!("; {step} wrote no values to $LONGSHORE_OUTPUT"),
+                keys => format!("; the values of {step} are {keys}"),
+            }
+        };
+        named.map(|named| describe(named.step)).collect()
+    }
+}
+
+fn texts<'a>(values: impl IntoIterator<Item = (&'a String, &'a String)>) -> Value {
+    Value::from_pairs(values.into_iter().map(|(key, value)| (key.as_str(), value.as_str())))
+}
+
+fn too_long() -> String {
+    format!("with the values of other steps, its arguments and environment have more than {ARGS_BYTES_MAX} bytes")
+}

@@ -1,0 +1,239 @@
+//! What a step has beside its command: files and values that go in and out, secrets, services and caches.
+//!
+//! Workers of 0.1.0 know none of this and would ignore it, so they never get such a job (P28).
+
+use std::collections::BTreeMap;
+use std::ops::Not;
+
+use indexmap::IndexMap;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::hashes::{BlobHash, ImageHash};
+use crate::ids::StepName;
+use crate::resources::Resources;
+
+/// Most bytes of a step's values. They travel in `finished`, and stay in the coordinator's memory with their run.
+pub const VALUES_BYTES_MAX: usize = 128 * 1024;
+
+/// The variable with the path of the file to which a command appends its values.
+pub const VALUES_VARIABLE: &str = "LONGSHORE_OUTPUT";
+
+/// The directory among a step's outputs that has the logs of its services.
+pub const SERVICE_LOGS_DIR: &str = ".services";
+
+/// What a step has beside its command.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Extras {
+    /// Patterns of the files that it hands out, relative to its working directory or absolute.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub outputs: Vec<String>,
+    /// Whether its values are read.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub values: bool,
+    /// Outputs of other steps, put into its container after the sources. The coordinator fills this.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub inputs: Vec<Input>,
+    /// The names of its secrets. The values come in [`Control::Secrets`](crate::control::Control::Secrets).
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub secrets: Vec<SecretUse>,
+    /// Containers that run beside it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub services: Vec<Service>,
+    /// How its image is built, if it is not pulled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub build: Option<Box<Build>>,
+    /// Whether the command is passed to the image's entrypoint. An empty command is then the image's own.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub entrypoint: bool,
+    /// What its container is created with.
+    #[serde(skip_serializing_if = "Shape::is_empty")]
+    pub shape: Shape,
+}
+
+impl Extras {
+    /// Whether a worker of 0.1.0 can run the step.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Whether the step can run in a container that was made for another one, and the reverse. Services have their
+    /// names in the container's `/etc/hosts`.
+    pub fn shares_containers(&self) -> bool {
+        self.services.is_empty()
+    }
+}
+
+/// The settings of a container that cannot be changed once it exists. Only steps with equal ones share a container.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Shape {
+    /// Directories that stay on the host between runs.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub caches: Vec<CacheDir>,
+    /// The size of `/dev/shm`. `None`: the Engine's, 64 MiB.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shm_bytes: Option<u64>,
+    /// Directories in memory, each with its size in bytes.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub tmpfs: BTreeMap<String, u64>,
+    /// Limits by their names in `setrlimit(2)`, such as `nofile`: soft and hard alike, -1 for none.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub ulimits: BTreeMap<String, i64>,
+}
+
+impl Shape {
+    /// Whether the container is a plain one.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// A directory that stays on the host between runs, and is in no snapshot.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CacheDir {
+    /// Where the container sees it: absolute.
+    pub path: String,
+    /// Steps of one tenant with the same key get the same directory.
+    pub key: String,
+    /// Whether no other command may run with it meanwhile.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub exclusive: bool,
+}
+
+/// Files that another step handed out.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Input {
+    /// That step, for messages.
+    pub from: StepName,
+    /// Its outputs.
+    pub files: OutputFiles,
+    /// The file or directory among them; empty for all.
+    pub path: String,
+    /// The directory in the container that receives the file, or the directory's content.
+    pub target: String,
+    /// Whether `path` may be missing, because that step did not pass.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub optional: bool,
+}
+
+/// What an attempt handed out.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Outputs {
+    /// Its files. They are in the blob store before this is reported.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub files: Option<OutputFiles>,
+    /// Its values, at most [`VALUES_BYTES_MAX`].
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub values: BTreeMap<String, String>,
+}
+
+/// A tar without times and owners, so that equal files have the same hash.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct OutputFiles {
+    /// Its name in the blob store.
+    pub blob: BlobHash,
+    /// Its size.
+    pub bytes: u64,
+    /// How many files and links it has.
+    pub files: u64,
+}
+
+/// A secret that a step gets.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SecretUse {
+    /// Its name among the tenant's secrets, and that of the variable unless there is a `file`.
+    pub name: String,
+    /// The absolute path at which the command reads it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
+}
+
+/// A container beside a step. It shares the step's network, in which its name is `127.0.0.1`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Service {
+    /// A host name.
+    pub name: String,
+    /// As the user wrote it, or the [name](Build::reference) of `build`.
+    pub image: String,
+    /// How its image is built, if it is not pulled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub build: Option<Box<Build>>,
+    /// Replaces the image's command, not its entrypoint. Empty: the image's.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub command: Vec<String>,
+    /// Added to the image's environment.
+    #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
+    pub env: IndexMap<String, String>,
+    /// What must answer before the step's command starts. `None`: nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub probe: Option<Probe>,
+    /// How long that may take, ms.
+    pub ready_timeout_ms: u64,
+    /// Its limits.
+    #[serde(default)]
+    pub resources: Resources,
+    /// Its other settings. It has no caches.
+    #[serde(default, skip_serializing_if = "Shape::is_empty")]
+    pub shape: Shape,
+    /// Whether it has all rights on its host. Only workers that allow it start such a service.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub privileged: bool,
+}
+
+/// How a service shows that it is ready.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Probe {
+    /// This program exits with 0 in the service's container.
+    Command(Vec<String>),
+    /// This TCP port accepts a connection.
+    Port(u16),
+    /// A `GET` is answered with a status below 400.
+    Http {
+        /// The TCP port.
+        port: u16,
+        /// From the first `/` on.
+        path: String,
+    },
+}
+
+/// An image that the worker builds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Build {
+    /// The directory on the submitter's machine, relative to the pipeline file.
+    pub path: String,
+    /// The packed directory and its size. `None` until the submitter has uploaded it.
+    #[serde(default)]
+    pub blob: Option<(BlobHash, u64)>,
+    /// The hash of its files without their times. `None` likewise.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub content: Option<BlobHash>,
+    /// The Dockerfile, relative to the directory.
+    pub file: String,
+    /// Values of its `ARG`s.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub args: BTreeMap<String, String>,
+    /// The stage to build. `None`: the last one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target: Option<String>,
+}
+
+impl Build {
+    /// The repository of built images.
+    pub const REPOSITORY: &str = "longshore/built";
+
+    /// Stands for the image in cache keys: equal for equal builds of one tenant, on every host.
+    pub fn hash(&self, tenant: &str) -> ImageHash {
+        let content = self.content.as_ref().or(self.blob.as_ref().map(|(hash, _)| hash));
+        let description = (tenant, content, &self.file, &self.args, &self.target);
+        ImageHash::of(&serde_json::to_vec(&description).expect("a record of texts is JSON"))
+    }
+
+    /// The image's name on every Engine that has built it.
+    pub fn reference(&self, tenant: &str) -> String {
+        format!("{}:{}", Self::REPOSITORY, self.hash(tenant))
+    }
+}

@@ -1,0 +1,92 @@
+//! Packs the files that a step hands out, and sends them to the worker.
+//!
+//! They go through a connection of their own, so that this can simply block: no command runs meanwhile.
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, BufWriter, Write};
+use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::time::Duration;
+
+use longshore_supervisor::extraction::{Extract, Extracted, PackError, Packer, Pattern};
+use longshore_supervisor::injection::Kind;
+
+/// Large enough that the worker's work for each chunk does not count.
+const CHUNK_BYTES: usize = 512 * 1024;
+
+/// What a search from `/` leaves out.
+const NO_FILES: [&str; 3] = ["/dev", "/proc", "/sys"];
+
+/// Sends chunks of the tar (`length u32 LE | bytes`), an empty one, and an [`Extracted`] as JSON. After an error the
+/// worker sees the connection end early. P17: one that reads nothing for `patience` is gone.
+pub(crate) fn send(socket: &Path, request: &Extract, patience: Duration) -> io::Result<()> {
+    let mut worker = UnixStream::connect(socket)?;
+    worker.set_write_timeout(Some(patience))?;
+    let mut chunks = BufWriter::with_capacity(CHUNK_BYTES, Chunks(&worker));
+    let extracted = Packer::pack_all(&mut chunks, &request.patterns, request.bytes_max, |packer, pattern| {
+        pack(packer, pattern, &pattern.path_in(request.workdir.as_deref()))
+    })?;
+    chunks.flush()?;
+    drop(chunks);
+    worker.write_all(&[&0_u32.to_le_bytes()[..], &serde_json::to_vec(&extracted)?].concat())
+}
+
+/// Walks in the order of names. Only the links on the way to `base` are followed.
+fn pack(packer: &mut Packer<impl Write>, pattern: &Pattern, base: &Path) -> Result<(), PackError> {
+    // A stack, because directories may be deeper than this process's own.
+    let mut ahead = vec![base.to_owned()];
+    while let Some(path) = ahead.pop() {
+        let below = path.strip_prefix(base).unwrap_or(&path);
+        let unreadable = |error| PackError::Refused(Extracted::Unreadable(format!("{}: {error}", path.display())));
+        let metadata = match if path == base { fs::metadata(&path) } else { fs::symlink_metadata(&path) } {
+            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => continue,
+            found => found.map_err(unreadable)?,
+        };
+        if pattern.selects(below)
+            && let Some((kind, file)) = open(&path, &metadata).map_err(unreadable)?
+        {
+            let (name, mode) = (pattern.base().join(below), metadata.permissions().mode());
+            match file {
+                Some(file) => packer.add(&name, &kind, mode, metadata.len(), file)?,
+                None => packer.add(&name, &kind, mode, 0, io::empty())?,
+            }
+        }
+        if metadata.is_dir() && pattern.enters(below) {
+            let entries = fs::read_dir(&path).map_err(unreadable)?.map(|entry| Ok(entry?.path()));
+            let mut entries = entries.collect::<io::Result<Vec<_>>>().map_err(unreadable)?;
+            entries.retain(|entry| !NO_FILES.iter().any(|other| entry == Path::new(other)));
+            entries.sort_unstable();
+            ahead.extend(entries.into_iter().rev());
+        }
+    }
+    Ok(())
+}
+
+/// `None` for sockets, pipes and devices.
+fn open(path: &Path, metadata: &Metadata) -> io::Result<Option<(Kind, Option<File>)>> {
+    Ok(match metadata.file_type() {
+        kind if kind.is_file() => Some((Kind::File, Some(File::open(path)?))),
+        kind if kind.is_dir() => Some((Kind::Directory, None)),
+        kind if kind.is_symlink() => Some((Kind::Symlink(fs::read_link(path)?), None)),
+        _ => None,
+    })
+}
+
+/// Writes each piece behind its length.
+struct Chunks<'a>(&'a UnixStream);
+
+impl Write for Chunks<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let bytes = &bytes[..bytes.len().min(CHUNK_BYTES)];
+        if !bytes.is_empty() {
+            self.0.write_all(&u32::try_from(bytes.len()).map_err(io::Error::other)?.to_le_bytes())?;
+            self.0.write_all(bytes)?;
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,100 @@
+//! Writes the tar of a step's outputs.
+
+use std::collections::BTreeSet;
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+
+use tar::{Builder, EntryType, Header};
+
+use super::Extracted;
+use crate::injection::Kind;
+
+/// The unit of a tar, and the size of a header.
+const BLOCK: u64 = 512;
+
+/// Why packing ends early.
+#[derive(Debug)]
+pub enum PackError {
+    /// The step's author must know this: never [`Extracted::Packed`].
+    Refused(Extracted),
+    /// Reading or writing failed.
+    Io(io::Error),
+}
+
+impl From<io::Error> for PackError {
+    fn from(error: io::Error) -> Self {
+        Self::Io(error)
+    }
+}
+
+/// Writes entries without times and owners, so that equal files make an equal tar.
+pub struct Packer<W: Write> {
+    tar: Builder<W>,
+    bytes_left: u64,
+    /// The names so far, because patterns may overlap. Not those of the last pattern: nothing can repeat them.
+    seen: BTreeSet<PathBuf>,
+    is_last: bool,
+    files: u64,
+    missing: Vec<String>,
+    /// Whether the current pattern has matched.
+    matched: bool,
+}
+
+impl<W: Write> Packer<W> {
+    /// Packs the files of each pattern with `pack`, and ends the tar.
+    pub fn pack_all(
+        out: W,
+        patterns: &[String],
+        bytes_max: u64,
+        mut pack: impl FnMut(&mut Self, &super::Pattern) -> Result<(), PackError>,
+    ) -> io::Result<Extracted> {
+        let (seen, missing) = (BTreeSet::new(), Vec::new());
+        let mut packer =
+            Self { tar: Builder::new(out), bytes_left: bytes_max, seen, is_last: false, files: 0, missing, matched: false };
+        for (n, text) in patterns.iter().enumerate() {
+            (packer.matched, packer.is_last) = (false, n + 1 == patterns.len());
+            match pack(&mut packer, &super::Pattern::parse(text).map_err(io::Error::other)?) {
+                Ok(()) => packer.missing.extend((!packer.matched).then(|| text.clone())),
+                Err(PackError::Refused(refused)) => return Ok(refused),
+                Err(PackError::Io(error)) => return Err(error),
+            }
+        }
+        packer.tar.into_inner()?.flush()?;
+        Ok(Extracted::Packed { files: packer.files, missing: packer.missing })
+    }
+
+    /// Adds what the current pattern selects. `content` has `size` bytes if it is a file.
+    pub fn add(&mut self, name: &Path, kind: &Kind, mode: u32, size: u64, content: impl Read) -> Result<(), PackError> {
+        let name: PathBuf = name.components().collect();
+        let (entry_type, link) = match kind {
+            Kind::File => (EntryType::Regular, None),
+            Kind::Directory => (EntryType::Directory, None),
+            Kind::Symlink(to) => (EntryType::Symlink, Some(to)),
+            Kind::HardLink(to) => (EntryType::Link, Some(to)),
+            Kind::Fifo => return Ok(()),
+        };
+        self.matched = true;
+        let is_new = if self.is_last { !self.seen.contains(&name) } else { self.seen.insert(name.clone()) };
+        if !is_new || name.as_os_str().is_empty() {
+            return Ok(());
+        }
+        let size = if *kind == Kind::File { size } else { 0 };
+        let too_large = || PackError::Refused(Extracted::TooLarge(name.display().to_string()));
+        self.bytes_left = self.bytes_left.checked_sub(size.next_multiple_of(BLOCK) + BLOCK).ok_or_else(too_large)?;
+        self.files += u64::from(*kind != Kind::Directory);
+
+        let mut header = Header::new_gnu();
+        header.set_entry_type(entry_type);
+        header.set_mode(mode & 0o777);
+        header.set_size(size);
+        header.set_mtime(0);
+        header.set_uid(0);
+        header.set_gid(0);
+        match link {
+            Some(to) => self.tar.append_link(&mut header, &name, to)?,
+            // A file in a shared cache may shrink meanwhile, and the tar must stay readable.
+            None => self.tar.append_data(&mut header, &name, content.chain(io::repeat(0)).take(size))?,
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,181 @@
+//! Replaces secrets in a stream of output by `***`, wherever the stream is cut.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+
+/// What stands in place of a secret.
+const MASK: &[u8] = b"***";
+
+/// A shorter line or encoding of a secret says little about it, and would hide half of a log: `{`, `---`.
+const PART_BYTES_MIN: usize = 6;
+
+/// The lengths of lines that `base64` and `openssl` write.
+const BASE64_COLUMNS: [usize; 2] = [76, 64];
+
+/// Masks one stream.
+#[derive(Clone)]
+pub struct Masker {
+    /// Every form of every secret, by its first byte.
+    forms: Vec<Vec<Vec<u8>>>,
+    /// The end of the stream, as far as a secret may begin in it.
+    held: Vec<u8>,
+    /// How many of those bytes belong to a secret that is masked already.
+    covered: usize,
+}
+
+impl Masker {
+    /// Masks these values: as they are, line by line, in base64 and in the form of URLs.
+    pub fn new<'a>(secrets: impl IntoIterator<Item = &'a str>) -> Self {
+        let mut all: Vec<String> = secrets.into_iter().flat_map(forms_of).collect();
+        all.sort_unstable();
+        all.dedup();
+        let mut forms = vec![Vec::new(); 256];
+        for form in all.into_iter().map(String::into_bytes) {
+            if let Some(&first) = form.first() {
+                forms[usize::from(first)].push(form);
+            }
+        }
+        Self { forms, held: Vec::new(), covered: 0 }
+    }
+
+    /// Takes the next bytes, and returns those that are safe to show. It keeps back what may be the start of a secret.
+    pub fn push(&mut self, bytes: &[u8]) -> Vec<u8> {
+        self.held.extend_from_slice(bytes);
+        self.release(false)
+    }
+
+    /// Returns what was kept back, at the stream's end.
+    pub fn finish(&mut self) -> Vec<u8> {
+        self.release(true)
+    }
+
+    /// Whether a text contains a secret in any of its forms.
+    pub fn finds(&self, text: &[u8]) -> bool {
+        (0..text.len()).any(|at| self.forms[usize::from(text[at])].iter().any(|form| text[at..].starts_with(form)))
+    }
+
+    fn release(&mut self, at_end: bool) -> Vec<u8> {
+        let mut shown = Vec::with_capacity(self.held.len());
+        let mut at = 0;
+        while let Some(&byte) = self.held.get(at) {
+            let (rest, forms) = (&self.held[at..], &self.forms[usize::from(byte)]);
+            if !at_end && forms.iter().any(|form| form.len() > rest.len() && form.starts_with(rest)) {
+                break;
+            }
+            let longest = forms.iter().filter(|form| rest.starts_with(form)).map(Vec::len).max();
+            match longest {
+                _ if self.covered > 0 => {}
+                Some(_) => shown.extend_from_slice(MASK),
+                None => shown.push(byte),
+            }
+            // Secrets may overlap.
+            self.covered = self.covered.max(longest.unwrap_or(0)).saturating_sub(1);
+            at += 1;
+        }
+        self.held.drain(..at);
+        shown
+    }
+}
+
+fn forms_of(secret: &str) -> Vec<String> {
+    let mut parts: Vec<String> = secret.lines().map(|line| line.trim().to_owned()).collect();
+    parts.extend(base64_forms(secret.as_bytes()));
+    parts.extend(url_forms(secret.trim_end()));
+    parts.retain(|part| part.len() >= PART_BYTES_MIN);
+    // Without its last line end, which the log needs.
+    parts.push(Some(secret.trim_end()).filter(|whole| !whole.is_empty()).unwrap_or(secret).to_owned());
+    parts
+}
+
+/// The secret alone, and within a longer text such as `user:SECRET`, where it can begin at three places of a group.
+fn base64_forms(secret: &[u8]) -> Vec<String> {
+    let mut forms = Vec::new();
+    for alone in [STANDARD.encode(secret), STANDARD.encode([secret, b"\n"].concat())] {
+        let lines = BASE64_COLUMNS.into_iter().flat_map(|columns| alone.as_bytes().chunks(columns));
+        forms.extend(lines.map(|line| String::from_utf8_lossy(line).into_owned()));
+        forms.push(alone);
+    }
+    for before in 0..3_usize {
+        let encoded = STANDARD_NO_PAD.encode([&[0; 2][..before], secret].concat());
+        // Only the characters that depend on nothing but the secret.
+        let own = encoded.get((before * 8).div_ceil(6)..(before + secret.len()) * 8 / 6).unwrap_or_default();
+        forms.extend([own.to_owned(), own.replace('+', "-").replace('/', "_")]);
+    }
+    forms
+}
+
+/// Encoders differ in the case of their digits, in how they write a space, and in what they leave as it is.
+fn url_forms(secret: &str) -> Vec<String> {
+    let mut forms = Vec::new();
+    for kept in ["-_.~", "-_.~/", "-_.~!*'()", "-_.*"] {
+        for lower in [false, true] {
+            let encode = |byte: u8| match byte {
+                _ if byte.is_ascii_alphanumeric() || kept.as_bytes().contains(&byte) => char::from(byte).to_string(),
+                _ if lower => format!("%{byte:02x}"),
+                _ => format!("%{byte:02X}"),
+            };
+            let encoded: String = secret.bytes().map(encode).collect();
+            forms.extend([encoded.replace("%20", "+"), encoded]);
+        }
+    }
+    forms
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Checks that it does not matter where the stream is cut.
+    fn masked(secrets: &[&str], text: &str) -> String {
+        let in_pieces = |size: usize| {
+            let mut masker = Masker::new(secrets.iter().copied());
+            let mut shown: Vec<u8> = text.as_bytes().chunks(size).flat_map(|piece| masker.push(piece)).collect();
+            shown.extend(masker.finish());
+            String::from_utf8(shown).unwrap()
+        };
+        let whole = in_pieces(text.len());
+        for size in 1..text.len() {
+            assert_eq!(in_pieces(size), whole, "in pieces of {size}");
+        }
+        whole
+    }
+
+    #[test]
+    fn a_secret_is_masked_wherever_the_stream_is_cut() {
+        assert_eq!(masked(&["hunter2"], "a hunter2 hunter2hunter2 hunt\nhunter"), "a *** ****** hunt\nhunter");
+        assert_eq!(masked(&["abcdef", "defghi"], "x abcdefghi y"), "x *** y");
+        assert_eq!(masked(&["aab"], "aaab"), "a***");
+    }
+
+    #[test]
+    fn each_line_of_a_secret_is_masked_by_itself() {
+        let key = "{\n  first-line\r\n  second-line\n}\n";
+        assert_eq!(masked(&[key], "1: second-line\n2: first-line {\n"), "1: ***\n2: *** {\n");
+        assert_eq!(masked(&[key], key), "***\n");
+    }
+
+    #[test]
+    fn encoded_secrets_are_masked() {
+        let secret = "p@ss word/with?odd>>bytes";
+        assert_eq!(masked(&[secret], &STANDARD.encode(secret)), "***");
+        assert_eq!(masked(&[secret], &STANDARD.encode(format!("{secret}\n"))), "***");
+        for user in ["a:", "ab:", "abc:"] {
+            let shown = masked(&[secret], &STANDARD.encode(format!("{user}{secret}!")));
+            assert!(shown.contains("***") && shown.len() <= 14, "{shown}");
+        }
+        assert_eq!(masked(&[secret], "?p=p%40ss%20word%2Fwith%3Fodd%3E%3Ebytes&"), "?p=***&");
+        assert_eq!(masked(&[secret], "p%40ss+word%2fwith%3fodd%3e%3ebytes"), "***");
+
+        let long: String = ('a'..='z').cycle().take(100).collect();
+        let encoded = STANDARD.encode(&long);
+        assert_eq!(masked(&[&long], &format!("{}\n{}\n", &encoded[..76], &encoded[76..])), "***\n***\n");
+    }
+
+    #[test]
+    fn output_is_kept_back_only_while_it_may_become_a_secret() {
+        let mut masker = Masker::new(["hunter2"]);
+        assert_eq!(masker.push(b"Password: hun"), b"Password: ");
+        assert_eq!(masker.push(b"gry\n"), b"hungry\n");
+        assert!(masker.finds(b"x=hunter2") && !masker.finds(b"x=hunter"));
+    }
+}

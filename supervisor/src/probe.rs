@@ -1,0 +1,26 @@
+//! Asks once whether a service is ready. The worker starts this in the step's container, which is in the service's
+//! network, and whose image need not have any tool for it.
+
+use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
+use std::time::Duration;
+
+/// A service that takes longer for an answer is asked again.
+const ANSWER_MAX: Duration = Duration::from_secs(3);
+
+/// Connects to a port of the loopback. With a path, it must also answer a `GET` with a status below 400.
+pub(crate) fn probe(host: &str, port: u16, path: Option<&str>) -> io::Result<()> {
+    let connect = |address: IpAddr| TcpStream::connect_timeout(&SocketAddr::new(address, port), ANSWER_MAX);
+    let mut stream =
+        connect(Ipv4Addr::LOCALHOST.into()).or_else(|error| connect(Ipv6Addr::LOCALHOST.into()).or(Err(error)))?;
+    let Some(path) = path else { return Ok(()) };
+    stream.set_read_timeout(Some(ANSWER_MAX))?;
+    stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: {host}:{port}\r\nConnection: close\r\n\r\n").as_bytes())?;
+    let mut line = String::new();
+    BufReader::new(stream.take(200)).read_line(&mut line)?;
+    match line.split(' ').nth(1).and_then(|status| status.trim().parse::<u16>().ok()) {
+        Some(200..400) => Ok(()),
+        Some(status) => Err(io::Error::other(format!("status {status}"))),
+        None => Err(io::Error::other("the answer is not HTTP")),
+    }
+}

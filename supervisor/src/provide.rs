@@ -1,0 +1,93 @@
+//! What a command gets for as long as it runs: its secrets' files, the file for its values, and its caches.
+
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, fchown, symlink};
+use std::path::{Path, PathBuf};
+
+use longshore_supervisor::wire::{CacheMount, CannotStart, Fault, PRIVATE_DIR, StartCommand, VALUES_PATH};
+use rustix::fs::{FlockOperation, flock};
+use rustix::io::Errno;
+
+use crate::directory::{Directory, Owner};
+
+/// Dropping it unlocks the caches and removes the secrets.
+#[derive(Default)]
+pub(crate) struct Provided {
+    locks: Vec<File>,
+    /// Secrets' files, and the links to them.
+    remove: Vec<PathBuf>,
+}
+
+impl Provided {
+    pub(crate) fn new(start: &StartCommand, owner: Owner) -> Result<Self, CannotStart> {
+        let cannot = |exit, fault, reason| CannotStart { id: start.id.clone(), exit, reason, fault };
+        let mut provided = Self::default();
+        for cache in &start.caches {
+            match lock(cache, owner) {
+                Ok(Some(lock)) => provided.locks.push(lock),
+                Ok(None) => return Err(cannot(None, Fault::Busy, cache.path.clone())),
+                Err(error) => return Err(cannot(None, Fault::Container, format!("the cache {}: {error}", cache.path))),
+            }
+        }
+        if start.values {
+            // Everybody may write: a script may switch users.
+            let failed = |error| cannot(None, Fault::Container, format!("{VALUES_PATH}: {error}"));
+            let file = create(Path::new(VALUES_PATH), owner).map_err(failed)?;
+            rustix::fs::fchmod(&file, rustix::fs::Mode::from_raw_mode(0o666)).map_err(|error| failed(error.into()))?;
+        }
+        for (n, secret) in start.secrets.iter().enumerate() {
+            let Some(link) = &secret.file else { continue };
+            let failed = |error| cannot(Some(126), Fault::Request, format!("the secret's file {link}: {error}"));
+            provided.add_secret(n, &secret.value, Path::new(link), owner).map_err(failed)?;
+        }
+        Ok(provided)
+    }
+
+    /// The file is in memory, where no commit finds it. Only the link is among the container's files.
+    fn add_secret(&mut self, n: usize, value: &str, link: &Path, owner: Owner) -> io::Result<()> {
+        let path = Path::new(PRIVATE_DIR).join(format!("secret-{n}"));
+        self.remove.push(path.clone());
+        create(&path, owner)?.write_all(value.as_bytes())?;
+        let parent = link.parent().unwrap_or(Path::new("/"));
+        Directory::root()?.enter(parent, Some(owner), |_| false).map_err(io::Error::other)?;
+        symlink(&path, link)?;
+        self.remove.push(link.to_owned());
+        Ok(())
+    }
+}
+
+impl Drop for Provided {
+    fn drop(&mut self) {
+        // The command may have put something of its own in a link's place.
+        let is_ours = |path: &&PathBuf| fs::read_link(path).unwrap_or_else(|_| (*path).clone()).starts_with(PRIVATE_DIR);
+        for path in self.remove.iter().filter(is_ours) {
+            let _ = fs::remove_file(path); // what stays goes when the container is cleaned or removed
+        }
+    }
+}
+
+fn create(path: &Path, owner: Owner) -> io::Result<File> {
+    DirBuilder::new().recursive(true).mode(0o711).create(PRIVATE_DIR)?;
+    let _ = fs::remove_file(path); // of a start that failed
+    let file = OpenOptions::new().write(true).create_new(true).mode(0o400).open(path)?;
+    fchown(&file, Some(owner.uid), Some(owner.gid))?;
+    Ok(file)
+}
+
+/// `None` if another command has it. The kernel keeps the lock, so it holds among all workers of a host, and ends with
+/// the container.
+fn lock(cache: &CacheMount, owner: Owner) -> io::Result<Option<File>> {
+    let directory = File::open(&cache.path)?;
+    let operation =
+        if cache.exclusive { FlockOperation::NonBlockingLockExclusive } else { FlockOperation::NonBlockingLockShared };
+    match flock(&directory, operation) {
+        Err(Errno::WOULDBLOCK) => return Ok(None),
+        locked => locked?,
+    }
+    // The Engine makes it for root.
+    if owner.uid != 0 && directory.metadata()?.uid() == 0 {
+        fchown(&directory, Some(owner.uid), Some(owner.gid))?;
+    }
+    Ok(Some(directory))
+}

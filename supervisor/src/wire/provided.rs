@@ -1,0 +1,38 @@
+//! What a command gets for as long as it runs.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// The directory of the files that no snapshot may have. `/dev` is the container's own tmpfs.
+pub const PRIVATE_DIR: &str = "/dev/longshore-step";
+
+/// The file to which a command appends its values.
+pub const VALUES_PATH: &str = "/dev/longshore-step/values";
+
+/// A secret of a command.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Secret {
+    /// The name of its variable.
+    pub name: String,
+    /// Its value.
+    pub value: String,
+    /// If set, the command gets it at this path, and not as a variable.
+    pub file: Option<String>,
+}
+
+impl fmt::Debug for Secret {
+    /// Without the value (promise 8).
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Secret").field("name", &self.name).field("file", &self.file).finish_non_exhaustive()
+    }
+}
+
+/// A cache directory that is mounted in the container.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CacheMount {
+    /// Where.
+    pub path: String,
+    /// Whether no other command may run with it meanwhile.
+    pub exclusive: bool,
+}
