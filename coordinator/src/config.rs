@@ -12,6 +12,7 @@ use crate::blobs::Bucket;
 use crate::core::CoreConfig;
 use crate::error::CoordinatorError;
 use crate::retention::Retention;
+use crate::secrets::SecretSource;
 use crate::shared_dir;
 use crate::store::Store;
 use crate::store::local_cache::LocalCache;
@@ -48,6 +49,8 @@ pub struct Config {
     pub advertise: Option<String>,
     /// Who may use the API.
     pub tokens: Tokens,
+    /// Where the secrets of steps are.
+    pub secrets: SecretSource,
     /// Limits of the core.
     pub core: CoreConfig,
     /// How often the lease clock ticks (P8).
@@ -70,6 +73,7 @@ impl Config {
             listen: None,
             advertise: None,
             tokens: Tokens::default(),
+            secrets: SecretSource::None,
             core: CoreConfig::default(),
             tick: TICK,
             metrics: None,

@@ -85,7 +85,8 @@ impl Coordinator {
         let lease = config.lease();
         let topology = Topology::new(config.prefix, lease);
         let Config { core, tick, local_cache, .. } = config;
-        let driver = Shared { broker, topology, store, chunks, local_cache, feed, core, tick, lease, workers };
+        let secrets = Arc::new(config.secrets);
+        let driver = Shared { broker, topology, store, chunks, local_cache, secrets, feed, core, tick, lease, workers };
         let collector = config.retention.map(|retention| {
             Arc::new(Collector::new(
                 retention,
@@ -108,6 +109,7 @@ impl Coordinator {
         let api = ApiState::new(driver.store.clone(), blobs, driver.chunks.clone())
             .with_live(live)
             .with_tokens(config.tokens)
+            .with_secrets(Arc::clone(&driver.secrets))
             .with_metrics(config.metrics);
         let holder = config.advertise.unwrap_or_else(|| format!("process {}", std::process::id()));
         Ok(Self { driver, api, collector, commands, leading, listener, holder, closing })

@@ -6,7 +6,7 @@
 //! 2. [`core`] decides what to dispatch, retry and settle. It is pure: inputs in, journal entries and effects out;
 //! 3. [`driver`] is the one writer: a batch of inputs → core → one transaction → effects → acks;
 //! 4. [`store`] keeps the journal, the read tables, the outbox and the epoch (P3, P21); [`logs`] every output line
-//!    (P14); [`blobs`] source directories and layers; [`retention`] deletes what is old.
+//!    (P14); [`blobs`] source directories, outputs and layers; [`secrets`] are sealed there; [`retention`] deletes what is old.
 //!
 //! [`coordinator`] is the process that runs the API and the driver. [`why`] explains from the journal why a step is in
 //! its state, and [`replay`] checks the read tables against the journal.
@@ -29,6 +29,7 @@ mod past;
 pub mod pipeline;
 pub mod replay;
 pub mod retention;
+mod secrets;
 mod shared_dir;
 pub mod store;
 pub mod why;
@@ -38,3 +39,4 @@ pub use config::{BLOB_BYTES_MAX, Config, StateLocation};
 pub use coordinator::Coordinator;
 pub use error::CoordinatorError;
 pub use past::{PastRun, past, reader};
+pub use secrets::{SecretSource, SecretsKey};

@@ -163,6 +163,7 @@ pub(crate) fn entry_saved(entry: &Entry) {
         | Entry::EventsProcessed { .. }
         | Entry::Joined { .. }
         | Entry::WorkerReturned { .. }
+        | Entry::Evaluated { .. }
         | Entry::Dispatched { .. }
         | Entry::Accepted { .. }
         | Entry::Started { .. }

@@ -39,6 +39,9 @@ pub enum ApiError {
     /// `nothing_to_retry` (409).
     #[error("there is nothing to retry: {0}")]
     NothingToRetry(&'static str),
+    /// `no_secrets_key` (409).
+    #[error("this coordinator keeps no secrets")]
+    NoSecretsKey,
     /// `blobs_missing` (409): upload them and submit again.
     #[error("{} blobs of the pipeline are missing: {}", .0.len(), named(.0))]
     BlobsMissing(Vec<BlobHash>),
@@ -79,9 +82,11 @@ impl ApiError {
             Self::ForeignHost => StatusCode::FORBIDDEN,
             Self::NotFound(_) => StatusCode::NOT_FOUND,
             Self::ReadOnly => StatusCode::METHOD_NOT_ALLOWED,
-            Self::RunExists(_) | Self::BlobsMissing(_) | Self::RunOpen | Self::NothingToRetry(_) => {
-                StatusCode::CONFLICT
-            }
+            Self::RunExists(_)
+            | Self::BlobsMissing(_)
+            | Self::RunOpen
+            | Self::NothingToRetry(_)
+            | Self::NoSecretsKey => StatusCode::CONFLICT,
             Self::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::DiskFull(_) => StatusCode::INSUFFICIENT_STORAGE,
             Self::InvalidPipeline(_) | Self::HashMismatch(_) => StatusCode::UNPROCESSABLE_ENTITY,
@@ -100,6 +105,7 @@ impl ApiError {
             Self::RunExists(_) => "run_exists",
             Self::RunOpen => "run_open",
             Self::NothingToRetry(_) => "nothing_to_retry",
+            Self::NoSecretsKey => "no_secrets_key",
             Self::BlobsMissing(_) => "blobs_missing",
             Self::TooLarge(_) => "too_large",
             Self::DiskFull(_) => "disk_full",
@@ -120,6 +126,7 @@ impl ApiError {
             Self::NothingToRetry(_) => {
                 Some("`longshore show` says how each step ended; without --only, all that did not pass are retried")
             }
+            Self::NoSecretsKey => Some("start every coordinator with the same --secrets-key FILE"),
             Self::BlobsMissing(_) => Some("PUT each blob to /v1/blobs/HASH, then submit again with the same id"),
             Self::HashMismatch(_) => Some("the source changed during the upload: pack it again"),
             Self::ReadOnly => Some("send the request to a running coordinator"),

@@ -80,6 +80,7 @@ pub(super) async fn forward(State(state): State<Arc<ApiState>>, request: Request
     let needs_leader = match request.uri().path() {
         "/v1/workers" | "/v1/snapshots" => true,
         "/v1/blobs/layers" => false,
+        path if path.starts_with("/v1/secrets/") => true,
         _ => request.method() == Method::POST,
     };
     if !needs_leader || request.headers().contains_key(FORWARDED) {

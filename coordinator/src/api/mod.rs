@@ -3,11 +3,13 @@
 //! | request | answer |
 //! |---|---|
 //! | `POST /v1/runs` | [`submit`]: takes a run; 201, or 200 for a repeat |
+//! | `POST /v2/runs` | the same. A coordinator that would ignore newer keys of a pipeline lacks this route (P28) |
 //! | `GET /v1/runs`, `GET /v1/runs/{run}`, `POST …/cancel` | [`runs`] |
 //! | `POST /v1/runs/{run}/retry` | [`retry`]: 202, or 409 if there is nothing to retry |
-//! | `POST /v1/runs/{run}/steps/{step}/cancel`, `GET …/why` | [`steps`] |
+//! | `POST /v1/runs/{run}/steps/{step}/cancel`, `GET …/why`, `GET …/outputs` | [`steps`] |
 //! | `GET /v1/runs/{run}/events` | [`events`]: changes, as SSE with `Last-Event-ID` |
 //! | `GET /v1/runs/{run}/logs` | [`logs`]: raw bytes; SSE, or [`parts`], with `Last-Event-ID` |
+//! | `GET /v1/secrets`, `PUT`, `DELETE /v1/secrets/{name}` | [`secrets`] |
 //! | `GET /v1/workers` | [`runs::workers`] |
 //! | `GET /v1/snapshots`, `POST /v1/gc`, `POST /v1/runs/{run}/pin`, `…/unpin` | [`cleanup`] |
 //! | `HEAD`, `GET`, `PUT /v1/blobs/{hash}`, `POST /v1/blobs/layers` | [`blobs`] |
@@ -30,6 +32,7 @@ mod log_stream;
 mod logs;
 mod retry;
 mod runs;
+mod secrets;
 mod state;
 mod steps;
 mod submit;
@@ -41,7 +44,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::middleware::from_fn_with_state;
-use axum::routing::{get, post};
+use axum::routing::{get, post, put};
 
 pub use crate::logs::parts;
 pub use error::ApiError;
@@ -55,15 +58,19 @@ pub(crate) fn router(state: ApiState) -> Router {
     let state = Arc::new(state);
     let guarded = Router::new()
         .route("/v1/runs", post(submit::submit).get(runs::list))
+        .route("/v2/runs", post(submit::submit))
         .route("/v1/runs/{run}", get(runs::show))
         .route("/v1/runs/{run}/cancel", post(runs::cancel))
         .route("/v1/runs/{run}/retry", post(retry::retry))
         .route("/v1/runs/{run}/steps/{step}/cancel", post(steps::cancel))
         .route("/v1/runs/{run}/steps/{step}/why", get(steps::why))
+        .route("/v1/runs/{run}/steps/{step}/outputs", get(steps::outputs))
         .route("/v1/runs/{run}/events", get(events::follow))
         .route("/v1/runs/{run}/logs", get(logs::logs))
         .route("/v1/runs/{run}/pin", post(cleanup::pin::<true>))
         .route("/v1/runs/{run}/unpin", post(cleanup::pin::<false>))
+        .route("/v1/secrets", get(secrets::list))
+        .route("/v1/secrets/{name}", put(secrets::set).delete(secrets::remove))
         .route("/v1/snapshots", get(cleanup::snapshots))
         .route("/v1/gc", post(cleanup::gc))
         .route("/v1/workers", get(runs::workers))

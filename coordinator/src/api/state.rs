@@ -16,6 +16,7 @@ use crate::driver::feed::Feed;
 use crate::driver::request::{Request, ask};
 use crate::logs::chunks::ChunkFiles;
 use crate::retention::Collector;
+use crate::secrets::SecretSource;
 use crate::store::Store;
 
 /// What the handlers share.
@@ -25,6 +26,7 @@ pub(crate) struct ApiState {
     pub(super) blobs: Blobs,
     pub(super) chunks: ChunkFiles,
     pub(super) tokens: Arc<Tokens>,
+    pub(super) secrets: Arc<SecretSource>,
     pub(super) metrics: Option<PrometheusHandle>,
     /// `None` for a past run's file, which nobody writes.
     pub(super) live: Option<Live>,
@@ -48,7 +50,7 @@ pub(crate) struct Live {
 
 impl ApiState {
     pub(crate) fn new(store: Arc<dyn Store>, blobs: Blobs, chunks: ChunkFiles) -> Self {
-        Self { store, blobs, chunks, tokens: Arc::default(), metrics: None, live: None }
+        Self { store, blobs, chunks, tokens: Arc::default(), secrets: Arc::default(), metrics: None, live: None }
     }
 
     pub(crate) fn with_live(mut self, live: Live) -> Self {
@@ -58,6 +60,11 @@ impl ApiState {
 
     pub(crate) fn with_tokens(mut self, tokens: Tokens) -> Self {
         self.tokens = Arc::new(tokens);
+        self
+    }
+
+    pub(crate) fn with_secrets(mut self, secrets: Arc<SecretSource>) -> Self {
+        self.secrets = secrets;
         self
     }
 

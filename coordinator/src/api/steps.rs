@@ -1,11 +1,14 @@
-//! Single steps of a run: cancel them, or explain why one is in its state.
+//! Single steps of a run: cancel them, explain why one is in its state, download its outputs.
 
 use std::iter;
 use std::sync::Arc;
 
+use axum::body::Body;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
+use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use longshore_protocol::{RunId, StepName};
 
@@ -53,6 +56,22 @@ pub(super) async fn why(
     let entries = state.store.entries_to_recall(run).await?;
     let why = crate::why::why(run, &step, &entries, present.as_ref()).ok_or(ApiError::NotFound("step"))?;
     Ok(Json(why))
+}
+
+/// The files that a settled step handed out, as a tar.
+pub(super) async fn outputs(
+    State(state): State<Arc<ApiState>>,
+    Extension(caller): Extension<Caller>,
+    path: Result<Path<(RunId, StepName)>, PathRejection>,
+) -> Result<Response, ApiError> {
+    let Path((run, step)) = path?;
+    state.run_of(&caller, run).await?;
+    let step = known_name(&*state.store, run, step).await?;
+    let view = state.store.step(run, &step).await?.ok_or(ApiError::NotFound("step"))?;
+    let files = view.outputs.and_then(|outputs| outputs.files).ok_or(ApiError::NotFound("output"))?;
+    let (pieces, bytes) = state.blobs.read(&files.blob).await?.ok_or(ApiError::NotFound("blob"))?;
+    let headers = [(CONTENT_TYPE, "application/x-tar".to_owned()), (CONTENT_LENGTH, bytes.to_string())];
+    Ok((headers, Body::from_stream(pieces)).into_response())
 }
 
 /// The stored name of a step or rebuild for a typed one. If there is none, the typed name.

@@ -49,8 +49,8 @@ fn hash(pipeline: &Pipeline) -> Result<String, ApiError> {
     Ok(BlobHash::of(&json).to_string())
 }
 
-/// Rejects a pipeline whose sources were not uploaded. Otherwise it would fail on a worker, long after the client has
-/// gone.
+/// Rejects a pipeline whose directories were not uploaded. Otherwise it would fail on a worker, long after the client
+/// has gone.
 async fn check_blobs(state: &ApiState, pipeline: &Pipeline) -> Result<(), ApiError> {
     let mut sizes = BTreeMap::new();
     for step in &pipeline.steps {
@@ -60,9 +60,12 @@ async fn check_blobs(state: &ApiState, pipeline: &Pipeline) -> Result<(), ApiErr
                 step.name
             )));
         }
-        for source in &step.sources {
-            let Some((hash, bytes)) = &source.blob else {
-                let message = format!("step {}: the source {} was not packed", step.name, source.path);
+        let extras = &step.spec.extras;
+        let builds = extras.build.iter().chain(extras.services.iter().flat_map(|service| &service.build));
+        let sources = step.sources.iter().map(|source| (&source.path, &source.blob));
+        for (path, blob) in sources.chain(builds.map(|build| (&build.path, &build.blob))) {
+            let Some((hash, bytes)) = blob else {
+                let message = format!("step {}: the source {path} was not packed", step.name);
                 return Err(ApiError::InvalidPipeline(message));
             };
             // Each blob is looked up once, however many steps use it.

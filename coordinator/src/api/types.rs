@@ -107,6 +107,22 @@ pub struct ErrorDetail {
     pub hint: Option<String>,
 }
 
+/// The answer to `GET /v1/secrets`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SecretList {
+    /// By name.
+    pub secrets: Vec<SecretInfo>,
+}
+
+/// A secret without its value.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SecretInfo {
+    /// Its name.
+    pub name: String,
+    /// When it was set last, in milliseconds since the Unix epoch.
+    pub set_at_ms: u64,
+}
+
 /// The answer to `GET /v1/snapshots`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SnapshotList {

@@ -47,7 +47,7 @@ impl JobCounts {
         let unconfirmed = self.0.iter().filter(|(_, count)| count.dispatched != count.confirmed);
         let worker = |queue: &JobQueue| match queue {
             JobQueue::Worker(worker) => Some(worker.clone()),
-            JobQueue::Pool(_) => None,
+            JobQueue::Pool(_) | JobQueue::Pool2(_) => None,
         };
         unconfirmed.filter_map(|(queue, _)| worker(queue)).collect()
     }
@@ -84,6 +84,7 @@ pub(super) async fn report_lengths(
 pub(super) fn broker_queue(topology: &Topology, queue: &JobQueue) -> Queue {
     match queue {
         JobQueue::Pool(pool) => topology.pool_jobs(SHARD, pool),
+        JobQueue::Pool2(pool) => topology.pool2_jobs(SHARD, pool),
         JobQueue::Worker(worker) => topology.worker_jobs(SHARD, worker),
     }
 }

@@ -35,6 +35,7 @@ use longshore_protocol::topology::Topology;
 use crate::core::CoreConfig;
 use crate::core::view::WorkerView;
 use crate::logs::chunks::ChunkFiles;
+use crate::secrets::SecretSource;
 use crate::store::Store;
 use crate::store::local_cache::LocalCache;
 use feed::Feed;
@@ -53,6 +54,7 @@ pub(crate) struct Shared {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) chunks: ChunkFiles,
     pub(crate) local_cache: Option<LocalCache>,
+    pub(crate) secrets: Arc<SecretSource>,
     pub(crate) feed: Arc<Feed>,
     pub(crate) core: CoreConfig,
     pub(crate) tick: Duration,

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use longshore_protocol::PoolName;
 use longshore_protocol::broker::{Broker, Outgoing, PublishError};
 use longshore_protocol::process::watch;
 use longshore_protocol::topology::Topology;
@@ -69,8 +68,8 @@ pub(super) struct Publisher {
     /// When the last transaction began that renewed the epoch; `None` before the term's first.
     renewed: watch::Receiver<Option<Instant>>,
     reports: mpsc::Sender<TaskResult>,
-    /// Pools whose queue was declared.
-    declared: BTreeSet<PoolName>,
+    /// The queues of pools that were declared.
+    declared: BTreeSet<JobQueue>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -172,12 +171,12 @@ impl Publisher {
     /// A pool's queue must hold jobs even before the pool has workers. A worker declares its own queue.
     async fn declare_pools(&mut self, rows: &[OutboxRow]) -> Result<(), OutboxError> {
         for row in rows {
-            if let OutboxAbout::Job { queue: JobQueue::Pool(pool), .. } = &row.about
-                && !self.declared.contains(pool)
+            if let OutboxAbout::Job { queue, .. } = &row.about
+                && queue.is_of_pool()
+                && !self.declared.contains(queue)
             {
-                let queue = broker_queue(&self.topology, &JobQueue::Pool(pool.clone()));
-                self.broker.declare(&[queue]).await.map_err(PublishError::from)?;
-                self.declared.insert(pool.clone());
+                self.broker.declare(&[broker_queue(&self.topology, queue)]).await.map_err(PublishError::from)?;
+                self.declared.insert(queue.clone());
             }
         }
         Ok(())

@@ -72,8 +72,7 @@ async fn read_outbox(shared: &Shared) -> Result<Outbox, StoreError> {
 fn open_steps(core: &Core, runs: BTreeSet<RunId>) -> OpenSteps {
     let mut open = OpenSteps::default();
     for run in runs {
-        let steps = core.run_view(run).map(|view| view.steps).unwrap_or_default();
-        steps.iter().enumerate().for_each(|(index, step)| open.put(run, index, step.phase));
+        core.step_phases(run).for_each(|(index, phase)| open.put(run, index, phase));
     }
     open
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::process::watch;
+use longshore_protocol::secret::Sealed;
 use longshore_protocol::{BlobHash, EngineId, ExecutionId, RunId, SnapshotId};
 use tokio::sync::{mpsc, oneshot};
 
@@ -45,6 +46,8 @@ pub(crate) enum Request {
     BlobsInUse { reply: oneshot::Sender<BTreeSet<BlobHash>> },
     /// Pin a run, or unpin it.
     Pin { run: RunId, pinned: bool, reply: oneshot::Sender<()> },
+    /// Store a secret, or remove it.
+    Secret { tenant: String, name: String, sealed: Option<Sealed>, reply: oneshot::Sender<()> },
     /// Delete a run from the store. `false` if it is in use.
     Delete { run: RunId, reply: oneshot::Sender<bool> },
     /// Remove the snapshots of deleted runs from the hosts.
@@ -67,6 +70,7 @@ impl Request {
             Self::Cancel { reply, .. }
             | Self::CancelSteps { reply, .. }
             | Self::Pin { reply, .. }
+            | Self::Secret { reply, .. }
             | Self::RemoveSnapshots { reply, .. } => reply.is_closed(),
             Self::Snapshots { reply } => reply.is_closed(),
             Self::BlobsInUse { reply } => reply.is_closed(),
@@ -84,6 +88,7 @@ impl Request {
             | Self::LiveStep { .. }
             | Self::Snapshots { .. }
             | Self::BlobsInUse { .. }
+            | Self::Secret { .. }
             | Self::Pin { .. } => 1,
             Self::RemoveSnapshots { snapshots, .. } => snapshots.len().max(1),
             // The run's size is not known here, so count the largest. So no retry follows a deletion in its batch.

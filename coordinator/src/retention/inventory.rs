@@ -19,7 +19,7 @@ pub struct KeptRun {
     pub summary: RunSummary,
     /// The size of its journal entries, views and logs.
     pub bytes: u64,
-    /// Its sources, and the layers of its cache records.
+    /// Its sources, build contexts and outputs, and the layers of its cache records.
     pub blobs: BTreeSet<BlobHash>,
     /// The snapshots that it made or reused, and did not remove.
     pub snapshots: BTreeMap<SnapshotId, KeptSnapshot>,
@@ -66,6 +66,11 @@ impl KeptRun {
                         .extend(pipeline.steps.iter().map(|step| (ExecutionId::of_step(*run, &step.name), &step.name)));
                     let sources = pipeline.steps.iter().flat_map(|step| &step.sources);
                     kept.blobs.extend(sources.filter_map(|source| Some(source.blob.clone()?.0)));
+                    kept.blobs.extend(pipeline.builds().filter_map(|build| Some(build.blob.clone()?.0)));
+                }
+                Entry::Evaluated { run, evaluation, .. } => {
+                    let instances = evaluation.instances().iter();
+                    names.extend(instances.map(|step| (ExecutionId::of_step(*run, &step.name), &step.name)));
                 }
                 Entry::RebuildStarted { execution, rebuild, .. } => {
                     names.extend(names.get(execution).map(|name| (*rebuild, *name)));
@@ -111,6 +116,7 @@ impl KeptRun {
     }
 
     fn add(&mut self, result: &AttemptResult, step: Option<&StepName>, engine: Option<&EngineId>) {
+        self.blobs.extend(result.outputs.iter().flat_map(|outputs| &outputs.files).map(|files| files.blob.clone()));
         if let (Some(snapshot), step, Some(engine)) = (result.snapshot.clone(), step.cloned(), engine.cloned()) {
             self.snapshots.insert(
                 snapshot,

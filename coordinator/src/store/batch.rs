@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::Offsets;
+use longshore_protocol::secret::Sealed;
 use longshore_protocol::topology::Address;
 use longshore_protocol::{RunId, StepName};
 use serde::{Deserialize, Serialize};
@@ -37,9 +38,20 @@ pub struct Batch {
     pub cache: BTreeMap<CacheKey, CacheRecord>,
     /// Runs that are pinned (`true`) or no longer.
     pub pins: BTreeMap<RunId, bool>,
+    /// Secrets by tenant and name; `None` removes one.
+    pub secrets: BTreeMap<(String, String), Option<SecretRow>>,
     /// Runs that are deleted, after all of the above: journal entries, views, logs, and the cache records of those logs.
     /// One with very long logs may only lose its records and some rows: delete it again until it is unknown.
     pub deleted: Vec<RunId>,
+}
+
+/// A secret as it is stored.
+#[derive(Clone, Debug)]
+pub struct SecretRow {
+    /// Its value, encrypted.
+    pub sealed: Sealed,
+    /// When it was set.
+    pub set_at_ms: Millis,
 }
 
 /// A journal entry.

@@ -11,11 +11,13 @@ pub(super) const SQLITE: &[(&str, &str)] = &[
     ("runs of tenant", include_str!("../../migrations/sqlite/0002_runs_of_tenant.sql")),
     ("epoch of entry", include_str!("../../migrations/sqlite/0003_epoch_of_entry.sql")),
     ("cache and pins", include_str!("../../migrations/sqlite/0004_cache_and_pins.sql")),
+    ("secrets", include_str!("../../migrations/sqlite/0005_secrets.sql")),
 ];
 
 pub(super) const POSTGRES: &[(&str, &str)] = &[
     ("spine", include_str!("../../migrations/postgres/0001_spine.sql")),
     ("cache and pins", include_str!("../../migrations/postgres/0002_cache_and_pins.sql")),
+    ("secrets", include_str!("../../migrations/postgres/0003_secrets.sql")),
 ];
 
 pub(super) fn migrator(steps: &'static [(&str, &str)]) -> Migrator {

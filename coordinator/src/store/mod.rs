@@ -20,11 +20,13 @@ pub mod recover;
 pub mod runs;
 pub mod sqlite;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use longshore_protocol::event::AttemptId;
+use longshore_protocol::secret::Sealed;
 use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, StepName};
 
 use crate::core::journal::{CacheKey, CacheRecord, Entry, Millis};
@@ -147,6 +149,12 @@ pub trait Store: std::fmt::Debug + Send + Sync {
 
     /// The records whose snapshots were pushed.
     fn pushed_records(&self) -> Answer<'_, Vec<CacheRecord>>;
+
+    /// A tenant's secret. For the writer, which must not wait for readers.
+    fn secret<'a>(&'a self, tenant: &'a str, name: &'a str) -> Answer<'a, Option<Sealed>>;
+
+    /// The names of a tenant's secrets, each with the time at which it was set.
+    fn secret_names<'a>(&'a self, tenant: &'a str) -> Answer<'a, BTreeMap<String, Millis>>;
 
     /// Whether a log exists and may still grow.
     fn is_log_open<'a>(&'a self, claim: &'a AttemptId) -> Answer<'a, bool>;

@@ -9,7 +9,7 @@ use crate::core::view::StepPhase;
 
 /// The progress of a run's steps, for one step of it. An entry costs the same even if the step waits for ten thousand
 /// others.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct RunProgress<'a> {
     /// All steps except those that nothing has happened to.
     steps: BTreeMap<ExecutionId, Progress<'a>>,
@@ -32,11 +32,18 @@ pub(super) struct Progress<'a> {
 impl<'a> RunProgress<'a> {
     /// The beginning of a run, for a step that waits for these steps.
     pub(super) fn new(waits_for: impl IntoIterator<Item = (ExecutionId, &'a StepName)>) -> Self {
-        let names: Vec<_> = waits_for.into_iter().collect();
-        let needed: Vec<_> = names.iter().map(|(execution, _)| *execution).collect();
-        let missing = needed.iter().copied().collect();
-        let names = names.into_iter().collect();
-        Self { steps: BTreeMap::new(), rebuilds: BTreeMap::new(), needed, names, missing }
+        let mut progress = Self::default();
+        progress.wait_for(waits_for);
+        progress
+    }
+
+    /// From now on the step waits for these too.
+    pub(super) fn wait_for(&mut self, steps: impl IntoIterator<Item = (ExecutionId, &'a StepName)>) {
+        for (execution, name) in steps {
+            self.needed.push(execution);
+            self.names.insert(execution, name);
+            self.missing.insert(execution);
+        }
     }
 
     /// Follows one journal entry.
@@ -80,9 +87,9 @@ impl<'a> RunProgress<'a> {
         self.of(execution).phase == StepPhase::Settled
     }
 
-    /// The needed steps that have not passed.
+    /// The needed steps that are not settled. A step that still waits does not need the others to pass.
     pub(super) fn missing(&self) -> impl Iterator<Item = (&'a StepName, Progress<'a>)> {
-        let missing = self.needed.iter().filter(|execution| self.missing.contains(*execution));
+        let missing = self.needed.iter().filter(|execution| !self.is_settled(**execution));
         missing.map(|execution| (self.names[execution], self.of(*execution)))
     }
 

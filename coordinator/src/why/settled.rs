@@ -7,6 +7,7 @@ use super::About;
 use super::timeline::Timeline;
 use super::words;
 use crate::core::journal::Millis;
+use crate::pipeline::When;
 
 impl Timeline<'_> {
     pub(super) fn settled(&mut self, at: Millis, execution: ExecutionId, outcome: &Outcome) {
@@ -35,6 +36,13 @@ impl Timeline<'_> {
     fn outcome_sentence(&self, outcome: &Outcome) -> String {
         let ended = words::ended(outcome);
         match outcome {
+            Outcome::Skipped { because } if because == Outcome::CONDITION => match self.step.when {
+                When::Failed => "it was skipped because nothing that it waits for failed".to_owned(),
+                When::Passed | When::Always => {
+                    let condition = self.step.deferred.as_ref().and_then(|deferred| deferred.condition.as_deref());
+                    format!("it was skipped because its condition is false: {}", condition.unwrap_or_default())
+                }
+            },
             Outcome::Skipped { because } => {
                 let needed = self.progress.of(ExecutionId::of_step(self.run, &because.as_str().into())).outcome;
                 let how = needed.map(|outcome| format!(", which {}", words::ended(outcome))).unwrap_or_default();

@@ -57,6 +57,7 @@ impl<'a> Timeline<'a> {
                 | Entry::Joined { .. }
                 | Entry::WorkerReturned { .. }
                 | Entry::LeaseEnded { .. }
+                | Entry::Evaluated { .. }
                 | Entry::Dispatched { .. }
                 | Entry::Accepted { .. }
                 | Entry::Started { .. }

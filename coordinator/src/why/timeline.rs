@@ -7,7 +7,9 @@ use longshore_protocol::{Attempt, ExecutionId, Outcome, PoolName, RunId, StepNam
 use super::progress::{Progress, RunProgress};
 use super::words::{self, list, time};
 use super::{About, TimelineEntry, cache, ended};
-use crate::core::journal::{CacheLook, End, Entry, JobQueue, JournaledBase, Millis, NotPassed, Origin, RetryCause};
+use crate::core::journal::{
+    CacheLook, End, Entry, Evaluation, JobQueue, JournaledBase, Millis, NotPassed, Origin, RetryCause, Runs,
+};
 use crate::core::view::StepPhase;
 use crate::logs::event::Missing;
 use crate::pipeline::{Parent, Pipeline, PlannedStep};
@@ -18,6 +20,8 @@ pub(super) struct Timeline<'a> {
     pub(super) entries: Vec<TimelineEntry>,
     pub(super) execution: ExecutionId,
     pub(super) step: &'a PlannedStep,
+    /// Not that of `step`, if it is an instance of a computed matrix.
+    name: StepName,
     /// The step whose files it continues with.
     parent: Option<ExecutionId>,
     pub(super) progress: RunProgress<'a>,
@@ -26,6 +30,8 @@ pub(super) struct Timeline<'a> {
     pub(super) backoff_until: Option<Millis>,
     pub(super) retries: Retries,
     pub(super) cancelled: bool,
+    /// Its run was cancelled as a whole.
+    run_ends: bool,
     /// The equal step that its current attempt follows.
     pub(super) follows: Option<&'a Origin>,
     no_cache: bool,
@@ -57,20 +63,22 @@ impl<'a> Timeline<'a> {
         name: &StepName,
         entries: impl IntoIterator<Item = &'a (Millis, Entry)>,
     ) -> Option<Self> {
-        let mut timeline: Option<Self> = None;
-        for (at, entry) in entries {
-            match (&mut timeline, entry) {
-                (_, entry) if entry.run() != Some(run) => {}
-                (None, Entry::Submitted { pipeline, .. }) => timeline = Some(Self::begin(run, pipeline, name, *at)?),
-                (Some(timeline), entry) => timeline.follow(*at, entry),
-                (None, _) => {}
-            }
-        }
-        timeline
+        let entries: Vec<_> = entries.into_iter().filter(|(_, entry)| entry.run() == Some(run)).collect();
+        let (at, Entry::Submitted { pipeline, .. }) = entries.first()? else { return None };
+        let placeholder = entries.iter().find_map(|(_, entry)| {
+            let Entry::Evaluated { execution, evaluation, .. } = entry else { return None };
+            evaluation.instances().iter().any(|instance| instance.name == *name).then_some(*execution)
+        });
+        let step = pipeline.steps.iter().find(|step| match placeholder {
+            Some(execution) => ExecutionId::of_step(run, &step.name) == execution,
+            None => step.name == *name,
+        })?;
+        let mut timeline = Self::begin(run, pipeline, step, name, *at);
+        entries[1..].iter().for_each(|(at, entry)| timeline.follow(*at, entry));
+        Some(timeline)
     }
 
-    fn begin(run: RunId, pipeline: &'a Pipeline, name: &StepName, at: Millis) -> Option<Self> {
-        let step = pipeline.steps.iter().find(|step| step.name == *name)?;
+    fn begin(run: RunId, pipeline: &Pipeline, step: &'a PlannedStep, name: &StepName, at: Millis) -> Self {
         let parent = match &step.parent {
             Parent::Step(parent) => Some(ExecutionId::of_step(run, parent)),
             Parent::Image(_) => None,
@@ -80,19 +88,21 @@ impl<'a> Timeline<'a> {
             entries: Vec::new(),
             execution: ExecutionId::of_step(run, name),
             step,
+            name: name.clone(),
             parent,
             progress: RunProgress::new(step.waits_for().map(|name| (ExecutionId::of_step(run, name), name))),
             attempt: None,
             backoff_until: None,
             retries: Retries::default(),
             cancelled: false,
+            run_ends: false,
             follows: None,
             no_cache: pipeline.no_cache,
         };
         let needed = list(step.waits_for());
         let needed = if needed.is_empty() { "no other step".to_owned() } else { needed };
         timeline.add(at, About::Asked, format!("the run was submitted; this step waits for {needed}"));
-        Some(timeline)
+        timeline
     }
 
     /// What the step is doing.
@@ -104,7 +114,7 @@ impl<'a> Timeline<'a> {
         self.progress.of(self.execution).outcome.cloned()
     }
 
-    /// The steps that it waits for and that have not passed.
+    /// The steps that it waits for and that are not settled.
     pub(super) fn missing_steps(&self) -> Vec<(&'a StepName, Progress<'a>)> {
         self.progress.missing().collect()
     }
@@ -151,7 +161,7 @@ impl<'a> Timeline<'a> {
         if let Some((of, number)) = self.progress.rebuild(execution) {
             return format!("{}~{number}", self.name_of(of));
         }
-        let own = (execution == self.execution).then_some(&self.step.name);
+        let own = (execution == self.execution).then_some(&self.name);
         own.or_else(|| self.progress.name_of_needed(execution)).map(ToString::to_string).unwrap_or_default()
     }
 
@@ -178,6 +188,7 @@ impl<'a> Timeline<'a> {
                 self.cancelled = true;
                 self.add(at, About::Cancelled, "the user cancelled this step".to_owned());
             }
+            Entry::Evaluated { execution, evaluation, .. } => self.evaluated(at, *execution, evaluation),
             Entry::Dispatched { execution, attempt, queue, base, cache, .. } if *execution == own => {
                 self.dispatched(at, *attempt, queue, base, cache.as_ref());
             }
@@ -195,6 +206,17 @@ impl<'a> Timeline<'a> {
                 }
             }
             _ => self.follow_shared(at, entry),
+        }
+    }
+
+    fn evaluated(&mut self, at: Millis, execution: ExecutionId, evaluation: &'a Evaluation) {
+        let (run, names) = (self.run, evaluation.instances().iter().map(|instance| &instance.name));
+        if execution == self.execution && matches!(evaluation.runs, Runs::Instances(_)) {
+            let instances = if names.len() == 0 { "no instances".to_owned() } else { list(names.clone()) };
+            self.add(at, About::Waits, format!("its matrix was computed: it stands for {instances}"));
+            self.progress.wait_for(names.map(|name| (ExecutionId::of_step(run, name), name)));
+        } else if names.clone().any(|name| *name == self.name) {
+            self.add(at, About::Waits, format!("the matrix of {} was computed, with this instance", self.step.name));
         }
     }
 
@@ -220,18 +242,23 @@ impl<'a> Timeline<'a> {
         let text = match by {
             CancelledBy::RunTimeout => "the run exceeded its timeout".to_owned(),
             CancelledBy::User => "the user cancelled the run".to_owned(),
-            CancelledBy::Sibling(failed) if failed == self.step.name.as_str() => return,
-            CancelledBy::Sibling(failed) if self.step.keep_going => {
-                format!("{failed} failed, which cancels the rest of the run, but not this step (keep_going)")
-            }
+            CancelledBy::NewerRun => "a newer run of its concurrency group cancelled the run".to_owned(),
+            CancelledBy::Sibling(failed) if failed == self.name.as_str() => return,
             CancelledBy::Sibling(failed) => format!("{failed} failed, which cancels the rest of the run"),
         };
-        self.cancelled |= !matches!(by, CancelledBy::Sibling(_)) || !self.step.keep_going;
+        let asks_outcomes = self.step.deferred.as_ref().is_some_and(|deferred| !deferred.may_fail.is_empty());
+        let spared = match by {
+            CancelledBy::Sibling(_) if !self.step.when.is_passed() || asks_outcomes => Some("when"),
+            CancelledBy::Sibling(_) => self.step.keep_going.then_some("keep_going"),
+            _ => (!std::mem::replace(&mut self.run_ends, true) && !self.step.when.is_passed()).then_some("when"),
+        };
+        self.cancelled |= spared.is_none();
+        let text = text + &spared.map(|key| format!(", but not this step ({key})")).unwrap_or_default();
         self.add(at, About::Cancelled, text);
     }
 
     fn reopened(&mut self, at: Millis, only: &[NotPassed], steps: &[ExecutionId]) {
-        self.cancelled = false;
+        (self.cancelled, self.run_ends) = (false, false);
         if !steps.contains(&self.execution) {
             return;
         }

@@ -38,7 +38,7 @@ pub(super) fn worker(id: &WorkerId) -> String {
 
 pub(super) fn queue(queue: &JobQueue) -> String {
     match queue {
-        JobQueue::Pool(pool) => format!("the queue of pool {pool}"),
+        JobQueue::Pool(pool) | JobQueue::Pool2(pool) => format!("the queue of pool {pool}"),
         JobQueue::Worker(id) => format!("the queue of {}", worker(id)),
     }
 }
@@ -51,6 +51,7 @@ pub(super) fn ended(outcome: &Outcome) -> String {
         Outcome::Signaled { signal } => format!("was killed by signal {signal}"),
         Outcome::TimedOut => "exceeded its timeout".to_owned(),
         Outcome::OomKilled => "ran out of memory".to_owned(),
+        Outcome::Error { reason } => format!("failed: {reason}"),
         Outcome::Cancelled { by } => format!("was cancelled by {by}"),
         Outcome::Skipped { because } => format!("was skipped because of {because}"),
         Outcome::Infra { stage, reason, .. } => format!("could not be completed ({stage}): {reason}"),

@@ -4,6 +4,7 @@ use longshore_protocol::control::Control;
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::{ExecutionId, RunId};
 
+use super::fill_queues::run_group;
 use super::{Core, Decision};
 use crate::core::journal::{End, Entry, Millis};
 use crate::core::state::{AttemptKey, Stage};
@@ -11,27 +12,32 @@ use crate::core::state::{AttemptKey, Stage};
 impl Core {
     pub(super) fn cancel(&mut self, id: RunId, by: &CancelledBy, now: Millis, out: &mut Decision) {
         let Some(run) = self.state.runs.get(&id) else { return };
-        let known = match by {
-            CancelledBy::User => run.cancelled,
-            CancelledBy::RunTimeout => run.cancelled || run.timed_out,
-            CancelledBy::Sibling(_) => run.failed_first.is_some(),
-        };
-        if run.outcome.is_none() && !known {
+        if run.outcome.is_none() && run.is_news(by) {
             self.append(Entry::CancelAsked { run: id, by: by.clone() }, now, out);
         }
     }
 
     /// Steps that wait for a cancelled one are skipped, as after a failure. The rest of the run goes on.
     pub(super) fn cancel_steps(&mut self, id: RunId, steps: &[ExecutionId], now: Millis, out: &mut Decision) {
-        for execution in steps {
-            let Some(run) = self.state.runs.get(&id) else { return };
-            let step = run.find(execution).map(|index| &run.steps[index]);
-            let open = step.is_some_and(|step| {
-                step.rebuild_of.is_none() && step.stage != Stage::Settled && !step.cancelled && !run.cancelled
-            });
-            if open {
-                self.append(Entry::StepCancelAsked { run: id, execution: *execution }, now, out);
+        let Some(run) = self.state.runs.get(&id) else { return };
+        let named = steps.iter().filter_map(|execution| run.find(execution));
+        for index in named.flat_map(|step| run.instances_of(step).chain([step])).collect::<Vec<_>>() {
+            let run = &self.state.runs[&id];
+            let step = &run.steps[index];
+            let open = step.rebuild_of.is_none() && step.stage != Stage::Settled;
+            if open && run.cancelled_by(index) != Some(CancelledBy::User) {
+                self.append(Entry::StepCancelAsked { run: id, execution: step.execution }, now, out);
             }
+        }
+    }
+
+    /// A new run ends the others of its concurrency group, if it says so.
+    pub(super) fn cancel_older_runs(&mut self, id: RunId, now: Millis, out: &mut Decision) {
+        let run = &self.state.runs[&id];
+        let cancels = run.pipeline.group.as_ref().is_some_and(|group| group.cancel);
+        let Some(name) = run_group(run).filter(|_| cancels) else { return };
+        for older in self.run_groups.runs(&name).filter(|other| *other != id).collect::<Vec<_>>() {
+            self.cancel(older, &CancelledBy::NewerRun, now, out);
         }
     }
 

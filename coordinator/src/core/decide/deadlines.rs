@@ -81,11 +81,17 @@ impl Core {
         let pool = &planned.spec.pool;
         let slots = self.slots.of_pool(pool);
         let (because, hint) = match group_member(run, id, index) {
+            _ if self.run_before(id).is_some() => {
+                ("an older run of its concurrency group had not ended".to_owned(), "raise the timeout")
+            }
             Some((name, _)) if !self.groups.holds(&name, (id, index)) => {
                 (format!("concurrency group {} was full", name.1), "raise the group's `max` or the timeout")
             }
             _ if slots.workers == 0 => {
                 (format!("pool {pool} has no live worker"), "start one with `--pool`, or name another pool")
+            }
+            _ if self.lacks_newer_worker(run, index) => {
+                (format!("the workers of pool {pool} are too old for this pipeline"), "upgrade one of them")
             }
             _ => (
                 format!("all {} slots of pool {pool} were busy or its workers take no steps", slots.slots),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use longshore_protocol::event::{AttemptId, AttemptResult};
 use longshore_protocol::{Attempt, ExecutionId, RunId, WorkerId};
 
-use super::fill_queues::group_member;
+use super::fill_queues::{group_member, run_group};
 use super::{Core, Decision};
 use crate::core::journal::{End, Entry, JobQueue, JournaledBase, Millis};
 use crate::core::state::{AttemptKey, Run, Stage};
@@ -58,6 +58,7 @@ impl Core {
                 self.update_slots(worker);
                 Shown::Nothing
             }
+            Entry::Evaluated { run, execution, .. } => self.evaluated(*run, execution),
             Entry::Dispatched { run, execution, attempt, queue, .. } => {
                 self.dispatched(self.key(*run, execution, *attempt), queue, at)
             }
@@ -113,30 +114,49 @@ impl Core {
     fn retry_asked(&mut self, run: RunId, steps: &[ExecutionId]) -> Shown {
         let state = &self.state.runs[&run];
         let steps = steps.iter().map(|step| state.index(step)).collect();
-        for step in 0..state.pipeline.steps.len() {
+        for step in state.users_steps().collect::<Vec<_>>() {
             self.use_files(run, step);
         }
         self.use_images(run);
         self.opened(run, steps)
     }
 
-    /// These steps of a run can run from now on, once the steps that they wait for have passed.
     fn opened(&mut self, id: RunId, steps: Vec<usize>) -> Shown {
+        let run = &self.state.runs[&id];
+        self.deadlines.extend(run.deadline().map(|at| (at, id)));
+        if let Some(name) = run_group(run) {
+            self.run_groups.join(name, id);
+        }
+        self.may_run(id, steps)
+    }
+
+    fn evaluated(&mut self, id: RunId, execution: &ExecutionId) -> Shown {
+        let run = &self.state.runs[&id];
+        let step = run.index(execution);
+        let steps = run.instances_of(step).chain([step]).collect();
+        self.may_run(id, steps)
+    }
+
+    /// These steps of a run can run from now on, once the steps that they wait for have passed.
+    fn may_run(&mut self, id: RunId, steps: Vec<usize>) -> Shown {
         for &step in &steps {
             self.start_queue_timeout(id, step);
             if self.state.step(id, step).blockers == 0 {
                 self.changed.insert((id, step));
             }
         }
-        self.deadlines.extend(self.state.runs[&id].deadline().map(|at| (at, id)));
         Shown::RunAndSteps(id, steps)
     }
 
     fn cancel_asked(&mut self, run: RunId) -> Shown {
+        self.look_at_unsettled(run);
+        Shown::Run(run)
+    }
+
+    fn look_at_unsettled(&mut self, run: RunId) {
         let steps = &self.state.runs[&run].steps;
         let unsettled = (0..steps.len()).filter(|step| steps[*step].stage != Stage::Settled);
         self.changed.extend(unsettled.map(|step| (run, step)));
-        Shown::Run(run)
     }
 
     fn step_changed(&mut self, run: RunId, execution: &ExecutionId) -> Shown {
@@ -285,6 +305,9 @@ impl Core {
         if let Some(at) = self.state.runs[&run].deadline() {
             self.deadlines.remove(&(at, run));
         }
+        if let Some(next) = run_group(&self.state.runs[&run]).and_then(|name| self.run_groups.leave(&name, run)) {
+            self.look_at_unsettled(next);
+        }
         Shown::Run(run)
     }
 
@@ -297,13 +320,13 @@ impl Core {
         if let Some(of) = run.steps[step].rebuild_of {
             // P20: either the files are back, or they cannot be rebuilt.
             self.changed.extend(waiting_for_files(run, of).map(|step| (id, step)));
-        } else if passed {
-            let ready = run.graph.dependents[step].iter().filter(|step| run.steps[**step].blockers == 0);
-            self.changed.extend(ready.map(|step| (id, *step)));
+        } else {
+            let ready = run.unblocked_by(step).into_iter().filter(|step| run.steps[*step].blockers == 0);
+            self.changed.extend(ready.map(|step| (id, step)));
         }
         self.changed.extend(unneeded_rebuild(run, step).map(|step| (id, step)));
-        if passed {
-            for dependent in run.graph.dependents[run.original(step)].clone() {
+        if passed || run.steps[step].rebuild_of.is_none() {
+            for dependent in run.unblocked_by(run.original(step)) {
                 self.start_queue_timeout(id, dependent);
             }
         }

@@ -7,7 +7,7 @@ use longshore_protocol::{RunId, Shard, WorkerId};
 
 use super::placement::Placement;
 use super::{Core, Decision};
-use crate::core::journal::{CacheLook, Effect, Entry, JobQueue, JournaledBase, Millis};
+use crate::core::journal::{CacheLook, Effect, Entry, JobQueue, JournaledBase, Millis, Rendered};
 use crate::core::state::{Run, Stage};
 use crate::pipeline::SnapshotRule;
 
@@ -19,8 +19,9 @@ impl Core {
         let step = &run.steps[index];
         let (execution, attempt) = (step.execution, step.last().next());
         let pool = &run.planned(index).spec.pool;
+        let pools_queue = if run.pipeline.is_extended { JobQueue::Pool2 } else { JobQueue::Pool }; // P28
         let placed = match self.place(run, index) {
-            Placement::Pool(base) if self.pool_has_room(pool) => Some((JobQueue::Pool(pool.clone()), base)),
+            Placement::Pool(base) if self.pool_has_room(pool) => Some((pools_queue(pool.clone()), base)),
             Placement::Beside(beside) => {
                 self.choose(pool, &beside).map(|worker| (JobQueue::Worker(worker), beside.base))
             }
@@ -47,6 +48,7 @@ impl Core {
             spec,
             base,
             keep: keep_of(run, index),
+            keep_failed: run.keeps_failed_files(index),
             dispatched_at_ms: now,
         });
         let cache = self.who_has_cache(run, index);
@@ -102,22 +104,36 @@ fn keep_of(run: &Run, index: usize) -> Keep {
 }
 
 /// Whether a step's one child can continue in its parked container. Not if it may go to another worker (another pool), does
-/// not fit the container (another network), or may need the files again (a `retry` rule). Other limits are changed in place.
+/// not fit the container (another network or shape, services), stands for several, or may need the files again (a `retry`
+/// rule). Other limits are changed in place.
 fn only_child_can_continue(run: &Run, parent: usize) -> bool {
     let mut children = run.children_of(parent).filter(|child| run.steps[*child].stage != Stage::Settled);
     let Some(child) = children.next() else { return false };
     let (from, to) = (run.planned(parent), run.planned(child));
     let once = to.retry.max == 0 || run.steps[child].rebuild_of.is_some();
-    once && from.spec.pool == to.spec.pool && from.spec.network == to.spec.network
+    let (made, wanted) = (&from.spec.extras, &to.spec.extras);
+    let fits = made.shares_containers() && wanted.shares_containers() && made.shape == wanted.shape;
+    once && fits && !to.is_placeholder() && from.spec.pool == to.spec.pool && from.spec.network == to.spec.network
 }
 
-/// The step with its packed sources. The error is for people.
+/// The step with its packed sources, and what it took from other steps. The error is for people.
 fn spec_of(run: &Run, index: usize) -> Result<StepSpec, String> {
     let planned = run.planned(index);
     let mut spec = planned.whole_spec();
     for source in &planned.sources {
         let Some((blob, bytes)) = &source.blob else { return Err(format!("{} was never uploaded", source.path)) };
         spec.sources.push(Source { blob: blob.clone(), bytes: *bytes, target: source.target.clone() });
+    }
+    if let Some(evaluated) = &run.steps[run.original(index)].evaluated {
+        let Rendered { command, env } = evaluated.rendered.clone();
+        spec.command = command.unwrap_or(spec.command);
+        spec.env.extend(env);
+        spec.extras.inputs = evaluated.inputs.to_vec();
+    }
+    if run.steps[index].rebuild_of.is_some() {
+        // P20: what the step handed out stays.
+        spec.extras.outputs.clear();
+        spec.extras.values = false;
     }
     Ok(spec)
 }

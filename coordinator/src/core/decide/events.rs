@@ -48,7 +48,10 @@ impl Core {
         }
         self.append_heard(sender, now, out);
         match event {
-            Event::Accepted(claim) => self.on_accepted(sender, claim, now, out),
+            Event::Accepted(claim) => {
+                self.on_accepted(sender, claim, now, out);
+                self.grant_secrets(sender, claim, out);
+            }
             Event::Started(started) => self.on_started(sender, started, now, out),
             Event::Finished(finished) => self.on_finished(sender, finished, now, out),
             Event::Transfer(transfer) => self.on_transfer(sender.worker, transfer, now, out),
@@ -98,6 +101,7 @@ impl Core {
             version: "unknown".to_owned(),
             host: sender.worker.to_string(),
             transfers: heartbeat.transfers,
+            key: heartbeat.key.clone(),
             records: Vec::new(),
         })
     }

@@ -131,20 +131,31 @@ impl Core {
         }
     }
 
+    /// The unclaimed jobs in a pool's queues, without those that none of its workers can take.
+    pub(in crate::core) fn queued_in(&self, pool: &PoolName) -> usize {
+        let is_read = self.slots.of_pool(pool).extended > 0;
+        let extended = if is_read { self.fleet.queues.len(&JobQueue::Pool2(pool.clone())) } else { 0 };
+        extended + self.fleet.queues.len(&JobQueue::Pool(pool.clone()))
+    }
+
     pub(super) fn pool_has_room(&self, pool: &PoolName) -> bool {
-        let queued = self.fleet.queues.len(&JobQueue::Pool(pool.clone()));
-        self.slots.of_pool(pool).has_room(queued)
+        self.slots.of_pool(pool).has_room(self.queued_in(pool))
     }
 
     pub(super) fn worker_has_room(&self, pool: &PoolName, worker: &WorkerId) -> bool {
         let Some(slots) = self.slots.of_worker(worker).filter(|slots| slots.pool == *pool) else { return false };
-        slots.has_room(self.slots.of_pool(pool), self.fleet.queues.len(&JobQueue::Pool(pool.clone())))
+        slots.has_room(self.slots.of_pool(pool), self.queued_in(pool))
+    }
+
+    /// The older run of its concurrency group that a run waits for.
+    pub(in crate::core) fn run_before(&self, id: RunId) -> Option<RunId> {
+        self.run_groups.runs(&run_group(&self.state.runs[&id])?).next().filter(|first| *first != id)
     }
 
     /// A job was put on a queue or taken from it.
     pub(super) fn queue_changed(&mut self, queue: &JobQueue) {
         match queue {
-            JobQueue::Pool(pool) => {
+            JobQueue::Pool(pool) | JobQueue::Pool2(pool) => {
                 self.ready.mark_changed(Lane::Pool(pool.clone()));
                 self.stop_yielding(pool);
             }
@@ -190,6 +201,7 @@ impl Core {
             slots: if closed { 0 } else { worker.hello.slots as usize },
             owned: worker.owned.len(),
             transfers: worker.hello.transfers,
+            extended: worker.hello.key.is_some(),
             queued: self.fleet.queues.len(&JobQueue::Worker(id.clone())),
         });
         let before = self.slots.set(id, now.clone());
@@ -209,6 +221,10 @@ impl Core {
             self.ready.mark_changed(Lane::Pool(pool));
         }
     }
+}
+
+pub(super) fn run_group(run: &Run) -> Option<GroupName> {
+    run.pipeline.group.as_ref().map(|group| (Arc::clone(&run.tenant), group.group.clone()))
 }
 
 /// The step as a member of its concurrency group, if it has one.

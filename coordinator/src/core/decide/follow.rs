@@ -31,7 +31,7 @@ impl Core {
         let run = &self.state.runs[&id];
         let needs_files = run.steps[index].children > 0 || run.planned(index).snapshot == SnapshotRule::Always;
         let lacks_files = needs_files && !self.state.runs[&leader.run].caches_files(leader.step);
-        if lacks_files || !(goes_on || shared.is_some()) {
+        if lacks_files || run.keeps_failed_files(index) || !(goes_on || shared.is_some()) {
             return false;
         }
         let follower = self.follow(id, index, origin, self.state.attempt_id(leader), now, out);
@@ -69,11 +69,13 @@ impl Core {
         let attempt = self.state.attempt(key);
         let (result, worker) = (attempt.result()?, attempt.owner.clone()?);
         // A worker of 0.1.0 takes whatever its Engine has under the image's name.
-        let on_image = result.image == Some(self.state.runs[&key.run].resolved_image(key.step)?.image);
+        let run = &self.state.runs[&key.run];
+        let on_image = run.build(key.step).is_some() || result.image == Some(run.resolved_image(key.step)?.image);
         (on_image && matches!(result.outcome, Outcome::Passed | Outcome::Failed { .. })).then(|| SharedResult {
             result: AttemptResult {
                 cached: result.outcome.is_passed(),
                 parked: false,
+                snapshot: result.snapshot.clone().filter(|_| result.outcome.is_passed()),
                 phases: Phases::default(),
                 usage: None,
                 ..result.clone()

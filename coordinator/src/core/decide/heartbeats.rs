@@ -15,6 +15,7 @@ impl Core {
         match self.start_of(sender.worker, sender.incarnation) {
             Start::Current => {
                 self.on_current_heartbeat(sender, heartbeat, now, out);
+                heartbeat.needs_secrets.iter().for_each(|claim| self.grant_secrets(sender, claim, out));
                 self.confirm_lease(sender, heartbeat, out); // P18
             }
             Start::New => self.on_early_heartbeat(sender, heartbeat, out),

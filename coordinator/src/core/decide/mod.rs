@@ -4,6 +4,8 @@
 //! `deadlines` end steps, and `retry` reopens a run for the user. They append entries. `derived` says what each entry
 //! changes beside the state, and `next` looks at every step that changed, until nothing is left to decide.
 //!
+//! `evaluate` looks at the results that a ready step uses, `secrets` says who may have which (P29).
+//!
 //! `fill_queues` chooses whose turn it is, `placement` where a step can run, and `dispatch` writes the job. `settle`
 //! retries, settles and skips. `rebuild` restores lost files (P20), `logs` closes logs (P14), `exclusive` starts
 //! exclusive steps (P18).
@@ -17,6 +19,7 @@ mod cleanup;
 mod deadlines;
 mod derived;
 mod dispatch;
+mod evaluate;
 mod events;
 mod exclusive;
 mod fill_queues;
@@ -28,6 +31,7 @@ mod next;
 mod placement;
 mod rebuild;
 mod retry;
+mod secrets;
 mod settle;
 mod spread;
 mod transfers;
@@ -43,8 +47,8 @@ use self::images::Resolving;
 pub use self::retry::NotRetried;
 use super::config::CoreConfig;
 use super::fleet::Fleet;
-use super::journal::{CacheChange, CacheKey, Effect, Entry, ImageName, Input, JobQueue, Millis};
-use super::schedule::{Demands, EqualSteps, FairShare, Groups, Lane, Ready, Slots};
+use super::journal::{CacheChange, CacheKey, Effect, Entry, ImageName, Input, JobQueue, Millis, SecretsWanted};
+use super::schedule::{Demands, EqualSteps, FairShare, Groups, Lane, Ready, RunGroups, Slots};
 use super::state::{AttemptKey, Graph, Illegal, Ownership, Stage, State};
 
 /// The state, and whatever is derived from it and from heartbeats.
@@ -59,13 +63,14 @@ pub struct Core {
     /// Steps to look at again at a given moment.
     timers: BTreeSet<(Millis, RunId, usize)>,
     /// Steps whose parent's files are out of reach, while no worker could rebuild them; or whose image no worker
-    /// could resolve.
+    /// could resolve; or whose pool has only workers that are too old (P28).
     pub(super) stranded: BTreeSet<(RunId, usize)>,
     /// When each run exceeds its timeout.
     deadlines: BTreeSet<(Millis, RunId)>,
     shares: FairShare,
     pub(super) ready: Ready,
     pub(super) groups: Groups,
+    run_groups: RunGroups,
     pub(super) slots: Slots,
     pub(super) demands: Demands,
     equal: EqualSteps,
@@ -82,6 +87,8 @@ pub struct Decision {
     pub entries: Vec<Entry>,
     /// To be published once the entries are saved.
     pub effects: Vec<Effect>,
+    /// To be sealed, and published with the effects (P29).
+    pub secrets: Vec<SecretsWanted>,
     /// Changes of cache records, to be saved with the entries (P25).
     pub cache: Vec<(CacheKey, CacheChange)>,
     /// Runs whose [`RunSummary`](super::view::RunSummary) changed.
@@ -169,6 +176,7 @@ impl Core {
             shares: FairShare::default(),
             ready: Ready::default(),
             groups: Groups::default(),
+            run_groups: RunGroups::default(),
             slots: Slots::default(),
             demands: Demands::default(),
             equal: EqualSteps::default(),
@@ -200,6 +208,7 @@ impl Core {
                 if !self.state.runs.contains_key(run) && Graph::of(pipeline).is_ok() {
                     let pipeline = pipeline.clone();
                     self.append(Entry::Submitted { run: *run, tenant: tenant.clone(), pipeline }, now, &mut out);
+                    self.cancel_older_runs(*run, now, &mut out);
                     self.settle_run(*run, now, &mut out);
                 }
             }
@@ -210,7 +219,7 @@ impl Core {
             Input::Heartbeat(heartbeat) => self.on_heartbeat(heartbeat, now, &mut out),
             Input::Tick { epoch } => self.on_tick(*epoch, now, &mut out),
             Input::QueueLength { queue, messages } => {
-                if matches!(queue, JobQueue::Pool(_)) {
+                if queue.is_of_pool() {
                     self.fleet.queues.length_reported(queue, *messages, self.fleet.tick);
                 }
             }

@@ -25,6 +25,13 @@ impl Core {
         if index >= run.steps.len() {
             return;
         }
+        if run.graph.instances.contains_key(&index) {
+            // Whatever happens to the run, it ends with its instances.
+            if run.steps[index].blockers == 0 && run.steps[index].stage != Stage::Settled {
+                self.settle_placeholder(id, index, now, out);
+            }
+            return;
+        }
         let cancelled_by = run.cancelled_by(index);
         if cancelled_by.is_none() && self.expire(id, index, now, out) {
             return;
@@ -38,7 +45,12 @@ impl Core {
             (Stage::Ended, cancelled_by) => self.retry_or_settle(id, index, cancelled_by, now, out),
             (Stage::Waiting { .. }, Some(by)) => self.settle(id, index, Outcome::Cancelled { by }, now, out),
             (Stage::Waiting { not_before }, None) => {
-                if step.blockers == 0 && not_before <= now {
+                if step.blockers > 0 || now < not_before || self.run_before(id).is_some() {
+                    return;
+                }
+                if self.state.runs[&id].awaits_evaluation(index) {
+                    self.evaluate(id, index, now, out);
+                } else {
                     self.make_ready(id, index, now, out);
                 }
             }

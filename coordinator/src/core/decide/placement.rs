@@ -22,7 +22,8 @@ pub(super) enum Placement {
     Transfer,
     /// Nowhere, because no host can get the image that the run has resolved (P24).
     ImageLost,
-    /// Nowhere yet: the files are with workers that are away, and no live one could rebuild them.
+    /// Nowhere yet: the files are with workers that are away, and no live one could rebuild them; or the pool's
+    /// workers are too old for the run (P28).
     Stranded,
     /// Nowhere, because the files are lost. With the reason, if the state still counts on them.
     FilesLost(Option<String>),
@@ -59,7 +60,21 @@ impl Core {
         None
     }
 
+    /// P28: whether a step's pool has workers, but none that knows all keys of its pipeline.
+    pub(in crate::core) fn lacks_newer_worker(&self, run: &Run, index: usize) -> bool {
+        let slots = || self.slots.of_pool(&run.planned(index).spec.pool);
+        run.pipeline.is_extended && slots().workers > 0 && slots().extended == 0
+    }
+
+    /// P28: whether a worker may get the steps of a run.
+    pub(super) fn can_run(&self, worker: &WorkerId, run: &Run) -> bool {
+        !run.pipeline.is_extended || self.slots.of_worker(worker).is_some_and(|slots| slots.extended)
+    }
+
     pub(super) fn place(&self, run: &Run, index: usize) -> Placement {
+        if self.lacks_newer_worker(run, index) {
+            return Placement::Stranded;
+        }
         match (run.parent(index), &run.planned(index).image) {
             (Some(parent), _) => self.place_child(run, index, parent),
             (None, Some(image)) => self.place_on_image(run, index, image),
@@ -77,7 +92,7 @@ impl Core {
             // Without any worker, the first to return may be the one that has it.
             let nowhere =
                 if self.slots.of_pool(pool).workers == 0 { Placement::Stranded } else { Placement::ImageLost };
-            return self.place_on_snapshot(pool, &start, None, base).unwrap_or(nowhere);
+            return self.place_on_snapshot(run, pool, &start, None, base).unwrap_or(nowhere);
         }
         let Some(cached) = run.local_cache_name(index) else { return Placement::Pool(base) };
         let name = self.fleet.cached_name(&cached, image);
@@ -98,19 +113,19 @@ impl Core {
         if files.snapshot.is_none() && files.parked.is_none() {
             return Placement::FilesLost(Some("another step continued in its container".to_owned())); // P19
         }
-        let owner = self.live_owner(files, pool).filter(|_| files.parked.is_some());
+        let owner = self.live_owner(files, pool).filter(|owner| files.parked.is_some() && self.can_run(owner, run));
         let StepFiles { execution, attempt, image, .. } = *files;
         let base = Base::Parent { execution, attempt, snapshot: files.snapshot.clone(), image };
         let start = run.start_snapshot(index);
         let placed = match &start {
-            Some(start) => self.place_on_snapshot(pool, start, owner, base),
+            Some(start) => self.place_on_snapshot(run, pool, start, owner, base),
             None => owner.map(|owner| {
                 let lane = Lane::Worker(pool.clone(), owner.clone());
                 Placement::Beside(Beside { workers: vec![owner.clone()], owner: Some(owner), lane, base })
             }),
         };
         // P27: a full disk may stay full, so the files are rebuilt where there is room.
-        let may_rebuild = || !run.planned(parent).spec.exclusive && self.slots.of_pool(pool).slots > 0;
+        let may_rebuild = || !run.planned(parent).spec.exclusive && !files.failed && self.slots.of_pool(pool).slots > 0;
         match placed {
             Some(Placement::Beside(Beside { workers, .. }))
                 if workers.iter().all(|worker| self.fleet.disk_is_full(worker)) && may_rebuild() =>
@@ -125,18 +140,27 @@ impl Core {
     /// Beside a snapshot, or where it can be fetched. `None` if it cannot get to the pool.
     fn place_on_snapshot(
         &self,
+        run: &Run,
         pool: &PoolName,
         start: &StartSnapshot,
         owner: Option<WorkerId>,
         base: Base,
     ) -> Option<Placement> {
         let mut workers = self.workers_beside(pool, self.engines_with(start));
+        let beside = workers.len();
+        workers.retain(|worker| self.can_run(worker, run));
+        let has_older = workers.len() < beside;
         if workers.iter().any(|worker| self.takes_steps(worker)) {
             workers.retain(|worker| self.takes_steps(worker));
         } else if self.can_transfer(pool, start) {
             return Some(Placement::Transfer);
         }
-        let lane = self.lane_beside(pool, &workers)?;
+        // An Engine's lane has room whenever any of its workers has.
+        let lane = if has_older {
+            Lane::Worker(pool.clone(), self.freest(workers.iter())?)
+        } else {
+            self.lane_beside(pool, &workers)?
+        };
         Some(Placement::Beside(Beside { owner: owner.filter(|owner| workers.contains(owner)), workers, lane, base }))
     }
 

@@ -35,10 +35,12 @@ impl Core {
         if run.open_rebuild(parent).is_some() {
             return; // the child is looked at again when that is settled
         }
-        if run.planned(parent).spec.exclusive {
-            // P18: an exclusive step never runs again.
+        // P18: an exclusive step never runs again. And a failure may not happen again.
+        let passed = step.outcome.as_ref().is_some_and(Outcome::is_passed);
+        if run.planned(parent).spec.exclusive || !passed {
             let (name, lost) = (&run.planned(parent).name, step.lost_because.as_deref().unwrap_or("they are lost"));
-            let details = format!("{name} is exclusive, so its files are not rebuilt: {lost}");
+            let is = if passed { "is exclusive" } else { "did not pass" };
+            let details = format!("{name} {is}, so its files are not rebuilt: {lost}");
             return self.fail_undispatched(id, child, InfraCause::Lineage.with(details), now, out);
         }
         let rebuilds = step.rebuilds.len() - step.rebuilds_forgiven;
@@ -136,6 +138,15 @@ impl Core {
             let worker = self.slots.beside(&files.engine).next().unwrap_or(&files.worker).clone();
             self.append(Entry::SnapshotDropped { run: id, execution, snapshot: snapshot.clone() }, now, out);
             self.tell(&worker, Control::RemoveSnapshot { snapshot }, out);
+        }
+    }
+
+    /// Removes the files that an attempt failed with, because its step will not settle with that failure.
+    pub(super) fn discard_failed_files(&self, key: AttemptKey, out: &mut Decision) {
+        let attempt = self.state.attempt(key);
+        let failed = attempt.result().filter(|result| result.outcome.is_users_failure());
+        if let (Some(snapshot), Some(owner)) = (failed.and_then(|result| result.snapshot.clone()), &attempt.owner) {
+            self.tell(owner, Control::RemoveSnapshot { snapshot }, out);
         }
     }
 

@@ -21,7 +21,7 @@ pub enum NotRetried {
 
 impl Core {
     /// The steps that a retry would run, in the pipeline's order: those asked for and those that wait for them, without the
-    /// ones that wait for a step that did not pass and is not retried.
+    /// ones that wait for a step that did not pass and is not retried. A false condition is no reason to retry.
     ///
     /// # Errors
     /// There is no such step, or the run cannot be retried.
@@ -30,20 +30,22 @@ impl Core {
         if run.outcome.is_none() {
             return Err(NotRetried::Open);
         }
-        let steps = run.pipeline.steps.len();
-        let (mut follows, mut blocked) = (vec![false; steps], vec![false; steps]);
+        let (mut follows, mut blocked) = (vec![false; run.steps.len()], vec![false; run.steps.len()]);
         let (mut chosen, mut all_passed) = (Vec::new(), true);
-        // A step stands behind all that it waits for.
-        for index in 0..steps {
+        // In this order a step stands behind all that it waits for.
+        let submitted = run.users_steps().filter(|step| !run.graph.placeholder.contains_key(step));
+        for index in submitted.flat_map(|step| run.instances_of(step).chain([step])) {
             let step = &run.steps[index];
-            let Some(outcome) = step.outcome.as_ref().filter(|outcome| !outcome.is_passed()) else { continue };
-            all_passed = false;
-            let wanted = follows[index] || only.is_empty() || only.iter().any(|missed| missed.covers(outcome));
-            let retried = wanted && !blocked[index];
+            let missed = step.outcome.as_ref().filter(|outcome| !outcome.is_passed() && !run.is_excused(index));
+            all_passed &= missed.is_none();
+            let asked = missed.is_some_and(|outcome| only.is_empty() || only.iter().any(|only| only.covers(outcome)));
+            let retried = (asked || follows[index]) && !blocked[index];
             chosen.extend(retried.then_some(step.execution));
-            for &dependent in &run.graph.dependents[index] {
-                let mark = if retried { &mut follows } else { &mut blocked };
-                mark[dependent] = true;
+            for &after in &run.graph.dependents[index] {
+                // A matrix is computed once: from then on its placeholder depends on its instances alone.
+                let is_instance = run.graph.placeholder.get(&index) == Some(&after);
+                follows[after] |= retried && (is_instance || !run.graph.instances.contains_key(&after));
+                blocked[after] |= !retried && (run.blocks(index, after) || (is_instance && missed.is_some()));
             }
         }
         match (chosen.is_empty(), all_passed) {

@@ -9,7 +9,7 @@ use longshore_protocol::{RunId, WorkerId};
 use super::{Core, Decision};
 use crate::core::config::users_backoff;
 use crate::core::journal::{End, Entry, Millis, RetryCause};
-use crate::core::state::{AttemptKey, AttemptState, Stage};
+use crate::core::state::{AttemptKey, AttemptState, Run, Stage};
 
 impl Core {
     /// P6: an attempt's job reached no worker. Ignored if a worker has claimed it meanwhile.
@@ -33,6 +33,9 @@ impl Core {
         } else {
             self.copy_committed(key);
         }
+        if self.state.attempt(key).detached {
+            self.discard_failed_files(key, out);
+        }
         self.end_followers(key, now, out);
         self.leave_leader(key, now, out);
     }
@@ -54,6 +57,7 @@ impl Core {
                 let wait = self.backoff(id, index, cause);
                 let execution = step.execution;
                 let retried = Entry::Retried { run: id, execution, because: cause, not_before_ms: now + wait };
+                self.discard_failed_files(AttemptKey { run: id, step: index, attempt: step.last() }, out);
                 self.append(retried, now, out);
             }
             // P13: a cancelled step is not retried.
@@ -149,18 +153,18 @@ impl Core {
         self.settle_run(id, now, out);
     }
 
-    /// Skips every step that waits for one that did not pass. Cancelled ones settle as cancelled.
+    /// Skips every step that needs one that did not pass. Cancelled ones settle as cancelled.
     fn skip_dependents(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
         let because = run.planned(index).name.to_string();
         let mut reached: BTreeSet<usize> = BTreeSet::new();
-        let mut ahead: BTreeSet<usize> = run.graph.dependents[index].iter().copied().collect();
+        let mut ahead: BTreeSet<usize> = needing(run, index).collect();
         while let Some(next) = ahead.pop_first() {
             let run = &self.state.runs[&id];
             if run.steps[next].stage == Stage::Settled || run.cancelled_by(next).is_some() || !reached.insert(next) {
                 continue;
             }
-            ahead.extend(&run.graph.dependents[next]);
+            ahead.extend(needing(run, next));
             let execution = run.steps[next].execution;
             let outcome = Outcome::Skipped { because: because.clone() };
             self.append_settled(id, next, Entry::Settled { run: id, execution, outcome }, now, out);
@@ -172,11 +176,11 @@ impl Core {
     fn cancel_others(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
         let planned = run.planned(index);
-        if planned.keep_going || run.cancelled || run.timed_out || run.failed_first.is_some() {
+        if planned.keep_going || run.ended_by().is_some() || run.failed_first.is_some() {
             return;
         }
-        let mut others = run.steps.iter().zip(&run.pipeline.steps);
-        if others.any(|(step, planned)| step.stage != Stage::Settled && !planned.keep_going) {
+        let would_end = |step: usize| run.steps[step].stage != Stage::Settled && !run.planned(step).outlives_failures;
+        if run.users_steps().any(would_end) {
             let by = CancelledBy::Sibling(planned.name.to_string());
             self.append(Entry::CancelAsked { run: id, by }, now, out);
         }
@@ -190,4 +194,9 @@ impl Core {
             self.append(Entry::RunSettled { run: id, outcome }, now, out);
         }
     }
+}
+
+/// The steps that run only if this one passes.
+fn needing(run: &Run, step: usize) -> impl Iterator<Item = usize> {
+    run.graph.dependents[step].iter().copied().filter(move |after| !run.may_fail(step, *after))
 }

@@ -72,7 +72,10 @@ impl Core {
             let Some((Some(from), steps)) = demand.lanes.iter().max_by_key(|(_, steps)| steps.len()) else { continue };
             let starts_sooner = self.has_free_slot(&lane_of(engine)) && !self.has_free_slot(&lane_of(from));
             let count = (steps.len() / 2).max(usize::from(starts_sooner));
-            for (id, index) in steps.iter().rev().take(count).copied().collect::<Vec<_>>() {
+            let may_move = |(id, _): &&(RunId, usize)| {
+                self.slots.beside(engine).all(|worker| self.can_run(worker, &self.state.runs[id]))
+            };
+            for (id, index) in steps.iter().rev().take(count).filter(may_move).copied().collect::<Vec<_>>() {
                 let step = ready_step(&self.state.runs[&id], id, index);
                 self.ready.remove(&step);
                 self.ready.put(lane_of(engine), &step);

@@ -58,7 +58,7 @@ impl Queues {
         let number = self.next;
         self.next += 1;
         let queue = self.by_name.entry(name.clone()).or_default();
-        let since = if matches!(name, JobQueue::Pool(_)) { tick } else { queue.free_ticks };
+        let since = if name.is_of_pool() { tick } else { queue.free_ticks };
         queue.jobs.insert(number, Job { key, since, suspect: None });
         self.places.insert(key, (name, number));
     }
@@ -164,6 +164,6 @@ impl Queues {
 
     /// The pool queues with unclaimed jobs.
     pub(crate) fn pools(&self) -> Vec<JobQueue> {
-        self.by_name.keys().filter(|name| matches!(name, JobQueue::Pool(_))).cloned().collect()
+        self.by_name.keys().filter(|name| name.is_of_pool()).cloned().collect()
     }
 }

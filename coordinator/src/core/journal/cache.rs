@@ -106,6 +106,7 @@ impl CacheChange {
             Self::Rebuilt(origin, mut shared) => {
                 let record = record.filter(|record| record.origin == origin)?;
                 shared.result.output = record.shared.result.output;
+                shared.result.outputs.clone_from(&record.shared.result.outputs);
                 Some(CacheRecord { shared: *shared, pushed: None, ..record })
             }
             Self::Pushed(snapshot, to) => {

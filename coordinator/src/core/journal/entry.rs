@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::attempt::{CacheLook, End, JournaledBase, LogGap, RetryCause};
 use super::cache::{ImageName, Origin, ResolvedImage, SharedResult};
 use super::effect::JobQueue;
+use super::evaluation::Evaluation;
 use super::outcome::{NotPassed, RunOutcome};
 use crate::pipeline::Pipeline;
 
@@ -25,7 +26,7 @@ pub enum Entry {
         /// The whole pipeline.
         pipeline: Box<Pipeline>,
     },
-    /// The end of a run was requested.
+    /// The end of a run was requested. If the user asks while it is ending already, its clean-up steps end too.
     CancelAsked {
         /// The run.
         run: RunId,
@@ -77,6 +78,15 @@ pub enum Entry {
     LeaseEnded {
         /// The worker.
         worker: WorkerId,
+    },
+    /// A step that uses the results of others is ready, and its condition holds.
+    Evaluated {
+        /// The run.
+        run: RunId,
+        /// The step.
+        execution: ExecutionId,
+        /// Its inputs, and its command or its instances.
+        evaluation: Box<Evaluation>,
     },
     /// An attempt's job was put on a queue.
     Dispatched {
@@ -272,6 +282,7 @@ impl Entry {
             | Self::CancelAsked { run, .. }
             | Self::StepCancelAsked { run, .. }
             | Self::RetryAsked { run, .. }
+            | Self::Evaluated { run, .. }
             | Self::Dispatched { run, .. }
             | Self::Accepted { run, .. }
             | Self::Started { run, .. }
@@ -303,6 +314,7 @@ impl Entry {
             Self::Joined { .. } => "joined",
             Self::WorkerReturned { .. } => "back",
             Self::LeaseEnded { .. } => "lease_ended",
+            Self::Evaluated { .. } => "evaluated",
             Self::Dispatched { .. } => "dispatched",
             Self::Accepted { .. } => "accepted",
             Self::Started { .. } => "started",

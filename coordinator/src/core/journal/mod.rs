@@ -4,12 +4,14 @@ mod attempt;
 mod cache;
 mod effect;
 mod entry;
+mod evaluation;
 mod input;
 mod outcome;
 
 pub use attempt::{CacheLook, End, JournaledBase, LogGap, RetryCause};
 pub use cache::{CacheChange, CacheKey, CacheRecord, ImageName, Origin, ResolvedImage, SharedResult};
-pub use effect::{Effect, JobQueue};
+pub use effect::{Effect, JobQueue, SecretsWanted};
 pub use entry::Entry;
+pub use evaluation::{Evaluation, PlannedInstance, Rendered, Runs};
 pub use input::{Input, Millis};
 pub use outcome::{NotPassed, RunOutcome};

@@ -175,7 +175,7 @@ impl FairShare {
         (tenant, weight): (&Arc<str>, u32),
         at: Millis,
     ) {
-        let queued = matches!(queue, JobQueue::Pool(_));
+        let queued = queue.is_of_pool();
         let of_pool = self.pools.entry(pool.clone()).or_default();
         let of_tenant = of_pool.tenant(tenant, weight);
         let paid_ms = of_tenant.usual_ms;

@@ -11,6 +11,7 @@ mod fair_share;
 mod groups;
 mod least_first;
 mod ready;
+mod run_groups;
 mod slots;
 
 pub(crate) use self::demand::{Demand, DemandKey, Demands};
@@ -20,3 +21,4 @@ pub(crate) use self::fair_share::{FairShare, is_behind};
 pub(crate) use self::groups::{GroupMember, GroupName, Groups};
 pub(crate) use self::ready::{Lane, Ready, ReadyStep};
 pub(crate) use self::slots::{Slots, WorkerSlots};
+pub(crate) use run_groups::RunGroups;

@@ -31,12 +31,16 @@ pub(crate) struct WorkerSlots {
     pub(crate) queued: usize,
     /// Whether it can push, fetch and resolve.
     pub(crate) transfers: bool,
+    /// Whether it knows all keys of today's pipelines (P28).
+    pub(crate) extended: bool,
 }
 
 /// A pool's live workers together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PoolSlots {
     pub(crate) workers: usize,
+    /// Those that know all keys of today's pipelines (P28).
+    pub(crate) extended: usize,
     pub(crate) slots: usize,
     /// Slots for jobs of the pool's queue: neither taken nor needed for a worker's own queue.
     pub(crate) spare: usize,
@@ -80,6 +84,7 @@ impl Slots {
         if let Some(before) = &before {
             let pool = self.pools.entry(before.pool.clone()).or_default();
             pool.workers -= 1;
+            pool.extended -= usize::from(before.extended);
             pool.slots -= before.slots;
             pool.spare -= before.spare();
             pool.own_queued -= before.queued;
@@ -94,6 +99,7 @@ impl Slots {
         if let Some(now) = now {
             let pool = self.pools.entry(now.pool.clone()).or_default();
             pool.workers += 1;
+            pool.extended += usize::from(now.extended);
             pool.slots += now.slots;
             pool.spare += now.spare();
             pool.own_queued += now.queued;

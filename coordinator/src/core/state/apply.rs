@@ -26,6 +26,7 @@ impl State {
             Entry::Joined { worker, incarnation, hello } => self.joined(worker, *incarnation, hello),
             Entry::WorkerReturned { worker } => self.set_alive(worker, true),
             Entry::LeaseEnded { worker } => self.set_alive(worker, false),
+            Entry::Evaluated { run, execution, evaluation } => self.evaluated(*run, *execution, evaluation, at),
             Entry::Dispatched { run, execution, attempt, queue, base, .. } => {
                 let new = AttemptState::new(Some(queue.clone()), Some(base.clone()), at);
                 self.dispatched(*run, *execution, *attempt, new)
@@ -80,8 +81,9 @@ impl State {
             })
             .collect();
         let mut run = Run {
+            id,
             tenant: Arc::from(tenant),
-            pipeline: CompactPipeline::new(pipeline, recipes::of_steps(tenant, pipeline, &graph)),
+            pipeline: CompactPipeline::new(tenant, pipeline, recipes::of_steps(tenant, pipeline, &graph)),
             graph,
             submitted_at: at,
             settled_at: None,
@@ -89,10 +91,13 @@ impl State {
             retries: 0,
             outcome: None,
             cancelled: false,
-            timed_out: false,
+            stopped_by: None,
+            cleanup_cancelled: false,
             failed_first: None,
             executions: steps.iter().map(|step| step.execution).collect(),
             steps,
+            hidden: Vec::new(),
+            rendered_bytes: 0,
             tally: Tally::default(),
             rebuilds_open: 0,
             logs_open: 0,
@@ -100,7 +105,7 @@ impl State {
             images: BTreeMap::new(),
         };
         for step in (0..pipeline.steps.len()).filter(|step| pipeline.steps[*step].is_cached()) {
-            run.must_resolve(step);
+            run.resolve_for_key(step);
         }
         self.runs.insert(id, run);
         Ok(())
@@ -109,20 +114,21 @@ impl State {
     fn cancel_asked(&mut self, run: RunId, by: &CancelledBy) -> Checked {
         let run = self.run(run)?;
         ensure(run.outcome.is_none(), "the run is settled")?;
+        ensure(run.is_news(by), "it was cancelled before")?;
         match by {
             CancelledBy::User => {
-                ensure(!run.cancelled, "the user cancelled it before")?;
+                run.cleanup_cancelled = run.ended_by().is_some();
                 run.cancelled = true;
             }
             CancelledBy::RunTimeout => {
                 ensure(run.pipeline.timeout_ms.is_some(), "the run has no timeout")?;
-                ensure(!run.cancelled && !run.timed_out, "it was cancelled before")?;
-                run.timed_out = true;
+                run.stopped_by = Some(by.clone());
             }
-            CancelledBy::Sibling(step) => {
-                ensure(run.failed_first.is_none(), "another step failed first")?;
-                run.failed_first = Some(step.clone());
+            CancelledBy::NewerRun => {
+                ensure(run.pipeline.group.is_some(), "the run is in no group")?;
+                run.stopped_by = Some(by.clone());
             }
+            CancelledBy::Sibling(step) => run.failed_first = Some(step.clone()),
         }
         Ok(())
     }
@@ -167,7 +173,13 @@ impl State {
 
     fn settled(&mut self, run: RunId, execution: ExecutionId, outcome: &Outcome, at: Millis) -> Checked {
         let (run, index) = self.of(run, execution)?;
-        may_settle(&run.steps[index], outcome)?;
+        if outcome.is_passed() && run.graph.instances.contains_key(&index) {
+            ensure(run.steps[index].stage != Stage::Settled, "the step is settled")?;
+            let passed = |instance: usize| run.steps[instance].outcome.as_ref().is_some_and(Outcome::is_passed);
+            ensure(run.instances_of(index).all(passed), "an instance of it has not passed")?;
+        } else {
+            may_settle(&run.steps[index], outcome)?;
+        }
         let parent = run.parent(index);
         let step = &mut run.steps[index];
         step.stage = Stage::Settled;
@@ -191,11 +203,9 @@ impl State {
         run.tally.failed += u32::from(outcome.is_users_failure());
         run.tally.infra += u32::from(outcome.is_infra());
         run.tally.cancelled += u32::from(matches!(outcome, Outcome::Cancelled { .. }));
-        if outcome.is_passed() {
-            for &dependent in &run.graph.dependents[index] {
-                run.steps[dependent].blockers -= 1;
-                run.steps[dependent].ready_at = at;
-            }
+        for dependent in run.unblocked_by(index) {
+            run.steps[dependent].blockers -= 1;
+            run.steps[dependent].ready_at = at;
         }
         run.release_ancestors(index);
         Ok(())

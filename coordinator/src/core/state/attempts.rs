@@ -18,6 +18,7 @@ impl State {
     ) -> Checked {
         let (run, step) = self.of(run, execution)?;
         ensure(run.cancelled_by(step).is_none(), "the step is cancelled")?;
+        ensure(!run.awaits_evaluation(step), "the step was not evaluated")?;
         let step = &mut run.steps[step];
         ensure(matches!(step.stage, Stage::Waiting { .. }), "the step is not waiting for an attempt")?;
         ensure(step.blockers == 0, "a step that it waits for has not passed")?;
@@ -132,8 +133,12 @@ impl State {
     fn ended_undispatched(step: &mut Step, attempt: Attempt, end: &End, at: Millis) -> Checked {
         ensure(step.blockers == 0, "a step that it waits for has not passed")?;
         ensure(attempt == step.last().next(), "attempts count up by one")?;
-        let infra = matches!(end, End::Finished(AttemptResult { outcome, .. }) if outcome.is_infra());
-        ensure(infra || matches!(end, End::Expired { .. }), "what was never dispatched can only fail by the fleet")?;
+        let needs_no_command = matches!(
+            end,
+            End::Finished(AttemptResult { outcome: Outcome::Infra { .. } | Outcome::Error { .. }, .. })
+                | End::Expired { .. }
+        );
+        ensure(needs_no_command, "only a command can end like this")?;
         let never_sent = AttemptState::new(None, None, at);
         step.attempts.push(AttemptState { end: Some(end.clone()), ended_at: Some(at), ..never_sent });
         step.stage = Stage::Ended;
@@ -170,6 +175,7 @@ impl State {
         if because != RetryCause::Gone || last.follows.is_some() {
             step.ready_at = not_before;
         }
+        step.files = None; // those of a failed attempt
         step.stage = Stage::Waiting { not_before };
         Ok(())
     }

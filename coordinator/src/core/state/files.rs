@@ -8,7 +8,7 @@ use super::{Run, Stage, State, Step};
 use crate::core::journal::{JournaledBase, Millis};
 use crate::pipeline::SnapshotRule;
 
-/// The files of a step that passed: committed as a snapshot, in a parked container, or both.
+/// The files of a step: committed as a snapshot, in a parked container, or both.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct StepFiles {
     /// The execution that wrote them: the step's own, or a rebuild's.
@@ -24,6 +24,8 @@ pub(crate) struct StepFiles {
     pub(crate) engine: EngineId,
     pub(crate) worker: WorkerId,
     pub(crate) status: FilesStatus,
+    /// The attempt did not pass. They were committed for a step that runs after a failure, and are never rebuilt.
+    pub(crate) failed: bool,
 }
 
 /// A parked container, with its name if that was reported.
@@ -79,9 +81,11 @@ pub(crate) struct StartSnapshot<'a> {
 }
 
 impl Run {
-    /// Notes the files that a step's last attempt kept, if it passed.
+    /// Notes the files that a step's last attempt kept.
     pub(super) fn keep_files(&mut self, index: usize, result: &AttemptResult, engine: EngineId, worker: WorkerId) {
-        if !result.outcome.is_passed() || (result.snapshot.is_none() && !result.parked) {
+        let failed = !result.outcome.is_passed();
+        let counts = !failed || (self.pipeline.is_extended && result.outcome.is_users_failure());
+        if !counts || (result.snapshot.is_none() && !result.parked) {
             return;
         }
         let below =
@@ -98,6 +102,7 @@ impl Run {
             engine,
             worker,
             status: FilesStatus::Available,
+            failed,
         }));
     }
 
@@ -114,8 +119,7 @@ impl Run {
     /// Every step that continues with a step's files, hidden ones included.
     pub(crate) fn children_of(&self, step: usize) -> impl Iterator<Item = usize> {
         let dependents = self.graph.dependents[step].iter().copied();
-        let hidden = self.pipeline.steps.len()..self.steps.len();
-        dependents.chain(hidden).filter(move |child| self.parent(*child) == Some(step))
+        dependents.chain(self.hidden.iter().copied()).filter(move |child| self.parent(*child) == Some(step))
     }
 
     fn with_rebuilds(&self, step: usize) -> impl Iterator<Item = usize> {
@@ -140,7 +144,8 @@ impl Run {
     /// Whether only its children use a step's files: they are neither cached nor kept for people.
     pub(crate) fn has_ephemeral_files(&self, step: usize) -> bool {
         let planned = self.planned(step);
-        planned.cached.is_none() && planned.snapshot == SnapshotRule::Auto
+        let failed = self.steps[step].files.as_ref().is_some_and(|files| files.failed);
+        failed || (planned.cached.is_none() && planned.snapshot == SnapshotRule::Auto)
     }
 
     /// Once a settled step's files are committed, or no step needs them, it no longer needs its parent's. In a chain that
@@ -235,6 +240,7 @@ impl State {
         let lost_because = run.steps[index].lost_because.take();
         run.steps.push(Step { lost_because, ready_at: at, ..Step::new(rebuild, 0, 0, Some(index)) });
         run.steps[index].rebuilds.push(hidden);
+        run.hidden.push(hidden);
         run.executions.insert(rebuild);
         run.rebuilds_open += 1;
         if let Some(parent) = run.parent(hidden) {

@@ -1,11 +1,12 @@
 //! A pipeline's edges by index.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
-use crate::pipeline::{Parent, Pipeline};
+use crate::pipeline::{Parent, Pipeline, When};
 
-/// Which step waits for which. Derived from the pipeline once, when a run is submitted.
-#[derive(Clone, Debug, PartialEq)]
+/// Which step waits for which. Derived from the pipeline when a run is submitted; a computed matrix adds to it.
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Graph {
     /// Per step: the step whose files it continues with.
     pub(crate) parent: Vec<Option<usize>>,
@@ -19,6 +20,14 @@ pub(crate) struct Graph {
     pub(crate) root: Vec<usize>,
     /// Per step: the number of steps that continue with its files.
     pub(crate) children: Vec<u32>,
+    /// Of each step with `when: failed`: the steps that it waits for.
+    pub(crate) awaited: BTreeMap<usize, Vec<usize>>,
+    /// A step, and a later one whose condition asks for its outcome.
+    pub(crate) asked: BTreeSet<(usize, usize)>,
+    /// Of each placeholder whose matrix is computed: its instances. It waits for them.
+    pub(crate) instances: BTreeMap<usize, Range<usize>>,
+    /// The reverse of `instances`.
+    pub(crate) placeholder: BTreeMap<usize, usize>,
 }
 
 impl Graph {
@@ -32,6 +41,7 @@ impl Graph {
             depth: vec![0; count],
             root: (0..count).collect(),
             children: vec![0; count],
+            ..Self::default()
         };
         let mut indices = BTreeMap::new();
         for (index, step) in pipeline.steps.iter().enumerate() {
@@ -42,7 +52,12 @@ impl Graph {
                     graph.dependents[before].push(index);
                     graph.blockers[index] += 1;
                 }
+                if step.when == When::Failed {
+                    graph.awaited.entry(index).or_default().push(before);
+                }
             }
+            let asked = step.deferred.iter().flat_map(|deferred| &deferred.may_fail);
+            graph.asked.extend(asked.filter_map(|name| Some((*indices.get(name)?, index))));
             if let Parent::Step(name) = &step.parent {
                 let parent = indices[name];
                 graph.parent[index] = Some(parent);
@@ -55,5 +70,24 @@ impl Graph {
             }
         }
         Ok(graph)
+    }
+
+    /// Appends a placeholder's instances. Hidden steps may stand before them, which get no edges.
+    pub(super) fn add_instances(&mut self, placeholder: usize, instances: Range<usize>) {
+        let parent = self.parent[placeholder];
+        for step in self.parent.len()..instances.end {
+            let is_instance = instances.contains(&step);
+            self.parent.push(parent.filter(|_| is_instance));
+            self.dependents.push(if is_instance { vec![placeholder] } else { Vec::new() });
+            self.blockers.push(0);
+            self.depth.push(self.depth[placeholder]);
+            self.root.push(parent.map_or(step, |parent| self.root[parent]));
+            self.children.push(0);
+        }
+        if let Some(parent) = parent {
+            self.dependents[parent].extend(instances.clone());
+        }
+        self.placeholder.extend(instances.clone().map(|instance| (instance, placeholder)));
+        self.instances.insert(placeholder, instances);
     }
 }

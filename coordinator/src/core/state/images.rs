@@ -1,6 +1,7 @@
 //! What the names of a run's images stand for (P24).
 
-use longshore_protocol::RunId;
+use longshore_protocol::extras::Build;
+use longshore_protocol::{ImageHash, RunId};
 
 use super::check::{Checked, ensure};
 use super::{Run, State};
@@ -30,6 +31,22 @@ impl Run {
 
     pub(crate) fn resolved_image(&self, step: usize) -> Option<&ResolvedImage> {
         self.image(step)?.found.as_ref()
+    }
+
+    /// How the image that a step's files start from is built, if it is not pulled.
+    pub(crate) fn build(&self, step: usize) -> Option<&Build> {
+        self.pipeline.steps[self.graph.root[self.original(step)]].spec.extras.build.as_deref()
+    }
+
+    /// What stands for a step's image in its cache key. Two builds of the same files differ, so those count instead.
+    pub(crate) fn image_in_key(&self, step: usize) -> Option<ImageHash> {
+        self.build(step).map(|build| build.hash(&self.tenant)).or_else(|| Some(self.resolved_image(step)?.image))
+    }
+
+    pub(super) fn resolve_for_key(&mut self, step: usize) {
+        if self.build(step).is_none() {
+            self.must_resolve(step);
+        }
     }
 
     pub(super) fn must_resolve(&mut self, step: usize) -> &mut RunImage {

@@ -5,11 +5,13 @@ mod attempt_state;
 mod attempts;
 mod check;
 mod compact;
+mod evaluated;
 mod files;
 mod graph;
 mod images;
 mod recipes;
 mod reopen;
+mod results;
 mod shared;
 
 use std::collections::BTreeMap;
@@ -24,6 +26,7 @@ use longshore_protocol::{Attempt, ExecutionId, Incarnation, Outcome, RunId, Step
 pub(crate) use self::attempt_state::AttemptState;
 pub use self::check::Illegal;
 use self::compact::{CompactPipeline, CompactStep};
+use self::evaluated::Evaluated;
 pub(crate) use self::files::{StartSnapshot, StepFiles};
 pub(crate) use self::graph::Graph;
 use self::images::RunImage;
@@ -47,6 +50,7 @@ pub(crate) struct AttemptKey {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Run {
+    pub(crate) id: RunId,
     pub(crate) tenant: Arc<str>,
     pub(crate) pipeline: CompactPipeline,
     pub(crate) graph: Graph,
@@ -59,16 +63,23 @@ pub(crate) struct Run {
     pub(crate) outcome: Option<RunOutcome>,
     /// The user cancelled all of it.
     pub(crate) cancelled: bool,
-    /// It exceeded its timeout before anyone cancelled it.
-    pub(crate) timed_out: bool,
+    /// Its timeout or a newer run of its group, if that came before the user's cancel.
+    pub(crate) stopped_by: Option<CancelledBy>,
+    /// The user cancelled it while it was ending already: its clean-up steps end too.
+    pub(crate) cleanup_cancelled: bool,
     /// The step whose failure cancelled the others.
     pub(crate) failed_first: Option<String>,
-    /// INVARIANT: first the pipeline's steps in its order, then hidden steps that rebuild files (P20), in order of start.
+    /// INVARIANT: first the pipeline's steps in its order, then instances of computed matrices and hidden steps that rebuild
+    /// files (P20), as they were added.
     pub(crate) steps: Vec<Step>,
+    /// The hidden ones among them.
+    pub(crate) hidden: Vec<usize>,
+    /// The length of all that was rendered with values of steps.
+    pub(crate) rendered_bytes: usize,
     /// The steps' executions. INVARIANT: in the order of `steps`. Its hash has a fixed seed, so that nothing varies between
     /// runs; crafted names could slow down look-ups of their own run only, which has at most ten thousand steps.
     pub(crate) executions: IndexSet<ExecutionId, FixedState>,
-    /// Of the pipeline's steps.
+    /// Of the steps that are not hidden.
     pub(crate) tally: Tally,
     /// Hidden steps that are not settled.
     pub(crate) rebuilds_open: u32,
@@ -93,7 +104,7 @@ pub(crate) struct Tally {
 pub(crate) struct Step {
     pub(crate) execution: ExecutionId,
     pub(crate) stage: Stage,
-    /// Steps that it waits for and that have not passed.
+    /// Steps that [block](Run::blocks) it.
     pub(crate) blockers: u32,
     /// When it could first be dispatched: its blockers had passed and its backoff was over. Unused before. An attempt whose
     /// job reached no worker (P6) does not change it.
@@ -113,6 +124,8 @@ pub(crate) struct Step {
     pub(crate) charged: Charged,
     /// Its files, or what replaced them since. Boxed, because few of a million steps have any.
     pub(crate) files: Option<Box<StepFiles>>,
+    /// What it took from the results of other steps.
+    pub(crate) evaluated: Option<Box<Evaluated>>,
     /// Of a hidden step: the step whose files it rebuilds.
     pub(crate) rebuild_of: Option<usize>,
     /// The hidden steps that rebuilt its files, in order. INVARIANT: only the last one may be unsettled.
@@ -224,20 +237,47 @@ impl Run {
         self.find(execution).expect("the state accepted the entry, so its run has the step")
     }
 
-    /// Who wants a step to end. A step with `keep_going` ignores the failure of others. A rebuild goes on while a step
-    /// waits for it.
+    /// The steps that are not hidden.
+    pub(crate) fn users_steps(&self) -> impl Iterator<Item = usize> {
+        (0..self.steps.len()).filter(|step| self.steps[*step].rebuild_of.is_none())
+    }
+
+    /// Their number.
+    pub(crate) fn users_count(&self) -> usize {
+        self.steps.len() - self.hidden.len()
+    }
+
+    /// Who wants the whole run to end.
+    pub(crate) fn ended_by(&self) -> Option<CancelledBy> {
+        if self.cancelled { Some(CancelledBy::User) } else { self.stopped_by.clone() }
+    }
+
+    /// Whether a cancel would change anything.
+    pub(crate) fn is_news(&self, by: &CancelledBy) -> bool {
+        match by {
+            CancelledBy::User => !self.cancelled || (self.pipeline.has_cleanup && !self.cleanup_cancelled),
+            CancelledBy::RunTimeout | CancelledBy::NewerRun => self.ended_by().is_none(),
+            CancelledBy::Sibling(_) => self.failed_first.is_none(),
+        }
+    }
+
+    /// Who wants a step to end. A step with `keep_going` ignores the failure of others, and a clean-up step the first
+    /// cancel of its run. A rebuild goes on while a step waits for it.
     pub(crate) fn cancelled_by(&self, step: usize) -> Option<CancelledBy> {
-        if self.cancelled || self.steps[step].cancelled {
+        if self.steps[step].cancelled {
             return Some(CancelledBy::User);
         }
-        if self.timed_out {
-            return Some(CancelledBy::RunTimeout);
+        if let Some(by) = self.ended_by() {
+            let may_clean_up = self.pipeline.has_cleanup && !self.cleanup_cancelled;
+            if !may_clean_up || (self.steps[step].rebuild_of.is_none() && self.planned(step).when.is_passed()) {
+                return Some(by);
+            }
         }
         if let Some(of) = self.steps[step].rebuild_of {
             return (self.steps[of].children == 0).then(|| self.who_ended_children(of));
         }
         let failed = self.failed_first.as_ref()?;
-        (!self.pipeline.steps[step].keep_going).then(|| CancelledBy::Sibling(failed.clone()))
+        (!self.pipeline.steps[step].outlives_failures).then(|| CancelledBy::Sibling(failed.clone()))
     }
 
     /// Why no child waits for a step's files any more.
@@ -247,7 +287,8 @@ impl Run {
             Outcome::Skipped { because } => Some(because.clone()),
             _ => None,
         });
-        because.or_else(|| self.failed_first.clone()).map_or(CancelledBy::User, CancelledBy::Sibling)
+        let failed = || because.or_else(|| self.failed_first.clone()).map(CancelledBy::Sibling);
+        self.ended_by().or_else(failed).unwrap_or(CancelledBy::User)
     }
 
     /// The pipeline's step that a hidden one rebuilds; any other step itself.
@@ -281,7 +322,7 @@ impl Run {
 
     /// Whether all of its steps and rebuilds are settled.
     pub(crate) fn all_settled(&self) -> bool {
-        self.tally.settled as usize == self.pipeline.steps.len() && self.rebuilds_open == 0
+        self.tally.settled as usize == self.users_count() && self.rebuilds_open == 0
     }
 
     /// Whether it is settled and its logs are closed: it changes only if the user retries it.
@@ -289,11 +330,12 @@ impl Run {
         self.outcome.is_some() && self.logs_open == 0
     }
 
-    /// The run's outcome, once every step is settled. A skipped step always follows one that did not pass.
+    /// The run's outcome, once every step is settled. A skipped step follows one that did not pass, or a false
+    /// condition, which does not count.
     pub(crate) fn verdict(&self) -> RunOutcome {
         match self.tally {
             Tally { failed: 1.., .. } => RunOutcome::Failed,
-            Tally { cancelled: 1.., .. } if self.timed_out => RunOutcome::TimedOut,
+            Tally { cancelled: 1.., .. } if self.stopped_by == Some(CancelledBy::RunTimeout) => RunOutcome::TimedOut,
             Tally { infra: 1.., .. } => RunOutcome::Infra,
             Tally { cancelled: 1.., .. } => RunOutcome::Cancelled,
             Tally { .. } => RunOutcome::Passed,
@@ -316,6 +358,7 @@ impl Step {
             cancelled: false,
             charged: Charged::default(),
             files: None,
+            evaluated: None,
             rebuild_of,
             rebuilds: Vec::new(),
             rebuilds_forgiven: 0,

@@ -1,6 +1,6 @@
 //! The user retries a settled run: the steps that did not pass run again.
 //!
-//! What passed stays. The others keep counting their attempts, so that fences stay unique, and earlier charges are
+//! What passed stays, unless it ran after one of them. The others keep counting their attempts, so that fences stay unique, and earlier charges are
 //! forgiven. Files that were removed meanwhile are rebuilt (P20).
 
 use std::collections::BTreeSet;
@@ -21,20 +21,21 @@ impl State {
             let index = run.find(execution).ok_or("the run has no such execution")?;
             let step = &run.steps[index];
             ensure(step.rebuild_of.is_none(), "a rebuild is no step of the user's")?;
-            ensure(step.outcome.as_ref().is_some_and(|outcome| !outcome.is_passed()), "the step passed")?;
+            let passed = step.outcome.as_ref().is_some_and(Outcome::is_passed);
+            ensure(!passed || run.pipeline.is_extended, "the step passed")?;
             ensure(reopened.insert(index), "the step is named twice")?;
         }
-        for (index, step) in run.steps.iter().enumerate().take(run.pipeline.steps.len()) {
-            let stays = !reopened.contains(&index) && step.outcome.as_ref().is_some_and(|outcome| !outcome.is_passed());
-            let blocks = run.graph.dependents[index].iter().any(|dependent| reopened.contains(dependent));
-            ensure(!(stays && blocks), "a step that it waits for has not passed")?;
+        for stays in run.users_steps().filter(|step| !reopened.contains(step)) {
+            let blocks = |after: &usize| reopened.contains(after) && run.blocks(stays, *after);
+            ensure(!run.graph.dependents[stays].iter().any(blocks), "a step that it waits for has not passed")?;
         }
         run.outcome = None;
         run.settled_at = None;
         run.retried_at = Some(at);
         run.retries += 1;
         run.cancelled = false;
-        run.timed_out = false;
+        run.stopped_by = None;
+        run.cleanup_cancelled = false;
         run.failed_first = None;
         // An image that no host had may exist by now.
         run.images.values_mut().for_each(|image| image.resolved = image.found.is_some());
@@ -50,9 +51,17 @@ impl State {
 }
 
 impl Run {
-    /// INVARIANT: in a settled run no step needs another's files, and `blockers` counts the steps that did not pass.
+    /// INVARIANT: in a settled run no step needs another's files, and every step is settled.
     fn reopen(&mut self, index: usize, at: Millis) {
+        for dependent in self.unblocked_by(index) {
+            self.steps[dependent].blockers += 1;
+        }
         let step = &mut self.steps[index];
+        // An instance stays what its matrix made it.
+        if let Some(evaluated) = step.evaluated.take_if(|_| !self.graph.placeholder.contains_key(&index)) {
+            self.rendered_bytes -= evaluated.rendered.bytes();
+        }
+        step.files = None;
         let Some(outcome) = step.outcome.take() else { return };
         step.stage = Stage::Waiting { not_before: 0 };
         step.ready_at = at;

@@ -2,6 +2,7 @@
 //!
 //! No check here looks at another run, so the entries of each run can be replayed and deleted by themselves.
 
+use longshore_protocol::cache::RecipeHash;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::{Attempt, ExecutionId, RunId, SnapshotId};
 
@@ -22,17 +23,34 @@ impl Run {
     ///
     /// A cached ancestor that ran again, after its `ttl` for example, has other files under the same recipe. So the key
     /// says which execution of the nearest one it continues.
+    ///
+    /// What the step and the ancestors after that one took from other steps counts too. Files of a failure have no key.
     pub(crate) fn cache_key(&self, step: usize) -> Option<CacheKey> {
-        let (recipe, image) = (self.planned(step).cached.as_deref()?, self.resolved_image(step)?.image);
+        let (recipe, image) = (self.planned(step).cached.as_deref()?, self.image_in_key(step)?);
+        let mut recipe = self.with_evaluation(recipe.clone(), self.original(step))?;
         let mut ancestors = std::iter::successors(self.parent(step), |step| self.parent(*step));
-        let Some(cached) = ancestors.find(|step| self.planned(*step).cached.is_some()) else {
-            return Some(CacheKey::new(recipe, image));
+        let cached = loop {
+            let Some(ancestor) = ancestors.next() else { return Some(CacheKey::new(&recipe, image)) };
+            if self.pipeline.is_extended && !self.steps[ancestor].outcome.as_ref()?.is_passed() {
+                return None;
+            }
+            if self.planned(ancestor).cached.is_some() {
+                break ancestor;
+            }
+            recipe = self.with_evaluation(recipe, ancestor)?;
         };
         let ran = match &self.steps[cached].attempts.last()?.follows {
             Some(follows) => ExecutionId::of_step(follows.origin.run, &follows.origin.step),
             None => self.steps[cached].execution,
         };
         Some(CacheKey::new(&recipe.of_attempt(ran, Attempt(0)), image))
+    }
+
+    fn with_evaluation(&self, recipe: RecipeHash, step: usize) -> Option<RecipeHash> {
+        match &self.steps[step].evaluated {
+            Some(evaluated) => Some(recipe.with(&evaluated.hash)),
+            None => (!self.planned(step).uses_results()).then_some(recipe),
+        }
     }
 
     /// Whether a step with a key commits its files. The record of a test, or of a row of an evaluation, needs none.
@@ -48,7 +66,9 @@ impl Run {
         let planned = self.planned(step);
         let recipe = planned.cached.as_deref()?;
         let any_age = planned.cache_ttl_ms.is_none() && !self.pipeline.no_cache;
-        (any_age && self.resolved_image(step).is_none()).then(|| SnapshotId::cached(recipe))
+        // A worker that finds files has no outputs and values to report.
+        (any_age && !self.pipeline.is_extended && self.resolved_image(step).is_none())
+            .then(|| SnapshotId::cached(recipe))
     }
 
     /// The name under which an attempt of a cached step commits its files, without the image.

@@ -5,6 +5,7 @@ mod steps;
 mod waiting;
 
 use longshore_protocol::event::{Phases, Usage};
+use longshore_protocol::extras::Outputs;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{Attempt, EngineId, ExecutionId, Outcome, PoolName, RunId, SnapshotId, StepName, WorkerId};
 use schemars::JsonSchema;
@@ -57,7 +58,7 @@ impl RunSummary {
     }
 }
 
-/// A run with its steps, in the pipeline's order.
+/// A run with its steps, in the pipeline's order; then the instances of computed matrices.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RunView {
     /// As in the list.
@@ -83,6 +84,9 @@ pub struct StepView {
     pub cancelling: bool,
     /// Whether it passed with the result of an equal step.
     pub cached: bool,
+    /// The files and values that it handed out, once it is settled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outputs: Option<Box<Outputs>>,
     /// Every attempt, the first one first.
     pub attempts: Vec<AttemptView>,
     /// Rebuilds of its files after they were lost (P20). They change nothing above.

@@ -12,14 +12,20 @@ impl Core {
     /// A run with its steps; `None` if it is not in memory.
     pub fn run_view(&self, run: RunId) -> Option<RunView> {
         let state = self.state.runs.get(&run)?;
-        let steps = (0..state.pipeline.steps.len()).map(|index| step_view(state, index)).collect();
+        let steps = state.users_steps().map(|index| step_view(state, index)).collect();
         Some(RunView { summary: summary(run, state), steps })
     }
 
     /// One step of a run, by its index in the pipeline.
     pub fn step_view(&self, run: RunId, index: usize) -> Option<StepView> {
         let run = self.state.runs.get(&run)?;
-        (index < run.pipeline.steps.len()).then(|| step_view(run, index))
+        run.steps.get(index)?.rebuild_of.is_none().then(|| step_view(run, index))
+    }
+
+    /// What each step of a run is doing, by its index.
+    pub fn step_phases(&self, run: RunId) -> impl Iterator<Item = (usize, StepPhase)> {
+        let run = self.state.runs.get(&run).into_iter();
+        run.flat_map(|run| run.users_steps().map(|index| (index, phase(&run.steps[index]))))
     }
 
     /// A run without its steps.
@@ -72,9 +78,9 @@ fn summary(id: RunId, run: &Run) -> RunSummary {
         retried_at_ms: run.retried_at,
         retries: run.retries,
         outcome: run.outcome,
-        cancelling: (run.cancelled || run.timed_out) && run.outcome.is_none(),
+        cancelling: run.ended_by().is_some() && run.outcome.is_none(),
         detached: run.is_detached(),
-        steps: u32::try_from(run.pipeline.steps.len()).unwrap_or(u32::MAX),
+        steps: u32::try_from(run.users_count()).unwrap_or(u32::MAX),
         steps_settled: run.tally.settled,
     }
 }
@@ -89,6 +95,7 @@ fn step_view(run: &Run, index: usize) -> StepView {
         outcome: step.outcome.clone(),
         cancelling: step.cancelled && step.outcome.is_none(),
         cached: matches!(end, Some(End::Finished(AttemptResult { cached: true, .. }))),
+        outputs: run.outputs(index).cloned().map(Box::new),
         attempts: attempt_views(step),
         rebuilds: step.rebuilds.iter().map(|rebuild| rebuild_view(run, *rebuild)).collect(),
     }

@@ -1,6 +1,6 @@
 //! What a step waits for, and how long steps waited.
 
-use longshore_protocol::{Outcome, PoolName, RunId, StepName, WorkerId};
+use longshore_protocol::{PoolName, RunId, StepName, WorkerId};
 
 use crate::core::decide::{Core, group_member};
 use crate::core::journal::{Entry, ImageName, JobQueue, Millis};
@@ -12,6 +12,8 @@ use crate::core::state::Stage;
 pub enum WaitsFor {
     /// Steps that have not passed.
     Steps(Vec<StepName>),
+    /// The end of an older run of its concurrency group.
+    Run(RunId),
     /// The backoff of its retry.
     Backoff {
         /// Its end, in milliseconds since the Unix epoch.
@@ -49,6 +51,11 @@ pub enum WaitsFor {
     },
     /// A worker of its pool: none is alive.
     Worker {
+        /// The pool.
+        pool: PoolName,
+    },
+    /// A worker of its pool that knows all keys of its pipeline (P28).
+    NewerWorker {
         /// The pool.
         pool: PoolName,
     },
@@ -92,13 +99,15 @@ impl Core {
             Stage::Waiting { not_before } => not_before,
         };
         if step.blockers > 0 {
-            // A step stands behind all that it waits for.
-            let blocks = |before: &usize| {
-                let passed = run.steps[*before].outcome.as_ref().is_some_and(Outcome::is_passed);
-                !passed && run.graph.dependents[*before].contains(&index)
-            };
-            let blockers = (0..index).filter(blocks).map(|before| run.planned(before).name.clone());
+            let blocks = |before: &usize| run.blocks(*before, index) && run.graph.dependents[*before].contains(&index);
+            let blockers = run.users_steps().filter(blocks).map(|before| run.planned(before).name.clone());
             return Some(WaitsFor::Steps(blockers.collect()));
+        }
+        if let Some(older) = self.run_before(id) {
+            return Some(WaitsFor::Run(older));
+        }
+        if self.lacks_newer_worker(run, index) {
+            return Some(WaitsFor::NewerWorker { pool: run.planned(index).spec.pool.clone() });
         }
         if let Some(waits) = self.waits_for_turn(id, index) {
             return Some(waits);
@@ -152,7 +161,7 @@ impl Core {
             return Some(WaitsFor::Worker { pool });
         }
         let queued = match &**lane {
-            Lane::Pool(pool) => self.fleet.queues.len(&JobQueue::Pool(pool.clone())),
+            Lane::Pool(pool) => self.queued_in(pool),
             Lane::Engine(_, engine) => {
                 let queues = self.slots.beside(engine).map(|worker| JobQueue::Worker(worker.clone()));
                 queues.map(|queue| self.fleet.queues.len(&queue)).sum()

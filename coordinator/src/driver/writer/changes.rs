@@ -8,7 +8,7 @@ use longshore_protocol::{Attempt, ExecutionId, RunId};
 use tokio::sync::oneshot;
 
 use crate::core::NotRetried;
-use crate::core::journal::{CacheChange, CacheKey, Entry};
+use crate::core::journal::{CacheChange, CacheKey, Entry, SecretsWanted};
 use crate::driver::request::SubmitReply;
 use crate::store::batch::Batch;
 
@@ -17,6 +17,8 @@ pub(super) struct Changes {
     pub(super) batch: Batch,
     /// Changes of cache records that are not in the batch yet.
     pub(super) cache: Vec<(CacheKey, CacheChange)>,
+    /// Secrets that are not in the outbox yet.
+    pub(super) secrets: Vec<SecretsWanted>,
     /// Runs whose summary changed.
     pub(super) runs: BTreeSet<RunId>,
     /// Steps whose view changed, by index.
@@ -82,10 +84,24 @@ impl Changes {
 
     /// Whether there is nothing to save. Ask once the logs' lines are in the batch.
     pub(super) fn is_empty(&self) -> bool {
-        let Batch { entries, runs, steps, outbox, outbox_done, logs, log_rows, log_ends, chunks, cache, pins, deleted } =
-            &self.batch;
+        let Batch {
+            entries,
+            runs,
+            steps,
+            outbox,
+            outbox_done,
+            logs,
+            log_rows,
+            log_ends,
+            chunks,
+            cache,
+            pins,
+            secrets,
+            deleted,
+        } = &self.batch;
         let rows = entries.len() + runs.len() + steps.len() + outbox.len() + outbox_done.len();
         let log_rows = logs.len() + log_rows.len() + log_ends.len() + chunks.len();
-        rows + log_rows + cache.len() + pins.len() + deleted.len() + self.runs.len() + self.steps.len() == 0
+        rows + log_rows + cache.len() + pins.len() + secrets.len() + deleted.len() + self.runs.len() + self.steps.len()
+            == 0
     }
 }

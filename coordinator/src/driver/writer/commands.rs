@@ -9,6 +9,7 @@ use crate::core::NotRetried;
 use crate::core::journal::{Input, NotPassed};
 use crate::driver::request::{Request, SubmitReply};
 use crate::store::StoreError;
+use crate::store::batch::SecretRow;
 
 /// How long the writer waits for the journal of a run that is reopened: less than the epoch takes to lapse.
 const REOPEN_MAX: Duration = Duration::from_secs(1);
@@ -50,6 +51,11 @@ impl Writer {
             Request::BlobsInUse { reply } => drop(reply.send(self.core.blobs_in_use())),
             Request::Pin { run, pinned, reply } => {
                 changes.batch.pins.insert(run, pinned);
+                changes.replies.saved.push(reply);
+            }
+            Request::Secret { tenant, name, sealed, reply } => {
+                let row = sealed.map(|sealed| SecretRow { sealed, set_at_ms: self.now });
+                changes.batch.secrets.insert((tenant, name), row);
                 changes.replies.saved.push(reply);
             }
             Request::Delete { run, reply } if self.core.run_summary(run).is_some() || self.copies.reads_from(run) => {

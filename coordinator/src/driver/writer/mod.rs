@@ -1,7 +1,7 @@
 //! The one writer: passes each input of a batch to the core and saves what follows in one transaction (P3).
 //!
 //! * [`commands`], [`messages`], [`output`] and [`reports`] turn inputs into inputs of the core;
-//! * [`cache`] answers what the core wants to know of cache records;
+//! * [`cache`] answers what the core wants to know of cache records, [`secrets`] sends what it grants;
 //! * [`changes`] collects what the core decides: journal entries, changed views, messages to publish;
 //! * [`save`] writes them in one transaction, then publishes, replies and acks.
 
@@ -13,6 +13,7 @@ mod messages;
 mod output;
 mod reports;
 mod save;
+mod secrets;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -119,6 +120,7 @@ impl Writer {
             }
         }
         self.serve_cache(&mut changes).await?;
+        self.send_secrets(&mut changes).await?;
         self.logs.write(&mut self.counters.change, &mut changes.batch);
         if changes.is_empty() && !renew {
             // For example a heartbeat without news, a repeated event or a confirm: there is nothing to save.
@@ -149,7 +151,8 @@ impl Writer {
 
     /// Passes an input to the core and collects what it decides.
     fn apply(&mut self, input: &Input, changes: &mut Changes) {
-        let Decision { entries, effects, cache, runs, touched, fenced, repeats } = self.core.apply(input, self.now);
+        let Decision { entries, effects, secrets, cache, runs, touched, fenced, repeats } =
+            self.core.apply(input, self.now);
         for kind in fenced {
             count_fenced(kind.word());
         }
@@ -164,6 +167,7 @@ impl Writer {
             claimed.extend(self.append(entry, changes));
         }
         changes.cache.extend(cache);
+        changes.secrets.extend(secrets);
         changes.runs.extend(runs);
         changes.steps.extend(touched);
         // P12: output that came before its claim is requested again, now that the attempt has an owner.
@@ -200,6 +204,7 @@ impl Writer {
             | Entry::StepCancelAsked { .. }
             | Entry::RetryAsked { .. }
             | Entry::EventsProcessed { .. }
+            | Entry::Evaluated { .. }
             | Entry::Dispatched { .. }
             | Entry::Accepted { .. }
             | Entry::Started { .. }

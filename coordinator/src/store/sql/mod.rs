@@ -12,11 +12,14 @@ mod log_rows;
 mod recover;
 mod retention;
 mod runs;
+mod secrets;
 mod write;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use longshore_protocol::event::AttemptId;
+use longshore_protocol::secret::Sealed;
 use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, StepName};
 use sqlx::{Database, Pool, Transaction};
 
@@ -170,6 +173,14 @@ impl Store for SqlStore {
 
     fn pushed_records(&self) -> Answer<'_, Vec<CacheRecord>> {
         within(READ_MAX, self.pushed_records())
+    }
+
+    fn secret<'a>(&'a self, tenant: &'a str, name: &'a str) -> Answer<'a, Option<Sealed>> {
+        within(WRITE_MAX, self.secret(tenant, name))
+    }
+
+    fn secret_names<'a>(&'a self, tenant: &'a str) -> Answer<'a, BTreeMap<String, Millis>> {
+        within(READ_MAX, self.secret_names(tenant))
     }
 
     fn is_log_open<'a>(&'a self, claim: &'a AttemptId) -> Answer<'a, bool> {

@@ -67,6 +67,7 @@ async fn write(batch: &Batch, epoch: Epoch, to: &mut Connection) -> Result<(), S
     write_outbox(batch, to).await?;
     write_logs(batch, to).await?;
     write_cache(batch, to).await?;
+    super::secrets::write(batch, to).await?;
     super::retention::write(batch, to).await
 }
 

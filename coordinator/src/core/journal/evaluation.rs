@@ -1,0 +1,73 @@
+//! What the core made of the results of the steps that a step waits for.
+
+use indexmap::IndexMap;
+use longshore_protocol::StepName;
+use longshore_protocol::extras::Input;
+use longshore_protocol::job::Command;
+use serde::{Deserialize, Serialize};
+
+/// All that was not known of a step at submission. It is journalled, so that replay evaluates no expression.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Evaluation {
+    /// The files that the step gets, or each of its instances.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub inputs: Vec<Input>,
+    /// What runs.
+    pub runs: Runs,
+}
+
+/// What runs for an evaluated step.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Runs {
+    /// The step itself.
+    Step(Rendered),
+    /// The instances of its computed matrix, which are appended to the run. The step is their *placeholder*.
+    Instances(Vec<PlannedInstance>),
+}
+
+/// The parts of a step that have values of other steps in them.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Rendered {
+    /// Replaces the command.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub command: Option<Command>,
+    /// Replaces these variables.
+    #[serde(skip_serializing_if = "IndexMap::is_empty")]
+    pub env: IndexMap<String, String>,
+}
+
+/// An instance of a computed matrix. The rest of it is as in its placeholder.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PlannedInstance {
+    /// `test[dir=api]`.
+    pub name: StepName,
+    /// Replaces the image.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image: Option<String>,
+    /// Its command and variables.
+    pub rendered: Rendered,
+}
+
+impl Rendered {
+    /// The length of its texts.
+    pub(crate) fn bytes(&self) -> usize {
+        let command = match &self.command {
+            Some(Command::Script { script, .. }) => script.len(),
+            Some(Command::Argv(words)) => words.iter().map(String::len).sum(),
+            None => 0,
+        };
+        command + self.env.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>()
+    }
+}
+
+impl Evaluation {
+    /// The steps that it appends.
+    pub fn instances(&self) -> &[PlannedInstance] {
+        match &self.runs {
+            Runs::Step(_) => &[],
+            Runs::Instances(instances) => instances,
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! What the end of a step means to the steps that wait for it.
+
+use longshore_protocol::extras::Outputs;
+use longshore_protocol::outcome::CancelledBy;
+use longshore_protocol::{ExecutionId, Outcome, StepName};
+
+use super::{Run, Stage};
+
+impl Run {
+    pub(crate) fn named(&self, name: &StepName) -> Option<usize> {
+        self.find(&ExecutionId::of_step(self.id, name))
+    }
+
+    /// Whether `after` needs only the end of `before`, not that it passes.
+    pub(crate) fn may_fail(&self, before: usize, after: usize) -> bool {
+        self.pipeline.is_extended
+            && (!self.planned(after).when.is_passed()
+                || self.graph.asked.contains(&(before, after))
+                || self.graph.placeholder.get(&before) == Some(&after)
+                // Whether an instance runs after its parent was decided for its placeholder.
+                || self.graph.placeholder.contains_key(&after))
+    }
+
+    /// Whether a step keeps one that waits for it from running.
+    pub(crate) fn blocks(&self, before: usize, after: usize) -> bool {
+        self.steps[before].outcome.as_ref().is_none_or(|outcome| !outcome.is_passed() && !self.may_fail(before, after))
+    }
+
+    /// The steps that waited for a settled one and no longer do.
+    pub(crate) fn unblocked_by(&self, step: usize) -> Vec<usize> {
+        self.graph.dependents[step].iter().copied().filter(|after| !self.blocks(step, *after)).collect()
+    }
+
+    /// Whether a step may continue with the files that this one fails with.
+    pub(crate) fn keeps_failed_files(&self, step: usize) -> bool {
+        let wants_them = |child: usize| self.steps[child].stage != Stage::Settled && self.may_fail(step, child);
+        self.pipeline.is_extended && self.steps[step].rebuild_of.is_none() && self.children_of(step).any(wants_them)
+    }
+
+    /// What a settled step handed out. Its rebuilds have their own attempts, so they never replace it.
+    pub(crate) fn outputs(&self, step: usize) -> Option<&Outputs> {
+        let step = &self.steps[step];
+        let result = step.attempts.last()?.result()?;
+        result.outputs.as_deref().filter(|_| step.outcome.as_ref() == Some(&result.outcome))
+    }
+
+    /// A step's outcome; of one that was skipped because of another, that one's.
+    fn first_cause(&self, step: usize) -> Option<&Outcome> {
+        let mut outcome = self.steps[step].outcome.as_ref()?;
+        while let Outcome::Skipped { because } = outcome
+            && let Some(before) = self.named(&because.as_str().into())
+        {
+            outcome = self.steps[before].outcome.as_ref()?;
+        }
+        Some(outcome)
+    }
+
+    /// Whether it was skipped because of a false condition: its own, or that of a step that it waits for.
+    pub(crate) fn is_excused(&self, step: usize) -> bool {
+        self.pipeline.is_extended && matches!(self.first_cause(step), Some(Outcome::Skipped { .. }))
+    }
+
+    /// Whether it failed, or a failure kept it from passing. Not if people or a newer run cancelled it.
+    pub(crate) fn went_wrong(&self, step: usize) -> bool {
+        self.first_cause(step).is_some_and(|outcome| match outcome {
+            Outcome::Cancelled { by } => matches!(by, CancelledBy::Sibling(_) | CancelledBy::RunTimeout),
+            outcome => outcome.is_users_failure() || outcome.is_infra(),
+        })
+    }
+}

@@ -1,0 +1,56 @@
+//! Sends secrets to the workers that the core names, sealed to their keys (P29).
+
+use std::collections::BTreeMap;
+
+use longshore_protocol::control::Control;
+use longshore_protocol::secret::{SecretValue, SecretsAnswer};
+
+use super::{Changes, Writer};
+use crate::core::journal::{Effect, SecretsWanted};
+use crate::secrets::SecretSource;
+use crate::store::StoreError;
+
+/// A secret, or why there is none, for the step's author.
+type Found = Result<SecretValue, String>;
+
+impl Writer {
+    pub(super) async fn send_secrets(&mut self, changes: &mut Changes) -> Result<(), StoreError> {
+        // The instances of a matrix want the same ones.
+        let mut found: BTreeMap<(String, String), Found> = BTreeMap::new();
+        for SecretsWanted { worker, incarnation, key, claim, tenant, names } in std::mem::take(&mut changes.secrets) {
+            let mut values = Vec::new();
+            for name in names {
+                let id = (tenant.clone(), name);
+                if !found.contains_key(&id) {
+                    found.insert(id.clone(), self.find_secret(&id.0, &id.1).await?);
+                }
+                values.push(found[&id].clone().map(|value| (id.1, value)));
+            }
+            let values: Result<BTreeMap<String, SecretValue>, String> = values.into_iter().collect();
+            let sealed = values.and_then(|values| key.seal(&values).ok_or(format!("worker {worker} has no valid key")));
+            let answer = sealed.map_or_else(SecretsAnswer::Missing, SecretsAnswer::Sealed);
+            self.queue_message(
+                Effect::Tell { worker, incarnation, control: Control::Secrets { claim, answer } },
+                changes,
+            );
+        }
+        Ok(())
+    }
+
+    async fn find_secret(&self, tenant: &str, name: &str) -> Result<Found, StoreError> {
+        Ok(match &*self.shared.secrets {
+            SecretSource::None => {
+                Err(format!("it needs the secret {name}, but the coordinator was started without --secrets-key"))
+            }
+            SecretSource::Given(given) => given.get(name).cloned().ok_or_else(|| {
+                format!("the secret {name} is not set; put it into the environment or the file of --secrets-file")
+            }),
+            SecretSource::Stored(key) => match self.shared.store.secret(tenant, name).await? {
+                Some(sealed) => key.open(tenant, name, &sealed).ok_or_else(|| {
+                    format!("the secret {name} was stored under another --secrets-key than the coordinator has; set it again")
+                }),
+                None => Err(format!("the secret {name} is not set; set it with `longshore secret set {name}`")),
+            },
+        })
+    }
+}
