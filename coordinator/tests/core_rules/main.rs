@@ -13,6 +13,7 @@ mod heartbeats;
 mod incarnations;
 mod leases;
 mod ownership;
+mod secrets;
 mod unclaimed_jobs;
 
 // How runs begin, and how they and their steps end.
@@ -33,6 +34,12 @@ mod rebuilds;
 mod snapshots;
 mod transfers;
 
+// Steps that use the results of others.
+mod computed_matrices;
+mod conditions;
+mod inputs_and_values;
+mod random_pipelines;
+
 // Steps that need not run.
 mod cache_records;
 mod followers;
@@ -41,6 +48,8 @@ mod shared_faults;
 // Whose turn it is.
 mod concurrency_groups;
 mod fair_share;
+mod mixed_fleets;
+mod run_groups;
 mod slots;
 
 // What is kept and shown.

@@ -25,6 +25,7 @@ use longshore_protocol::control::{Control, ControlMessage};
 use longshore_protocol::event::{AttemptId, AttemptResult, Event, EventMessage, Finished, Hello, Phases, Started};
 use longshore_protocol::job::{Base, Job, Keep};
 use longshore_protocol::output::{Ending, Line, LineData, Offsets, OutputMessage, SEGMENT_BYTES_MAX, Segment, Stream};
+use longshore_protocol::secret::PrivateKey;
 use longshore_protocol::topology::{Queue, Topology};
 use longshore_protocol::{
     EngineId, Epoch, Fence, Incarnation, Outcome, PoolName, RunId, Shard, SnapshotId, WorkerId, wire,
@@ -216,7 +217,8 @@ impl Fleet {
         let (worker, pool): (WorkerId, PoolName) = (id.parse().unwrap(), PoolName::default());
         broker.declare(&topology.of_worker(&worker, &pool)).await.unwrap();
         let (version, host, engine) = ("0".to_owned(), "host".to_owned(), EngineId::from(format!("engine-{id}")));
-        let event = Event::Hello(Hello { engine, pool, slots, version, host, records: vec![], transfers: false });
+        let event =
+            Event::Hello(Hello { engine, pool, slots, version, host, records: vec![], transfers: false, key: None });
         let incarnation = Incarnation { start: 1, nonce: 7 };
         let body = wire::encode(&EventMessage { worker, incarnation, number: 1, event });
         broker.publish(vec![Outgoing::new(topology.events(SHARD).address(), body)]).await.unwrap();
@@ -286,6 +288,11 @@ impl Events {
     }
 }
 
+/// The key of every [`ScriptedWorker`].
+pub fn worker_key() -> PrivateKey {
+    PrivateKey::derive(b"worker")
+}
+
 /// A worker whose messages a test sends one by one.
 pub struct ScriptedWorker<B: Broker = MemoryBroker> {
     pub broker: B,
@@ -294,6 +301,7 @@ pub struct ScriptedWorker<B: Broker = MemoryBroker> {
     pub incarnation: Incarnation,
     pub number: u64,
     pool: Consumer,
+    pool2: Consumer,
     own: Consumer,
     control: Consumer,
     /// Control messages that came in one body with the last one.
@@ -315,11 +323,12 @@ impl<B: Broker> ScriptedWorker<B> {
         broker.declare(&topology.of_worker(&id, &pool_name)).await.unwrap();
         let consume = async |queue: Queue| broker.consume(&queue, 1).await.unwrap();
         let pool = consume(topology.pool_jobs(SHARD, &pool_name)).await;
+        let pool2 = consume(topology.pool2_jobs(SHARD, &pool_name)).await;
         let own = consume(topology.worker_jobs(SHARD, &id)).await;
         let control = consume(topology.control(&id)).await;
         let incarnation = Incarnation { start: 1, nonce: 7 };
         let unread = VecDeque::new();
-        let mut worker = Self { broker, topology, id, incarnation, number: 0, pool, own, control, unread };
+        let mut worker = Self { broker, topology, id, incarnation, number: 0, pool, pool2, own, control, unread };
         let engine = EngineId::from(format!("engine-{}", worker.id));
         let (version, host) = ("0".to_owned(), "host".to_owned());
         worker
@@ -331,6 +340,7 @@ impl<B: Broker> ScriptedWorker<B> {
                 host,
                 records: vec![],
                 transfers: false,
+                key: Some(worker_key().public()),
             }))
             .await;
         worker
@@ -340,6 +350,7 @@ impl<B: Broker> ScriptedWorker<B> {
         let delivery = wait_for("a job", async {
             tokio::select! {
                 delivery = self.pool.next() => delivery,
+                delivery = self.pool2.next() => delivery,
                 delivery = self.own.next() => delivery,
             }
         });

@@ -144,7 +144,8 @@ impl Core {
     /// Removes the files that an attempt failed with, because its step will not settle with that failure.
     pub(super) fn discard_failed_files(&self, key: AttemptKey, out: &mut Decision) {
         let attempt = self.state.attempt(key);
-        let failed = attempt.result().filter(|result| result.outcome.is_users_failure());
+        let is_kept = self.state.runs[&key.run].keeps_failures_for_people(key.step);
+        let failed = attempt.result().filter(|result| result.outcome.is_users_failure() && !is_kept);
         if let (Some(snapshot), Some(owner)) = (failed.and_then(|result| result.snapshot.clone()), &attempt.owner) {
             self.tell(owner, Control::RemoveSnapshot { snapshot }, out);
         }

@@ -145,7 +145,16 @@ impl Run {
     pub(crate) fn has_ephemeral_files(&self, step: usize) -> bool {
         let planned = self.planned(step);
         let failed = self.steps[step].files.as_ref().is_some_and(|files| files.failed);
-        failed || (planned.cached.is_none() && planned.snapshot == SnapshotRule::Auto)
+        if failed {
+            return !self.keeps_failures_for_people(step);
+        }
+        planned.cached.is_none() && planned.snapshot == SnapshotRule::Auto
+    }
+
+    /// Whether the snapshot of a failed attempt outlives the run.
+    pub(crate) fn keeps_failures_for_people(&self, step: usize) -> bool {
+        let planned = self.planned(step);
+        planned.cached.is_none() && planned.snapshot == SnapshotRule::Always
     }
 
     /// Once a settled step's files are committed, or no step needs them, it no longer needs its parent's. In a chain that

@@ -59,6 +59,7 @@ pub(crate) fn hello(engine: &str, slots: u32, records: Vec<AttemptRecord>) -> He
         host: "h".to_owned(),
         records,
         transfers: false,
+        key: None,
     }
 }
 

@@ -117,6 +117,7 @@ impl SimulatedFleet {
             host: "h".to_owned(),
             records: Vec::new(),
             transfers: false,
+            key: None,
         };
         self.send(index, Event::Hello(hello));
         self.deliver();
@@ -173,7 +174,7 @@ impl SimulatedFleet {
         while let Some(queue) = self.arrived.pop_front() {
             match &queue {
                 JobQueue::Worker(worker) => self.take_jobs(self.indices[worker]),
-                JobQueue::Pool(_) => {
+                JobQueue::Pool(_) | JobQueue::Pool2(_) => {
                     if let Some(&worker) = self.free.first() {
                         self.take_jobs(worker);
                     }

@@ -1,11 +1,14 @@
 //! The steps and pipelines that tests submit.
 
-use longshore_coordinator::pipeline::{CacheRule, Concurrency, Parent, Pipeline, PlannedStep, Retry, SnapshotRule};
+use longshore_coordinator::pipeline::{
+    CacheRule, Concurrency, Parent, Pipeline, PlannedStep, Retry, SnapshotRule, When,
+};
 use longshore_protocol::PoolName;
+use longshore_protocol::extras::Extras;
 use longshore_protocol::job::{Command, Network, Resources, StepSpec};
 
 pub(crate) fn pipeline(steps: Vec<PlannedStep>) -> Pipeline {
-    Pipeline { name: "p".to_owned(), timeout_ms: None, no_cache: false, steps }
+    Pipeline { name: "p".to_owned(), timeout_ms: None, no_cache: false, concurrency: None, steps }
 }
 
 /// A step that starts from an image and waits for no other.
@@ -27,6 +30,7 @@ pub(crate) fn step(name: &str) -> PlannedStep {
             resources: Resources::default(),
             network: Network::default(),
             pool: PoolName::default(),
+            extras: Extras::default(),
         },
         sources: Vec::new(),
         retry: Retry::default(),
@@ -37,6 +41,9 @@ pub(crate) fn step(name: &str) -> PlannedStep {
         priority: 0,
         queue_timeout_ms: None,
         concurrency: None,
+        when: When::Passed,
+        inputs: Vec::new(),
+        deferred: None,
     }
 }
 

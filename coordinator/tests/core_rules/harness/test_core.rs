@@ -152,7 +152,7 @@ impl TestCore {
 /// What people are shown, and why steps were retried.
 impl TestCore {
     pub(crate) fn view(&self, run: RunId, step: &str) -> StepView {
-        let mut steps = (0..).map_while(|index| self.core.step_view(run, index));
+        let mut steps = self.core.step_phases(run).filter_map(|(index, _)| self.core.step_view(run, index));
         steps.find(|view| view.step.as_str() == step).expect("the run has this step")
     }
 

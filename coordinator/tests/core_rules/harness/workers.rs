@@ -7,6 +7,7 @@ use longshore_protocol::event::{
 };
 use longshore_protocol::heartbeat::Heartbeat;
 use longshore_protocol::outcome::{InfraCause, InfraStage};
+use longshore_protocol::secret::PrivateKey;
 use longshore_protocol::{EngineId, Incarnation, Outcome, PoolName, SnapshotId};
 
 use super::messages::{finished, hello, snapshot, worker_id};
@@ -44,6 +45,13 @@ impl TestCore {
         self.senders.insert(worker, Sender::new(worker, slots, FIRST_START));
         let hello = Hello { pool: pool.parse().unwrap(), transfers: true, ..hello(worker, slots, Vec::new()) };
         self.event(worker, Event::Hello(hello))
+    }
+
+    /// A worker that knows all of today's keys joins.
+    pub(crate) fn join_current(&mut self, worker: &'static str, engine: &'static str, slots: u32) -> Decision {
+        self.senders.insert(worker, Sender::new(engine, slots, FIRST_START));
+        let key = Some(PrivateKey::derive(worker.as_bytes()).public());
+        self.event(worker, Event::Hello(Hello { transfers: true, key, ..hello(engine, slots, Vec::new()) }))
     }
 
     /// A worker with one slot joins another pool.
@@ -113,6 +121,8 @@ impl TestCore {
             disk_full: false,
             evictable: Vec::new(),
             transfers: false,
+            key: None,
+            needs_secrets: Vec::new(),
         }
     }
 

@@ -99,7 +99,7 @@ impl Checker<'_> {
             Outcome::Infra { reason, .. } => {
                 self.may_be_infra(run, step, outcome.cause(), attempt.is_some()) && !reason.contains("is not here from")
             }
-            Outcome::Signaled { .. } | Outcome::OomKilled => false,
+            Outcome::Signaled { .. } | Outcome::OomKilled | Outcome::Error { .. } => false,
         };
         if !possible {
             let which = attempt.map_or_else(|| "settled".to_owned(), |attempt| format!("attempt {attempt}"));

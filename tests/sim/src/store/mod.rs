@@ -5,6 +5,7 @@
 
 mod tables;
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -20,6 +21,7 @@ use longshore_coordinator::store::runs::{Changed, RunState, Submitted};
 use longshore_coordinator::store::{Answer, Store, StoreError};
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::process::simulated::Process;
+use longshore_protocol::secret::Sealed;
 use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, StepName};
 use tokio::time::sleep;
 
@@ -282,6 +284,17 @@ impl Store for SimStore {
 
     fn is_log_open<'a>(&'a self, claim: &'a AttemptId) -> Answer<'a, bool> {
         self.read(move |tables| Ok(tables.is_log_open(claim)))
+    }
+
+    fn secret<'a>(&'a self, tenant: &'a str, name: &'a str) -> Answer<'a, Option<Sealed>> {
+        self.read(move |tables| Ok(tables.secrets.get(&(tenant.into(), name.into())).map(|row| row.sealed.clone())))
+    }
+
+    fn secret_names<'a>(&'a self, tenant: &'a str) -> Answer<'a, BTreeMap<String, Millis>> {
+        self.read(move |tables| {
+            let own = tables.secrets.iter().filter(|((of, _), _)| of == tenant);
+            Ok(own.map(|((_, name), row)| (name.clone(), row.set_at_ms)).collect())
+        })
     }
 
     fn pinned(&self) -> Answer<'_, Vec<RunId>> {

@@ -6,7 +6,7 @@ use std::ops::Range;
 use longshore_coordinator::core::journal::{CacheKey, CacheRecord, Entry, LogGap, Millis};
 use longshore_coordinator::core::view::{RunSummary, RunView, StepView};
 use longshore_coordinator::store::StoreError;
-use longshore_coordinator::store::batch::{Batch, OutboxRow, RowContent};
+use longshore_coordinator::store::batch::{Batch, OutboxRow, RowContent, SecretRow};
 use longshore_coordinator::store::log_rows::{RowPlace, Selection, StoredContent, StoredRow};
 use longshore_coordinator::store::packed::unpack;
 use longshore_coordinator::store::recover::{Counters, JournalRow, OpenLog};
@@ -74,6 +74,7 @@ pub struct Tables {
     chunks: BTreeMap<LogKey, BTreeMap<u64, u64>>,
     pub cache: BTreeMap<CacheKey, CacheRecord>,
     pub pins: BTreeSet<RunId>,
+    pub secrets: BTreeMap<(String, String), SecretRow>,
     /// For the checker: every control message, with the numbers of the journal entries in its transaction.
     pub orders: Vec<(Range<u64>, Vec<u8>)>,
 }
@@ -150,6 +151,12 @@ impl Tables {
         self.cache.extend(batch.cache.clone());
         self.pins.extend(batch.pins.keys());
         self.pins.retain(|run| batch.pins.get(run) != Some(&false));
+        for (id, row) in batch.secrets.clone() {
+            match row {
+                Some(row) => self.secrets.insert(id, row),
+                None => self.secrets.remove(&id),
+            };
+        }
         batch.deleted.iter().for_each(|run| self.delete(*run));
         Ok(())
     }
