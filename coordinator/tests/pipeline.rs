@@ -12,6 +12,9 @@ use longshore_protocol::job::{Command, Network};
 use miette::{GraphicalReportHandler, GraphicalTheme};
 use proptest::prelude::*;
 
+#[path = "pipeline/jobs.rs"]
+mod jobs;
+
 fn parse(text: &str) -> Result<Pipeline, PipelineErrors> {
     pipeline::parse("pipeline.yaml", text)
 }
@@ -65,6 +68,7 @@ fn plans_are_printed_as_text_graph_and_json() {
     let count = golden("plans", |name, text| {
         let pipeline = pipeline::parse(name, text).unwrap_or_else(|errors| panic!("{errors:#}"));
         let json = serde_json::to_string_pretty(&pipeline).unwrap();
+        assert_eq!(serde_json::from_str::<Pipeline>(&json).unwrap(), pipeline);
         format!("{}\n{}\n{json}\n", pipeline::to_text(&pipeline), pipeline::to_dot(&pipeline))
     });
     assert!(count >= 2, "only {count} files found");
@@ -366,6 +370,13 @@ fn schema_keys() -> BTreeMap<String, BTreeSet<String>> {
         ("cache", &step["cache"]["properties"]),
         ("resources", &step["resources"]["properties"]),
         ("concurrency", &step["concurrency"]["properties"]),
+        ("parameters", &root["parameters"]["additionalProperties"]["properties"]),
+        ("image", &step["image"]["properties"]),
+        ("inputs", &step["inputs"]["items"]["properties"]),
+        ("secrets", &step["secrets"]["items"]["properties"]),
+        ("caches", &step["caches"]["items"]["properties"]),
+        ("services", &step["services"]["items"]["properties"]),
+        ("ready", &step["services"]["items"]["properties"]["ready"]["properties"]),
     ];
     let keys = |schema: &serde_json::Value| schema.as_object().expect("an object").keys().cloned().collect();
     places.into_iter().map(|(place, schema)| (place.to_owned(), keys(schema))).collect()
@@ -466,8 +477,8 @@ proptest! {
     }
 
     #[test]
-    fn no_change_of_one_character_causes_a_panic(at in any::<prop::sample::Index>(), to in any::<char>()) {
-        let text = include_str!("pipeline/plans/ci.yaml");
+    fn no_change_of_one_character_causes_a_panic(at in any::<prop::sample::Index>(), to in any::<char>(), which in 0..2_usize) {
+        let text = [include_str!("pipeline/plans/ci.yaml"), include_str!("pipeline/plans/job.yaml")][which];
         let at = text.floor_char_boundary(at.index(text.len()));
         let end = at + text[at..].chars().next().map_or(0, char::len_utf8);
         let changed = format!("{}{to}{}", &text[..at], &text[end..]);

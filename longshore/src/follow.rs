@@ -96,7 +96,7 @@ pub(crate) async fn close(embedded: Embedded, interrupts: &mut Interrupts) {
     }
 }
 
-/// The first Ctrl-C cancels, the second kills.
+/// The first Ctrl-C cancels, the second kills, clean-up steps included.
 const LEAVE_AT: u32 = 3;
 
 impl Host<'_> {
@@ -132,6 +132,8 @@ impl Host<'_> {
             }
             (Self::Here(embedded), 2) => {
                 screen::note("longshore: killing the steps that still run");
+                // A second cancel ends the clean-up steps too.
+                embedded.client().cancel(run).await?;
                 embedded.kill_cancelled_steps();
                 Ok(None)
             }

@@ -6,9 +6,11 @@
 //! - [`embedded`] is the coordinator and the worker of `longshore run`, over the [`state_dir`].
 //! - [`daemon`] is what `longshore coordinator` and `longshore worker` share.
 //! - [`runs`] finds runs on a fleet or in the state directory.
-//! - [`pipeline_file`] reads a pipeline and packs its [`sources`].
+//! - [`pipeline_file`] reads a pipeline in its [`checkout`], and packs its [`sources`].
+//! - [`secrets`] reads the values of secrets, [`outputs`] unpacks what steps handed out.
 //! - [`render`] prints, for people or as JSON. [`client`] talks to a coordinator.
 
+mod checkout;
 mod cli;
 mod client;
 mod commands;
@@ -18,9 +20,11 @@ mod encoding;
 mod failure;
 mod follow;
 mod logging;
+mod outputs;
 mod pipeline_file;
 mod render;
 mod runs;
+mod secrets;
 mod signals;
 mod sources;
 mod state_dir;

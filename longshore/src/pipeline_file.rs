@@ -3,10 +3,14 @@
 use std::fs::File;
 use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use longshore_coordinator::pipeline::{self, FILE_BYTES_MAX, Pipeline};
+use longshore_coordinator::pipeline::{self, FILE_BYTES_MAX, Pipeline, Submission};
+use longshore_protocol::RunId;
 use longshore_protocol::job::Command;
 
+use crate::checkout::Directory;
+use crate::cli::PipelineArgs;
 use crate::client::Client;
 use crate::encoding::{SAVE_AS_UTF8, decode};
 use crate::failure::Failure;
@@ -29,8 +33,27 @@ pub(crate) struct Prepared {
     sources: Sources,
 }
 
-/// Reads a pipeline file, or stdin for `-`.
-pub(crate) fn read(path: &Path) -> Result<Pipeline, Failure> {
+/// Reads a pipeline file, or stdin for `-`. `run` and `name` are those of the run that it is for.
+pub(crate) fn read(args: &PipelineArgs, run: Option<RunId>, name: Option<&str>) -> Result<Pipeline, Failure> {
+    let submission = Submission {
+        run,
+        name: name.map(|name| pipeline::normalized(name).into_owned()),
+        parameters: args.set.clone(),
+        checkout: Some(Arc::new(Directory(directory_of(&args.file)))),
+    };
+    let mut pipeline = pipeline::parse_for(&submission, &args.file.display().to_string(), &text_of(&args.file)?)?;
+    if let Some(name) = submission.name {
+        pipeline.name = name;
+        pipeline::validate(&pipeline).map_err(|error| Failure::input(format!("--name: {error}")))?;
+    }
+    Ok(pipeline)
+}
+
+fn directory_of(file: &Path) -> PathBuf {
+    file.parent().map_or_else(PathBuf::new, Path::to_owned)
+}
+
+fn text_of(path: &Path) -> Result<String, Failure> {
     let name = path.display().to_string();
     let cannot_read = |error: std::io::Error| match error.kind() {
         ErrorKind::IsADirectory => Failure::input(format!("{name} is a directory")).hint("name a pipeline file in it"),
@@ -48,16 +71,12 @@ pub(crate) fn read(path: &Path) -> Result<Pipeline, Failure> {
     } else {
         decode(bytes).map_err(|error| Failure::input(format!("{name} cannot be read: {error}")).hint(SAVE_AS_UTF8))?
     };
-    Ok(pipeline::parse(&name, &text)?)
+    Ok(text)
 }
 
-/// Renames the pipeline if a name is given, and packs its sources. Submits nothing.
-pub(crate) async fn prepare(mut pipeline: Pipeline, file: &Path, name: Option<String>) -> Result<Prepared, Failure> {
-    if let Some(name) = name {
-        pipeline.name = pipeline::normalized(&name).into_owned();
-        pipeline::validate(&pipeline).map_err(|error| Failure::input(format!("--name: {error}")))?;
-    }
-    let base = file.parent().map_or_else(PathBuf::new, Path::to_owned);
+/// Packs the sources and build contexts of a pipeline. Submits nothing.
+pub(crate) async fn prepare(mut pipeline: Pipeline, file: &Path) -> Result<Prepared, Failure> {
+    let base = directory_of(file);
     let packing = tokio::task::spawn_blocking(move || {
         let sources = Sources::pack(&mut pipeline, &base)?;
         Ok::<_, SourceError>(Prepared { pipeline, sources })

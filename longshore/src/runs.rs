@@ -32,7 +32,8 @@ pub(crate) fn fleet(remote: &Remote) -> Result<Client, Failure> {
     })
 }
 
-fn fleet_if_named(remote: &Remote) -> Result<Option<Client>, Failure> {
+/// The same, or `None` if neither names one.
+pub(crate) fn fleet_if_named(remote: &Remote) -> Result<Option<Client>, Failure> {
     // An empty variable counts as unset.
     let Some(address) = remote.coordinator.as_deref().filter(|address| !address.is_empty()) else {
         return Ok(None);

@@ -71,7 +71,8 @@ impl Fleet {
             command.env("LONGSHORE_STATE", sandbox.path(role));
             command
         };
-        let coordinator = Daemon::start(daemon("coordinator", &["--listen", "127.0.0.1:0"]));
+        sandbox.file("key", &RunId::new().to_string());
+        let coordinator = Daemon::start(daemon("coordinator", &["--listen", "127.0.0.1:0", "--secrets-key", "key"]));
         let address = coordinator.ready.split_whitespace().last().unwrap().to_owned();
         let worker =
             Daemon::start(daemon("worker", &["--coordinator", &address, "--slots", "2", "--metrics", "127.0.0.1:0"]));
@@ -204,4 +205,29 @@ fn steps_are_cancelled_by_name_and_dots_do_not_cancel_the_run() {
         objects(&stdout(&finish(fleet.sandbox.longshore(&["--output", "json", "replay", "--state", &state]))));
     assert_eq!(replayed.len(), 2, "the workers and the run: {replayed:?}");
     assert!(replayed.iter().all(|replayed| replayed["verdict"] == "same"), "{replayed:?}");
+}
+
+#[test]
+fn a_secret_is_set_used_and_removed_and_outputs_come_back() {
+    let fleet = Fleet::new();
+    let mut set = fleet.client(&["secret", "set", "TOKEN"]);
+    set.stdin(std::fs::File::open(fleet.sandbox.file("value", "correct horse\n")).unwrap());
+    assert_eq!(stdout(&finish(set)), "secret TOKEN is set\n");
+    let listed = stdout(&finish(fleet.client(&["--output", "json", "secret", "list"])));
+    assert!(objects(&listed)[0]["name"] == "TOKEN" && !listed.contains("horse"), "{listed}");
+
+    let step =
+        format!("{{name: a, image: '{BUSYBOX}', secrets: [TOKEN], outputs: [/n], run: 'echo ${{#TOKEN}} > /n'}}");
+    fleet.sandbox.file("p.yaml", &format!("{{name: p, steps: [{step}]}}"));
+    let submit = || finish(fleet.client(&["submit", "p.yaml", "--watch"]));
+    let passed = submit();
+    assert_eq!(exit_code(&passed), 0, "{passed:?}");
+    assert_eq!(stdout(&finish(fleet.client(&["get", "last", "a", "/n", "-o", "out"]))), "a: 1 file, 3 B in out\n");
+    assert_eq!(std::fs::read_to_string(fleet.sandbox.path("out/n")).unwrap(), "13\n");
+
+    let remove = || finish(fleet.client(&["secret", "remove", "TOKEN"]));
+    assert_eq!((stdout(&remove()).as_str(), exit_code(&remove())), ("secret TOKEN is removed\n", 2));
+    assert!(stdout(&finish(fleet.client(&["secret", "list"]))).starts_with("no secrets yet"));
+    let failed = submit();
+    assert!(exit_code(&failed) == 1 && stdout(&failed).contains("✗ a  error: "), "{failed:?}");
 }

@@ -52,3 +52,16 @@ fn format_2_has_its_hits_its_pin_and_its_cache_records() {
     assert_eq!(printed(&sandbox, &["logs", "last", "test"]), "built\n");
     assert!(printed(&sandbox, &["replay", "last"]).contains("format-2  same"));
 }
+
+#[test]
+fn format_3_has_its_outputs_its_values_and_its_computed_instances() {
+    let sandbox = opened("format-3");
+    assert!(printed(&sandbox, &["gc", "--keep", "0s"]).ends_with("pinned\n\nnothing to delete\n"));
+    let shown = printed(&sandbox, &["show"]);
+    for expected in ["each[part=b]  ✓ passed", "skipped because of its condition", r#"parts=["a", "b"]"#] {
+        assert!(shown.contains(expected), "{expected} in {shown}");
+    }
+    printed(&sandbox, &["get", "last", "each"]);
+    assert_eq!(std::fs::read_to_string(sandbox.path("part=b/result")).unwrap(), "built b\n");
+    assert!(printed(&sandbox, &["replay", "last"]).contains("format-3  same"));
+}

@@ -11,7 +11,10 @@ pub(super) const CLOSE: &str = "}}";
 pub(super) enum Piece<'a> {
     Text(&'a str),
     /// `whole` has the braces too.
-    Expression { code: &'a str, whole: &'a str },
+    Expression {
+        code: &'a str,
+        whole: &'a str,
+    },
     /// The rest of the line after an [`OPEN`] that is never closed.
     Unclosed(&'a str),
 }

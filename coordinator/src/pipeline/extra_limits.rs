@@ -17,8 +17,21 @@ const HEAVY_ENTRIES_MAX: usize = 16;
 
 /// The limits that Docker knows.
 const ULIMITS: [&str; 15] = [
-    "core", "cpu", "data", "fsize", "locks", "memlock", "msgqueue", "nice", "nofile", "nproc", "rss", "rtprio", "rttime",
-    "sigpending", "stack",
+    "core",
+    "cpu",
+    "data",
+    "fsize",
+    "locks",
+    "memlock",
+    "msgqueue",
+    "nice",
+    "nofile",
+    "nproc",
+    "rss",
+    "rtprio",
+    "rttime",
+    "sigpending",
+    "stack",
 ];
 
 /// Checks the length of the list under a key.
@@ -62,7 +75,9 @@ pub(super) fn cache(cache: &CacheDir) -> Check {
 pub(super) fn mount_point(what: &str, path: &str) -> Check {
     limits::absolute(what, path)?;
     match path.split('/').find(|part| !matches!(*part, "" | ".")) {
-        None | Some("dev" | "proc" | "sys") => Err(format!("{what} `{path}` must not be `/`, or in /dev, /proc or /sys")),
+        None | Some("dev" | "proc" | "sys") => {
+            Err(format!("{what} `{path}` must not be `/`, or in /dev, /proc or /sys"))
+        }
         Some(_) => Ok(()),
     }
 }

@@ -35,12 +35,14 @@ mod submission;
 mod units;
 mod validate;
 
-pub use deferred::{Axis, ComputedMatrix, Deferred, Part, Template};
+pub use deferred::{Axis, ComputedMatrix, Deferred, Known, Part, Template};
 pub use diagnostic::{Diagnostic, PipelineErrors};
 pub use file::json_schema;
 pub use limits::{FILE_BYTES_MAX, STEPS_MAX, TEXT_BYTES_MAX};
-pub use matrix::instance_dir;
-pub use model::{Blob, CacheRule, Concurrency, Parent, Pipeline, PlannedInput, PlannedStep, RunGroup, SnapshotRule, SourceDir, When};
+pub use matrix::{Values, instance_dir};
+pub use model::{
+    Blob, CacheRule, Concurrency, Parent, Pipeline, PlannedInput, PlannedStep, RunGroup, SnapshotRule, SourceDir, When,
+};
 pub use normalize::{find_name, normalized};
 pub use retry::{Retry, RetryOn};
 pub use scope::{Instance, Scope, StepResult};

@@ -18,6 +18,12 @@ use super::matrix::{self, Values};
 pub(super) const FILTERS: [&str; 12] =
     ["default", "first", "float", "int", "last", "length", "lines", "lower", "replace", "split", "trim", "upper"];
 
+/// Their tests, as in `is defined`.
+pub(super) const TESTS: [&str; 3] = ["defined", "startingwith", "endingwith"];
+
+/// What `outcome("NAME")` can be.
+pub(super) const OUTCOMES: [&str; 5] = ["passed", "failed", "infra", "cancelled", "skipped"];
+
 static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
     let mut environment = Environment::empty();
     environment.set_undefined_behavior(UndefinedBehavior::Strict);

@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use longshore_protocol::job::{Command, Network};
 use unicode_width::UnicodeWidthStr;
 
+use super::deferred::Template;
 use super::expression::references;
 use super::model::{Parent, Pipeline, PlannedStep, SnapshotRule, When};
 use super::units::duration_text;
@@ -192,8 +193,9 @@ pub fn warnings(pipeline: &Pipeline) -> Vec<String> {
     for step in pipeline.steps.iter().filter(|step| matches!(step.spec.command, Command::Script { .. })) {
         let Some(deferred) = &step.deferred else { continue };
         // Outcomes are five known words.
-        let is_value = |code: &&str| references(code).is_ok_and(|all| all.is_empty() || all.iter().any(|it| !it.is_outcome));
-        if let Some(code) = deferred.command.iter().flat_map(|script| script.codes()).find(is_value) {
+        let is_value =
+            |code: &&str| references(code).is_ok_and(|all| all.is_empty() || all.iter().any(|it| !it.is_outcome));
+        if let Some(code) = deferred.command.iter().flat_map(Template::codes).find(is_value) {
             let name = step.name.as_str().split('[').next().unwrap_or_default();
             warnings.push(format!(
                 "step `{name}`: the value of `{code}` becomes shell code in `run`; put it under `env`, and use the variable"

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use clap::builder::{OsStringValueParser, TypedValueParser as _};
 use clap::{Args, ValueEnum};
 use longshore_coordinator::pipeline::{duration_ms, size_bytes};
 use longshore_protocol::PoolName;
@@ -108,6 +109,10 @@ pub(crate) struct CoordinatorArgs {
     #[arg(long, env = "LONGSHORE_TOKENS", value_name = "FILE")]
     pub(crate) tokens: Option<PathBuf>,
 
+    /// File with 32 or more random bytes that encrypt the secrets; the same for all coordinators [default: no secrets]
+    #[arg(long, env = "LONGSHORE_SECRETS_KEY", value_name = "FILE", value_parser = OsStringValueParser::new().map(PathBuf::from))]
+    pub(crate) secrets_key: Option<PathBuf>,
+
     /// Keep blobs and logs in s3://BUCKET/PREFIX; AWS_ENDPOINT, AWS_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY say
     /// where and as whom [default: in --state]
     #[arg(long, env = "LONGSHORE_BLOBS", value_name = "URL")]
@@ -196,6 +201,14 @@ pub(crate) struct WorkerArgs {
     /// Disk for the sources that the worker keeps for later steps
     #[arg(long, env = "LONGSHORE_SOURCES", value_name = "SIZE", default_value = "2GiB", value_parser = size_bytes)]
     pub(crate) sources: u64,
+
+    /// Most outputs of one step [default: 2GiB]
+    #[arg(long, env = "LONGSHORE_OUTPUTS_BYTES_MAX", value_name = "SIZE", value_parser = size_bytes)]
+    pub(crate) outputs_bytes_max: Option<u64>,
+
+    /// Start privileged services; whoever may submit to this pool then has all rights on this host
+    #[arg(long, env = "LONGSHORE_ALLOW_PRIVILEGED", value_parser = super::switch)]
+    pub(crate) allow_privileged: bool,
 
     /// Seconds that a container keeps running without its worker
     #[arg(long, env = "LONGSHORE_ORPHAN", value_name = "SECONDS", default_value_t = ORPHAN.as_secs(), value_parser = clap::value_parser!(u64).range(1..))]

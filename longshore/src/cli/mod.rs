@@ -5,15 +5,18 @@
 
 mod cleanup;
 mod daemons;
+mod secrets;
 
 use std::path::PathBuf;
 
+use clap::builder::TypedValueParser as _;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use longshore_protocol::RunId;
 
 pub(crate) use self::cleanup::{GcArgs, KeepArgs, PinArgs, SnapshotsArgs};
 use self::daemons::SLOTS_MAX;
 pub(crate) use self::daemons::{CoordinatorArgs, FleetArgs, LogFormat, WorkerArgs};
+pub(crate) use self::secrets::{SecretArgs, SecretCommand};
 
 /// Runs steps in containers, on this machine or on a fleet of Docker hosts.
 #[derive(Parser, Debug)]
@@ -54,6 +57,8 @@ pub(crate) enum Command {
     Logs(LogsArgs),
     /// Show a run and its steps
     Show(ShowArgs),
+    /// Download the outputs of a step
+    Get(GetArgs),
     /// List runs, newest first
     Ls(LsArgs),
     /// Explain why a step waits, was retried, missed its cache, or ended as it did
@@ -64,6 +69,8 @@ pub(crate) enum Command {
     Cancel(CancelArgs),
     /// Replay the journal and compare the result with what ls and show print
     Replay(ReplayArgs),
+    /// Set, list or remove a fleet's secrets
+    Secret(SecretArgs),
     /// List a fleet's workers
     Workers(WorkersArgs),
     /// List the snapshots on the hosts, and the runs that keep them
@@ -86,18 +93,55 @@ pub(crate) enum Command {
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Remote {
     /// Address of the fleet's coordinator, for example http://127.0.0.1:7420
-    #[arg(long, env = "LONGSHORE_COORDINATOR", hide_env_values = true, value_name = "URL")]
+    #[arg(long, global = true, env = "LONGSHORE_COORDINATOR", hide_env_values = true, value_name = "URL")]
     pub(crate) coordinator: Option<String>,
 
     /// Bearer token for the coordinator
-    #[arg(long, env = "LONGSHORE_TOKEN", hide_env_values = true, value_name = "TOKEN")]
+    #[arg(long, global = true, env = "LONGSHORE_TOKEN", hide_env_values = true, value_name = "TOKEN")]
     pub(crate) token: Option<String>,
+}
+
+/// Which pipeline, with which parameters.
+#[derive(Args, Debug)]
+pub(crate) struct PipelineArgs {
+    /// The pipeline file, YAML or JSON
+    pub(crate) file: PathBuf,
+
+    /// Give a parameter of the pipeline a value; may be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parameter)]
+    pub(crate) set: Vec<(String, String)>,
+}
+
+fn parameter(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once('=').filter(|(name, _)| !name.is_empty()).ok_or("write NAME=VALUE")?;
+    Ok((name.to_owned(), value.to_owned()))
+}
+
+/// What steps on this machine may have.
+#[derive(Args, Debug)]
+pub(crate) struct GrantArgs {
+    /// On this machine: file of secrets, NAME=value on each line [default: only the environment]
+    #[arg(long, env = "LONGSHORE_SECRETS_FILE", value_name = "FILE", value_parser = clap::builder::OsStringValueParser::new().map(PathBuf::from))]
+    pub(crate) secrets_file: Option<PathBuf>,
+
+    /// On this machine: start privileged services, which have all rights on the Engine's host
+    #[arg(long, env = "LONGSHORE_ALLOW_PRIVILEGED", value_parser = switch)]
+    pub(crate) allow_privileged: bool,
+}
+
+/// For a flag that grants rights: a misspelt "no" in its variable must not turn it on.
+fn switch(text: &str) -> Result<bool, &'static str> {
+    match text.to_ascii_lowercase().as_str() {
+        "true" | "yes" | "on" | "1" => Ok(true),
+        "false" | "no" | "off" | "0" | "" => Ok(false),
+        _ => Err("write true or false"),
+    }
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct RunArgs {
-    /// The pipeline file, YAML or JSON
-    pub(crate) file: PathBuf,
+    #[command(flatten)]
+    pub(crate) pipeline: PipelineArgs,
 
     /// How many steps run at the same time [default: number of cores]
     #[arg(long, env = "LONGSHORE_SLOTS", value_parser = clap::value_parser!(u32).range(1..=SLOTS_MAX))]
@@ -116,13 +160,16 @@ pub(crate) struct RunArgs {
     pub(crate) no_cache: bool,
 
     #[command(flatten)]
+    pub(crate) grants: GrantArgs,
+
+    #[command(flatten)]
     pub(crate) keep: KeepArgs,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct PlanArgs {
-    /// The pipeline file, YAML or JSON
-    pub(crate) file: PathBuf,
+    #[command(flatten)]
+    pub(crate) pipeline: PipelineArgs,
 
     /// A table, the resolved pipeline as JSON, or a Graphviz graph
     #[arg(long, value_enum, default_value_t = PlanFormat::Text)]
@@ -138,8 +185,8 @@ pub(crate) enum PlanFormat {
 
 #[derive(Args, Debug)]
 pub(crate) struct SubmitArgs {
-    /// The pipeline file, YAML or JSON
-    pub(crate) file: PathBuf,
+    #[command(flatten)]
+    pub(crate) pipeline: PipelineArgs,
 
     /// Follow the run until it is settled, and exit with its code
     #[arg(long)]
@@ -207,6 +254,25 @@ pub(crate) struct ShowArgs {
 }
 
 #[derive(Args, Debug)]
+pub(crate) struct GetArgs {
+    /// Id of the run, a unique prefix of it, or last
+    pub(crate) run: String,
+
+    /// The step, or a matrix step: each of its instances gets a directory
+    pub(crate) step: String,
+
+    /// Only this file or directory among its outputs [default: all]
+    pub(crate) path: Option<PathBuf>,
+
+    /// Directory that receives them; created if missing
+    #[arg(short = 'o', long, value_name = "DIR", default_value = ".")]
+    pub(crate) dir: PathBuf,
+
+    #[command(flatten)]
+    pub(crate) remote: Remote,
+}
+
+#[derive(Args, Debug)]
 pub(crate) struct LsArgs {
     /// How many runs at most
     #[arg(long, default_value_t = 20, value_name = "RUNS", value_parser = clap::value_parser!(u32).range(1..=1000))]
@@ -250,6 +316,9 @@ pub(crate) struct RetryArgs {
     /// On this machine: address of the Docker Engine [default: the one that the docker command uses]
     #[arg(long, env = "LONGSHORE_DOCKER", value_name = "ADDRESS")]
     pub(crate) docker: Option<String>,
+
+    #[command(flatten)]
+    pub(crate) grants: GrantArgs,
 
     #[command(flatten)]
     pub(crate) remote: Remote,

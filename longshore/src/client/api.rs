@@ -4,14 +4,17 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures_util::{Stream, TryStreamExt as _};
 use longshore_coordinator::api::types::{
-    ListedSnapshot, RetryRequest, RunList, SnapshotList, StepList, SubmitRequest, WorkerList,
+    ListedSnapshot, RetryRequest, RunList, SecretInfo, SecretList, SnapshotList, StepList, SubmitRequest, WorkerList,
 };
 use longshore_coordinator::core::journal::NotPassed;
 use longshore_coordinator::core::view::{RunSummary, RunView, StepView, WorkerView};
 use longshore_coordinator::pipeline::Pipeline;
 use longshore_coordinator::retention::Garbage;
 use longshore_coordinator::why::Why;
+use longshore_protocol::secret::SecretValue;
 use longshore_protocol::{Attempt, BlobHash, RunId, StepName};
 use reqwest::{Method, StatusCode};
 use serde::de::DeserializeOwned;
@@ -53,10 +56,12 @@ impl Client {
     pub(crate) async fn submit(&self, run: RunId, pipeline: &Pipeline) -> Result<(), ClientError> {
         let request = SubmitRequest { run, pipeline: pipeline.clone() };
         let body = serde_json::to_vec(&request).expect("a pipeline has string keys and no failing serializers");
+        // An older coordinator would ignore the keys that it does not know. It does not have this path.
+        let path = if pipeline.is_extended() { "/v2/runs" } else { "/v1/runs" };
         let deadline = Instant::now() + SUBMIT_TIMEOUT;
         let mut wait = SUBMIT_BACKOFF_FIRST;
         loop {
-            let request = Request::new(Method::POST, "/v1/runs").payload(Payload::Json(body.clone()));
+            let request = Request::new(Method::POST, path).payload(Payload::Json(body.clone()));
             match self.send(request).await {
                 Ok(_) => return Ok(()),
                 Err(error) if error.is_transient() && Instant::now() + wait < deadline => {
@@ -64,6 +69,7 @@ impl Client {
                     tokio::time::sleep(wait).await;
                     wait = (wait * 2).min(SUBMIT_BACKOFF_MAX);
                 }
+                Err(error) if pipeline.is_extended() => return Err(error.or_too_old("keys that this pipeline uses")),
                 Err(error) => return Err(error),
             }
         }
@@ -102,6 +108,33 @@ impl Client {
         let body = serde_json::to_vec(&RetryRequest { only }).expect("words have no failing serializers");
         let request = Request::new(Method::POST, format!("/v1/runs/{run}/retry")).payload(Payload::Json(body));
         read(self.send(request).await?).await
+    }
+
+    /// The tar of a step's outputs, piece by piece.
+    pub(crate) async fn outputs(
+        &self,
+        run: RunId,
+        step: &StepName,
+    ) -> Result<impl Stream<Item = Result<Bytes, ClientError>> + use<>, ClientError> {
+        let path = format!("/v1/runs/{run}/steps/{}/outputs", path_segment(step.as_str())?);
+        Ok(self.send(Request::get(path)).await?.body.map_err(|reason| ClientError::BadResponse { reason }))
+    }
+
+    /// The names of the secrets of the token's tenant.
+    pub(crate) async fn secrets(&self) -> Result<Vec<SecretInfo>, ClientError> {
+        let listed = self.get("/v1/secrets".to_owned()).await;
+        listed.map(|SecretList { secrets }| secrets).map_err(|error| error.or_too_old("secrets"))
+    }
+
+    /// Stores a secret, or replaces it. The name must be a valid one.
+    pub(crate) async fn set_secret(&self, name: &str, value: SecretValue) -> Result<(), ClientError> {
+        let request = Request::new(Method::PUT, format!("/v1/secrets/{name}"));
+        self.send(request.payload(Payload::Secret(value))).await.map(drop).map_err(|error| error.or_too_old("secrets"))
+    }
+
+    /// Removes a secret. The name must be a valid one.
+    pub(crate) async fn remove_secret(&self, name: &str) -> Result<(), ClientError> {
+        self.send(Request::new(Method::DELETE, format!("/v1/secrets/{name}"))).await.map(drop)
     }
 
     /// Every worker that the coordinator knows.

@@ -16,6 +16,9 @@ pub(crate) enum ClientError {
     /// As part of a path it would lead to another route.
     #[error("{name:?} is not a step name or pattern")]
     StepName { name: String },
+    /// The coordinator is of a version that does not have the route.
+    #[error("the coordinator is too old: it does not know {what}")]
+    TooOld { what: &'static str },
     /// The coordinator answers, but cannot take runs now.
     #[error("the coordinator is not ready: it has no {missing}")]
     NotReady { missing: String },
@@ -25,12 +28,17 @@ pub(crate) enum ClientError {
 }
 
 impl ClientError {
+    /// For a request whose route needs nothing to exist: "not found" can only mean the route itself.
+    pub(super) fn or_too_old(self, what: &'static str) -> Self {
+        if matches!(self, Self::Refused { status: StatusCode::NOT_FOUND, .. }) { Self::TooOld { what } } else { self }
+    }
+
     /// Whether the same request may succeed in a moment.
     pub(crate) fn is_transient(&self) -> bool {
         match self {
             Self::Transport(error) => matches!(error, TransportError::Unreachable { .. }),
             Self::Refused { status, .. } => status.is_server_error() || *status == StatusCode::TOO_MANY_REQUESTS,
-            Self::StepName { .. } => false,
+            Self::StepName { .. } | Self::TooOld { .. } => false,
             Self::NotReady { .. } | Self::BadResponse { .. } => true,
         }
     }
@@ -41,7 +49,7 @@ impl ClientError {
             Self::Transport(error) => !matches!(error, TransportError::Unreachable { .. }),
             Self::Refused { status, .. } => status.is_client_error() && *status != StatusCode::TOO_MANY_REQUESTS,
             Self::StepName { .. } => true,
-            Self::NotReady { .. } | Self::BadResponse { .. } => false,
+            Self::NotReady { .. } | Self::BadResponse { .. } | Self::TooOld { .. } => false,
         }
     }
 
@@ -55,6 +63,7 @@ impl ClientError {
                 Some(hint.clone().unwrap_or_else(|| "give its token with --token or LONGSHORE_TOKEN".to_owned()))
             }
             Self::Refused { hint, .. } => hint.clone(),
+            Self::TooOld { .. } => Some("upgrade the coordinators, then the workers".to_owned()),
             Self::NotReady { .. } => Some("its stderr says what it waits for".to_owned()),
             Self::Transport(_) | Self::StepName { .. } | Self::BadResponse { .. } => None,
         }

@@ -8,6 +8,7 @@ use axum::body::Body;
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{BoxStream, StreamExt};
 use longshore_coordinator::api::types::answer_timeout;
+use longshore_protocol::secret::SecretValue;
 use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Method, StatusCode, Url};
 use tokio::fs::File;
@@ -46,6 +47,8 @@ pub(crate) struct Request {
 pub(crate) enum Payload {
     Empty,
     Json(Vec<u8>),
+    /// The bytes of the value.
+    Secret(SecretValue),
     /// This many bytes, streamed from the file's current position.
     File(File, u64),
 }
@@ -175,6 +178,7 @@ async fn send_http(
     builder = match request.payload {
         Payload::Empty => builder,
         Payload::Json(json) => builder.header(CONTENT_TYPE, "application/json").body(json),
+        Payload::Secret(value) => builder.body(value.0),
         Payload::File(file, bytes) => {
             builder.header(CONTENT_LENGTH, bytes).body(reqwest::Body::wrap_stream(ReaderStream::new(file)))
         }
@@ -202,6 +206,7 @@ async fn send_local(router: Router, request: Request) -> Response {
     let message = match request.payload {
         Payload::Empty => message.body(Body::empty()),
         Payload::Json(json) => message.header(CONTENT_TYPE, "application/json").body(Body::from(json)),
+        Payload::Secret(value) => message.body(Body::from(value.0)),
         Payload::File(file, bytes) => {
             message.header(CONTENT_LENGTH, bytes).body(Body::from_stream(ReaderStream::new(file)))
         }

@@ -4,6 +4,7 @@ mod cancel;
 mod coordinator;
 mod doctor;
 mod gc;
+mod get;
 mod log_tail;
 mod logs;
 mod ls;
@@ -13,6 +14,7 @@ mod replay;
 mod retry;
 mod run;
 mod schema;
+mod secret;
 mod show;
 mod snapshots;
 mod step_name;
@@ -36,11 +38,13 @@ pub(crate) async fn run(cli: Cli) -> Result<u8, Failure> {
         Command::Watch(args) => watch::run(&args, output).await,
         Command::Logs(args) => logs::run(args, output).await,
         Command::Show(args) => show::run(&args, output).await,
+        Command::Get(args) => get::run(&args, output).await,
         Command::Ls(args) => ls::run(&args, output).await,
         Command::Why(args) => why::run(&args, output).await,
         Command::Retry(args) => Box::pin(retry::run(args, output)).await,
         Command::Cancel(args) => cancel::run(&args, output).await,
         Command::Replay(args) => replay::run(&args, output).await,
+        Command::Secret(args) => secret::run(&args, output).await,
         Command::Workers(args) => workers::run(&args, output).await,
         Command::Snapshots(args) => Box::pin(snapshots::run(&args, output)).await,
         Command::Gc(args) => Box::pin(gc::run(&args, output)).await,

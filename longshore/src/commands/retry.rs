@@ -8,7 +8,7 @@ use longshore_protocol::RunId;
 use crate::cli::{Only, Output, RetryArgs};
 use crate::client::Client;
 use crate::client::feed::Baseline;
-use crate::embedded::{Embedded, Session, default_slots, find_engine, still_running};
+use crate::embedded::{Embedded, Session, Settings, find_engine, still_running};
 use crate::failure::{EXIT_CANCELLED, Failure};
 use crate::follow::{Host, close, follow};
 use crate::render::format::counted;
@@ -76,11 +76,11 @@ async fn retry_here(
     let unreadable = |reason: String| Failure::infra(format!("the store of run {run} cannot be read: {reason}"));
     let past = past.map_err(|error| unreadable(error.to_string()))?;
     let past = past.ok_or_else(|| unreadable("it holds no pipeline".to_owned()))?;
+    let settings = Settings::new(args.slots, &args.grants, &past.pipeline)?;
     let found = found?;
     let session = Session::next(&state, &past, &baseline.run, &found).await?;
     let mut interrupts = Interrupts::catch()?;
-    let slots = args.slots.unwrap_or_else(default_slots);
-    let mut embedded = Embedded::start(state, run, session, found, slots).await?;
+    let mut embedded = Embedded::start(state, run, session, found, settings).await?;
     let done = retry_and_follow(&mut embedded, run, only(args), baseline, output, &mut interrupts).await;
     close(embedded, &mut interrupts).await;
     done

@@ -4,7 +4,7 @@ use longshore_coordinator::pipeline::Pipeline;
 use longshore_protocol::RunId;
 
 use crate::cli::{Output, RunArgs};
-use crate::embedded::{Embedded, Session, default_slots, find_engine, retention};
+use crate::embedded::{Embedded, Session, Settings, find_engine, retention};
 use crate::failure::{EXIT_CANCELLED, Failure};
 use crate::follow::{Host, close, follow};
 use crate::pipeline_file::{self, Prepared};
@@ -13,17 +13,18 @@ use crate::signals::Interrupts;
 use crate::state_dir::StateDir;
 
 pub(super) async fn run(args: RunArgs, output: Output) -> Result<u8, Failure> {
-    let pipeline = Pipeline { no_cache: args.no_cache, ..pipeline_file::read(&args.file)? };
+    let run = RunId::new();
+    let pipeline = pipeline_file::read(&args.pipeline, Some(run), args.name.as_deref())?;
+    let pipeline = Pipeline { no_cache: args.no_cache, ..pipeline };
+    let settings = Settings::new(args.slots, &args.grants, &pipeline)?;
     // Both may take a while, and neither leaves anything behind if the other one fails.
     let (found, prepared) =
-        tokio::join!(find_engine(args.docker.as_deref()), pipeline_file::prepare(pipeline, &args.file, args.name));
+        tokio::join!(find_engine(args.docker.as_deref()), pipeline_file::prepare(pipeline, &args.pipeline.file));
     let (prepared, found) = (prepared?, found?);
     let state = StateDir::open()?;
-    let run = RunId::new();
     let mut interrupts = Interrupts::catch()?;
-    let slots = args.slots.unwrap_or_else(default_slots);
     let session = Session::first(&state, run, &prepared.pipeline, &found.info.id)?;
-    let mut embedded = Embedded::start(state.clone(), run, session, found, slots).await?;
+    let mut embedded = Embedded::start(state.clone(), run, session, found, settings).await?;
     let done = submit_and_follow(&mut embedded, run, prepared, output, &mut interrupts).await;
     close(embedded, &mut interrupts).await;
     if !matches!(done, Ok(EXIT_CANCELLED)) {

@@ -8,12 +8,15 @@ use super::log_tail::{NOT_READABLE, log_tail};
 use crate::cli::{Output, ShowArgs};
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::render::format::{bytes, duration, local_time};
-use crate::render::steps::{TAILS_MAX, failure, is_failure, rebuild_reason, steps_table, worker_name};
+use crate::render::format::{bytes, counted, duration, local_time};
+use crate::render::steps::{failed_steps, failure, printable, rebuild_reason, steps_table, worker_name};
 use crate::render::style::{Colour, Style};
 use crate::render::table::{Align, Table};
 use crate::render::{json, screen};
 use crate::runs::Runs;
+
+/// A value fits a line of a terminal. `--output json` has all of it.
+const VALUE_CHARS_MAX: usize = 72;
 
 pub(super) async fn run(args: &ShowArgs, output: Output) -> Result<u8, Failure> {
     let runs = Runs::open(&args.remote)?;
@@ -38,9 +41,8 @@ pub(super) async fn run(args: &ShowArgs, output: Output) -> Result<u8, Failure> 
 
 /// Promise 5: prints the end of each failed step's log.
 async fn print_failures(client: &Client, run: &RunView, style: Style) -> Result<(), Failure> {
-    let failed = run.steps.iter().filter_map(|step| Some((&step.step, step.outcome.as_ref()?)));
-    for (step, outcome) in failed.filter(|(_, outcome)| is_failure(outcome)).take(TAILS_MAX) {
-        let tail = log_tail(client, run.summary.run, step).await;
+    for (StepView { step, attempts, .. }, outcome) in failed_steps(run) {
+        let tail = if attempts.is_empty() { Some(Vec::new()) } else { log_tail(client, run.summary.run, step).await };
         let tail = tail.unwrap_or_else(|| vec![NOT_READABLE.to_owned()]);
         screen::print(failure(step, outcome, &tail, style).as_bytes())?;
     }
@@ -63,6 +65,7 @@ fn page(run: &RunView, interrupted: bool, style: Style) -> String {
     for step in &run.steps {
         push_history(step, &mut text, style);
     }
+    text.push_str(&outputs_table(run));
     text.push_str(&usage_table(run));
     text
 }
@@ -88,12 +91,36 @@ fn push_history(step: &StepView, text: &mut String, style: Style) {
 /// `attempt 1 on east-1: passed`.
 fn attempt_line(attempt: &AttemptView) -> String {
     let AttemptView { attempt, worker, outcome, .. } = attempt;
-    match (worker, outcome) {
+    match (worker, outcome.as_ref().map(|outcome| printable(&outcome.to_string()))) {
         (Some(worker), Some(outcome)) => format!("attempt {attempt} on {}: {outcome}", worker_name(worker)),
         (Some(worker), None) => format!("attempt {attempt} on {}: no outcome", worker_name(worker)),
         (None, Some(outcome)) => format!("attempt {attempt}: {outcome}"),
         (None, None) => format!("attempt {attempt}: no worker took it"),
     }
+}
+
+/// What the steps handed out: their files, and the beginning of each value.
+fn outputs_table(run: &RunView) -> String {
+    let mut rows = Vec::new();
+    for (step, outputs) in run.steps.iter().filter_map(|step| Some((&step.step, step.outputs.as_ref()?))) {
+        let files =
+            outputs.files.iter().map(|files| format!("{}, {}", counted(files.files, "file"), bytes(files.bytes)));
+        let values = outputs.values.iter().map(|(key, value)| printable(&format!("{key}={}", beginning(value))));
+        rows.extend(files.chain(values).map(|text| [step.to_string(), text]));
+    }
+    if rows.is_empty() {
+        return String::new();
+    }
+    let mut table = Table::new([("step", Align::Left), ("outputs", Align::Left)]);
+    for row in rows {
+        table.row(row);
+    }
+    format!("\n{}", table.render())
+}
+
+fn beginning(value: &str) -> String {
+    let shown: String = value.lines().next().unwrap_or_default().chars().take(VALUE_CHARS_MAX).collect();
+    if shown == value { shown } else { shown + "…" }
 }
 
 /// CPU time and memory of the commands, where a supervisor measured them.
@@ -167,6 +194,7 @@ mod tests {
             cached: false,
             attempts: vec![attempt("east", Some(usage))],
             rebuilds: vec![rebuild],
+            outputs: None,
         };
         let summary = RunSummary {
             run,

@@ -11,11 +11,12 @@ use crate::signals::Interrupts;
 use crate::{pipeline_file, runs};
 
 pub(super) async fn run(args: SubmitArgs, output: Output) -> Result<u8, Failure> {
-    let pipeline = Pipeline { no_cache: args.no_cache, ..pipeline_file::read(&args.file)? };
-    let client = runs::fleet(&args.remote)?;
-    let prepared = pipeline_file::prepare(pipeline, &args.file, args.name).await?;
-    let pipeline = prepared.upload(&client).await?;
     let run = args.run_id.unwrap_or_default();
+    let pipeline = pipeline_file::read(&args.pipeline, Some(run), args.name.as_deref())?;
+    let pipeline = Pipeline { no_cache: args.no_cache, ..pipeline };
+    let client = runs::fleet(&args.remote)?;
+    let prepared = pipeline_file::prepare(pipeline, &args.pipeline.file).await?;
+    let pipeline = prepared.upload(&client).await?;
     client.submit(run, &pipeline).await?;
     if args.watch {
         return follow(run, Host::Fleet(&client), None, output, &mut Interrupts::catch()?).await;

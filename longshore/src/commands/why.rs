@@ -11,7 +11,7 @@ use super::step_name::{known_name, no_such_step};
 use crate::cli::{Output, WhyArgs};
 use crate::failure::Failure;
 use crate::render::format::{counted, local_date_and_time};
-use crate::render::steps::{is_failure, phase_word};
+use crate::render::steps::{is_failure, phase_word, printable};
 use crate::render::style::{Colour, Style};
 use crate::render::{json, screen};
 use crate::runs::Runs;
@@ -124,12 +124,13 @@ fn page(why: &Why, log_tail: &[String], in_full: bool, style: Style) -> String {
 }
 
 fn event_text(event: &TimelineEntry, style: Style) -> String {
+    let text = printable(&event.text);
     let colour = match (event.about, event.charge) {
         (_, Some(Charge::User)) => Colour::Red,
         (_, Some(Charge::Fleet)) => Colour::Magenta,
         (About::Retried | About::Cancelled | About::Files, _) => Colour::Yellow,
         (About::Settled, _) => Colour::Bold,
-        _ => return event.text.clone(),
+        _ => return text,
     };
-    style.paint(colour, &event.text)
+    style.paint(colour, &text)
 }

@@ -69,6 +69,7 @@ fn config(args: WorkerArgs, metrics: PrometheusHandle) -> Result<Config, Failure
         return Err(Failure::input(format!("--disk-low ({disk_low}) must be below --disk-high ({disk_high})")));
     }
     let blobs = BlobSource::Http { coordinator: args.coordinator, token: args.token };
+    let defaults = Config::new(args.fleet.prefix, dir, blobs);
     Ok(Config {
         pool: args.pool,
         slots: args.slots.unwrap_or_else(default_slots),
@@ -86,7 +87,9 @@ fn config(args: WorkerArgs, metrics: PrometheusHandle) -> Result<Config, Failure
         sources_bytes_max: args.sources,
         metrics_listen: args.metrics,
         metrics_render: Some(metrics),
-        ..Config::new(args.fleet.prefix, dir, blobs)
+        outputs_bytes_max: args.outputs_bytes_max.unwrap_or(defaults.outputs_bytes_max),
+        allow_privileged: args.allow_privileged,
+        ..defaults
     })
 }
 

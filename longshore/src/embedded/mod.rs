@@ -2,6 +2,7 @@
 
 mod cleanup;
 mod engine;
+mod kept;
 pub(crate) mod retention;
 mod session;
 
@@ -9,7 +10,8 @@ use std::num::NonZero;
 use std::sync::Arc;
 use std::time::Duration;
 
-use longshore_coordinator::{Config as CoordinatorConfig, Coordinator, CoordinatorError, StateLocation};
+use longshore_coordinator::pipeline::Pipeline;
+use longshore_coordinator::{Config as CoordinatorConfig, Coordinator, CoordinatorError, SecretSource, StateLocation};
 use longshore_protocol::broker::Broker;
 use longshore_protocol::broker::memory::MemoryBroker;
 use longshore_protocol::{RunId, WorkerId};
@@ -19,9 +21,12 @@ use tokio::task::{JoinError, JoinHandle};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::engine::{FoundEngine, find_engine};
+use self::session::KeptMatrices;
 pub(crate) use self::session::{Session, still_running};
+use crate::cli::GrantArgs;
 use crate::client::{Client, Transport};
 use crate::failure::Failure;
+use crate::secrets;
 use crate::state_dir::{LockNote, RunLock, StateDir, unusable};
 
 /// Nobody else uses this broker.
@@ -35,6 +40,7 @@ pub(crate) struct Embedded {
     run: RunId,
     lock: RunLock,
     note: LockNote,
+    kept_matrices: KeptMatrices,
     broker: MemoryBroker,
     coordinator: Part<CoordinatorError>,
     worker: Part<WorkerError>,
@@ -50,6 +56,21 @@ struct Part<E> {
     stop: CancellationToken,
 }
 
+/// What the user chose for this session.
+pub(crate) struct Settings {
+    slots: u32,
+    secrets: SecretSource,
+    allow_privileged: bool,
+}
+
+impl Settings {
+    /// Reads the secrets that the pipeline names.
+    pub(crate) fn new(slots: Option<u32>, grants: &GrantArgs, pipeline: &Pipeline) -> Result<Self, Failure> {
+        let secrets = secrets::given(pipeline, grants.secrets_file.as_deref())?;
+        Ok(Self { slots: slots.unwrap_or_else(default_slots), secrets, allow_privileged: grants.allow_privileged })
+    }
+}
+
 /// How many steps run at the same time by default: one per core.
 pub(crate) fn default_slots() -> u32 {
     std::thread::available_parallelism().map_or(1, |cores: NonZero<usize>| u32::try_from(cores.get()).unwrap_or(1))
@@ -62,17 +83,18 @@ impl Embedded {
         run: RunId,
         session: Session,
         found: FoundEngine,
-        slots: u32,
+        settings: Settings,
     ) -> Result<Self, Failure> {
         let FoundEngine { engine, info } = found;
-        let Session { lock, note, starts_before } = session;
+        let Session { lock, note, starts_before, kept_matrices } = session;
+        let Settings { slots, secrets, allow_privileged } = settings;
         let dead = state.dead_runs(&info.id).map_err(|error| unusable(state.root(), &error))?;
         let broker = MemoryBroker::new();
         // Each has its own connection, as on a fleet: closing one does not close the other.
         let (coordinator, worker) = tokio::join!(
-            Coordinator::open(coordinator_config(&state, run), Arc::new(broker.another())),
+            Coordinator::open(coordinator_config(&state, run, secrets), Arc::new(broker.another())),
             Worker::open_docker(
-                worker_config(&state, run, slots, starts_before),
+                WorkerConfig { allow_privileged, ..worker_config(&state, run, slots, starts_before) },
                 Arc::new(broker.another()),
                 engine.clone()
             ),
@@ -90,6 +112,7 @@ impl Embedded {
             run,
             lock,
             note,
+            kept_matrices,
             broker,
         })
     }
@@ -113,7 +136,8 @@ impl Embedded {
     }
 
     /// Stops both parts, which end their containers first, and removes what is left.
-    pub(crate) async fn close(self) {
+    pub(crate) async fn close(mut self) {
+        self.note.keeps.extend(self.kept_matrices.executions(&self.client, self.run).await);
         self.coordinator.stop.cancel();
         self.worker.stop.cancel();
         tokio::join!(self.coordinator.wait(), self.worker.wait());
@@ -134,8 +158,9 @@ impl Embedded {
     }
 }
 
-fn coordinator_config(state: &StateDir, run: RunId) -> CoordinatorConfig {
+fn coordinator_config(state: &StateDir, run: RunId, secrets: SecretSource) -> CoordinatorConfig {
     CoordinatorConfig {
+        secrets,
         local_cache: Some(state.cache()),
         ..CoordinatorConfig::new(PREFIX, StateLocation::Sqlite(state.store(run)), state.blobs())
     }

@@ -15,6 +15,7 @@ use longshore_protocol::process::wall_ms;
 use longshore_worker::engine::Engine as _;
 
 use super::engine::{engine_failure, find_engine};
+use super::kept;
 use crate::cli::KeepArgs;
 use crate::failure::Failure;
 use crate::state_dir::{StateDir, unusable};
@@ -36,7 +37,7 @@ pub(crate) async fn collect_if_due(state: &StateDir, keep: KeepArgs, docker: Opt
     }
 }
 
-/// Cleans up now, or only says what that would delete. Needs the Engine only if snapshots go.
+/// Cleans up now, or only says what that would delete. Needs the Engine only if something on it goes.
 pub(crate) async fn collect(
     state: &StateDir,
     keep: KeepArgs,
@@ -75,6 +76,7 @@ pub(crate) async fn collect(
             }
         }
     }
+    kept::remove_unused(state, &runs, &expired, docker).await?;
     let deleted = delete(state, expired).await.map_err(|error| unusable(state.root(), &error))?;
     let (garbage, blobs) = Garbage::of(&runs, &deleted, listed, before);
     for blob in blobs {

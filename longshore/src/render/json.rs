@@ -103,9 +103,12 @@ impl JsonProgress {
             }
             RunEvent::Step { step } => {
                 let text = line("step", &step);
-                let mut known = self.run.iter_mut().flat_map(|run| &mut run.steps);
-                if let Some(known) = known.find(|known| known.step == step.step) {
-                    *known = step;
+                if let Some(run) = &mut self.run {
+                    match run.steps.iter_mut().find(|known| known.step == step.step) {
+                        Some(known) => *known = step,
+                        // An instance of a computed matrix.
+                        None => run.steps.push(step),
+                    }
                 }
                 text
             }

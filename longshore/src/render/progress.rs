@@ -13,7 +13,7 @@ use longshore_protocol::{Attempt, StepName};
 use super::format::{counted, duration, shell_quoted};
 use super::live::Live;
 use super::step_output::StepOutput;
-use super::steps::{TAILS_MAX, failure, is_failure, rebuilt_line, retried_line, settled_line, steps_table};
+use super::steps::{failed_steps, failure, rebuilt_line, retried_line, settled_line, steps_table};
 use super::style::{Colour, Style};
 use crate::client::feed::Update;
 use crate::client::logs::{LogItem, LogLines};
@@ -157,12 +157,6 @@ impl Progress {
             push_line(out, &first_line(&view, self.baseline.as_ref(), self.style));
             self.output.add_steps(steps.iter().map(|step| &step.step));
             // Without a baseline everything that has happened is news.
-            let blank = |step: &StepView| StepView {
-                outcome: None,
-                attempts: Vec::new(),
-                rebuilds: Vec::new(),
-                ..step.clone()
-            };
             let known = self.baseline.take().map(|run| run.steps);
             self.run = Some(RunView { steps: known.unwrap_or_else(|| steps.iter().map(blank).collect()), ..view });
         }
@@ -173,9 +167,15 @@ impl Progress {
 
     /// Prints what is new about a step.
     fn take_step(&mut self, step: StepView, out: &mut Vec<u8>) {
-        let mut steps = self.run.iter_mut().flat_map(|run| &mut run.steps);
-        let Some(known) = steps.find(|known| known.step == step.step) else { return };
-        let before = std::mem::replace(known, step.clone());
+        let Some(run) = &mut self.run else { return };
+        let before = if let Some(known) = run.steps.iter_mut().find(|known| known.step == step.step) {
+            std::mem::replace(known, step.clone())
+        } else {
+            // An instance of a computed matrix.
+            self.output.add_steps([&step.step].into_iter());
+            run.steps.push(step.clone());
+            blank(&step)
+        };
         if step.attempts.len() > before.attempts.len().max(1) {
             push_line(out, &retried_line(&step, self.style));
         }
@@ -238,12 +238,14 @@ impl Progress {
     }
 
     fn failures(&self, run: &RunView) -> String {
-        let failed = run.steps.iter().filter_map(|step| Some((&step.step, step.outcome.as_ref()?)));
-        let failed = failed.filter(|(_, outcome)| is_failure(outcome)).take(TAILS_MAX);
-        let text = failed.map(|(step, outcome)| {
+        let text = failed_steps(run).map(|(view, outcome)| {
+            let step = &view.step;
+            let text = failure(step, outcome, self.output.tail(step), self.style);
+            if view.attempts.is_empty() {
+                return text;
+            }
             let command = format!("longshore logs {} {}", run.summary.run, shell_quoted(step.as_str()));
-            let hint = self.style.paint(Colour::Dim, &format!("  full log: {command}"));
-            format!("{}{hint}\n", failure(step, outcome, self.output.tail(step), self.style))
+            format!("{text}{}\n", self.style.paint(Colour::Dim, &format!("  full log: {command}")))
         });
         text.collect()
     }
@@ -268,6 +270,11 @@ impl EarlyOutput {
         self.partials.retain(|partial| stream_of(partial) != stream_of(&line));
         self.partials.push(line);
     }
+}
+
+/// A step before anything has happened to it.
+fn blank(step: &StepView) -> StepView {
+    StepView { outcome: None, attempts: Vec::new(), rebuilds: Vec::new(), ..step.clone() }
 }
 
 /// Whether all output of a settled step was printed, as far as that can be known.

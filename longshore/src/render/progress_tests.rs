@@ -20,6 +20,7 @@ fn step(name: &str) -> StepView {
         cached: false,
         attempts: Vec::new(),
         rebuilds: Vec::new(),
+        outputs: None,
     }
 }
 

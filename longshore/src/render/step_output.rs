@@ -41,8 +41,9 @@ impl StepOutput {
 
     /// Gives each step a colour.
     pub(super) fn add_steps<'a>(&mut self, names: impl Iterator<Item = &'a StepName>) {
-        for (colour, name) in names.enumerate() {
-            self.steps.insert(name.clone(), Printed { colour, ..Printed::default() });
+        for name in names {
+            let colour = self.steps.len();
+            self.steps.entry(name.clone()).or_insert_with(|| Printed { colour, ..Printed::default() });
         }
     }
 

@@ -6,6 +6,7 @@ use longshore_coordinator::core::view::{RebuildView, RunView, StepPhase, StepVie
 use longshore_protocol::{Outcome, StepName, WorkerId};
 
 use super::format::duration;
+use super::sanitize::sanitize;
 use super::style::{Colour, Style, mark, short_outcome};
 use super::table::{Align, Table};
 
@@ -13,7 +14,7 @@ use super::table::{Align, Table};
 pub(crate) const TAIL_LINES: usize = 10;
 
 /// How many failed steps have their log repeated. The table names the others.
-pub(crate) const TAILS_MAX: usize = 3;
+const TAILS_MAX: usize = 3;
 
 /// Step, outcome, attempts, worker, duration.
 pub(crate) fn steps_table(run: &RunView, style: Style) -> String {
@@ -49,8 +50,8 @@ pub(super) fn settled_line(step: &StepView, outcome: &Outcome, style: Style) -> 
     if *outcome != Outcome::Passed || step.cached {
         let _ = write!(line, "  {}", short_outcome(outcome, step.cached));
     }
-    if let Outcome::Infra { reason, .. } = outcome {
-        let _ = write!(line, ": {reason}");
+    if let Outcome::Infra { reason, .. } | Outcome::Error { reason } = outcome {
+        let _ = write!(line, ": {}", printable(reason));
     }
     if let Some(origin) = origin(step) {
         let _ = write!(line, "  {}", style.paint(Colour::Dim, &origin));
@@ -70,7 +71,7 @@ pub(super) fn retried_line(step: &StepView, style: Style) -> String {
     let attempt = step.attempts.len();
     let previous = attempt - 1;
     let reason = match &step.attempts[previous - 1].outcome {
-        Some(outcome) => outcome.to_string(),
+        Some(outcome) => printable(&outcome.to_string()),
         None if step.attempts[previous - 1].origin.is_some() => {
             "the equal step that it followed gave no result".to_owned()
         }
@@ -97,6 +98,25 @@ pub(crate) fn is_failure(outcome: &Outcome) -> bool {
     outcome.is_users_failure() || outcome.is_infra()
 }
 
+/// The first steps that failed. Not the one that stands for a computed matrix, if that only repeats an instance's end.
+pub(crate) fn failed_steps(run: &RunView) -> impl Iterator<Item = (&StepView, &Outcome)> {
+    let settled = run.steps.iter().filter_map(|step| Some((step, step.outcome.as_ref()?)));
+    settled
+        .filter(|(step, outcome)| is_failure(outcome) && computed_instances(step, run).next().is_none())
+        .take(TAILS_MAX)
+}
+
+/// The instances that a step stands for, if its matrix is computed. It may have values from its parent's matrix.
+pub(crate) fn computed_instances<'a>(
+    step: &StepView,
+    run: &'a RunView,
+) -> impl Iterator<Item = &'a StepView> + use<'a> {
+    let name = step.step.as_str();
+    let prefix = name.strip_suffix(']').map_or_else(|| format!("{name}["), |open| format!("{open},"));
+    let others = if step.attempts.is_empty() { &run.steps[..] } else { &[] };
+    others.iter().filter(move |other| other.step.as_str().starts_with(&prefix))
+}
+
 /// A failed step with the last lines of its log.
 pub(crate) fn failure<'a>(
     step: &StepName,
@@ -105,11 +125,17 @@ pub(crate) fn failure<'a>(
     style: Style,
 ) -> String {
     let (mark, colour) = mark(outcome);
-    let mut text = format!("\n{}\n", style.paint(colour, &format!("{mark} {step}: {outcome}")));
+    let mut text =
+        format!("\n{}\n", style.paint(colour, &format!("{mark} {step}: {}", printable(&outcome.to_string()))));
     for line in tail {
         let _ = writeln!(text, "    {line}");
     }
     text
+}
+
+/// A reason or a value may quote what a step wrote, which must not control the terminal.
+pub(crate) fn printable(text: &str) -> String {
+    text.lines().map(|line| sanitize(line.as_bytes(), false)).collect::<Vec<_>>().join("\n    ")
 }
 
 /// What a step is doing, in one word.

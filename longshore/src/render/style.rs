@@ -86,20 +86,23 @@ impl Style {
 pub(crate) fn mark(outcome: &Outcome) -> (&'static str, Colour) {
     match outcome {
         Outcome::Passed => ("✓", Colour::Green),
-        Outcome::Failed { .. } | Outcome::Signaled { .. } | Outcome::TimedOut | Outcome::OomKilled => {
-            ("✗", Colour::Red)
-        }
+        Outcome::Failed { .. }
+        | Outcome::Signaled { .. }
+        | Outcome::TimedOut
+        | Outcome::OomKilled
+        | Outcome::Error { .. } => ("✗", Colour::Red),
         Outcome::Infra { .. } => ("!", Colour::Magenta),
         Outcome::Cancelled { .. } => ("-", Colour::Yellow),
         Outcome::Skipped { .. } => ("-", Colour::Dim),
     }
 }
 
-/// Short enough for a table: without the reason of an `infra`.
+/// Short enough for a table: without the reason of an `infra` or an `error`.
 pub(crate) fn short_outcome(outcome: &Outcome, cached: bool) -> String {
     match outcome {
         Outcome::Passed if cached => "cached".to_owned(),
         Outcome::Infra { stage, .. } => format!("infra{{{stage}}}"),
+        Outcome::Error { .. } => outcome.word().to_owned(),
         other => other.to_string(),
     }
 }

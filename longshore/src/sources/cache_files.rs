@@ -1,4 +1,4 @@
-//! Hashes the files that steps name in `cache.files`.
+//! Hashes the files that steps name in `cache.files`, and templates in `hash(…)`.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -41,7 +41,7 @@ pub(super) fn hash_all(pipeline: &mut Pipeline, base: &Path) -> Result<(), Sourc
 
 /// The hash of the files that match, and of those in directories that match. None is an error: after a typing error the
 /// step would never run again.
-fn hash(pattern: &str, base: &Path) -> Result<BlobHash, String> {
+pub(crate) fn hash(pattern: &str, base: &Path) -> Result<BlobHash, String> {
     // Only the directory before the first wildcard is walked.
     let wildcard = pattern.find(['*', '?', '[', '{']);
     let (fixed, rest) =

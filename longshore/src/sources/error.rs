@@ -20,6 +20,10 @@ pub(crate) enum SourceError {
     Shrinking { path: PathBuf, source_dir: PathBuf },
     #[error("step `{step}`: `{pattern}` in `cache.files`: {reason}")]
     CacheFiles { step: StepName, pattern: String, reason: String },
+    #[error("the Dockerfile {} does not exist", path.display())]
+    NoDockerfile { path: PathBuf },
+    #[error("{}: {reason}", path.display())]
+    DockerIgnore { path: PathBuf, reason: String },
     #[error(transparent)]
     IgnoreFile(#[from] IgnoreFileError),
     #[error("the pack cannot be written to {}: {error}", dir.display())]

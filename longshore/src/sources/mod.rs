@@ -1,63 +1,84 @@
 //! Directories of the submitter that go into steps: [packed](pack) once, named by their hash, and uploaded if the
-//! coordinator does not have them. [`ignore_file`] says what stays out.
+//! coordinator does not have them. [`ignore_file`] says what stays out, and of a build context [`docker_ignore`] too.
 
 mod cache_files;
 mod content;
+mod docker_ignore;
 mod error;
 mod ignore_file;
 mod pack;
 mod tar_file;
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use longshore_coordinator::pipeline::{Pipeline, PlannedStep};
+use longshore_coordinator::pipeline::{Blob, Pipeline, PlannedStep};
+use longshore_protocol::BlobHash;
 
+pub(crate) use self::cache_files::hash as hash_files;
+use self::docker_ignore::DockerIgnore;
 pub(crate) use self::error::SourceError;
 pub(crate) use self::pack::Packed;
 use crate::client::Client;
 use crate::failure::Failure;
 
-/// A pipeline's source directories, each packed once, however many steps name it.
+/// A pipeline's source directories and build contexts, each packed once, however many steps name it.
 #[derive(Debug)]
 pub(crate) struct Sources {
-    packed: BTreeMap<PathBuf, Packed>,
+    /// By directory and, for a build context, Dockerfile. With the hash of the content, if that is needed.
+    packed: BTreeMap<(PathBuf, Option<String>), (Packed, Option<BlobHash>)>,
 }
 
 impl Sources {
-    /// Packs every source directory of the pipeline and fills in the blobs. Paths are relative to `base`. Blocks on the
-    /// disk.
+    /// Packs every directory of the pipeline and fills in the blobs. Paths are relative to `base`. Blocks on the disk.
     pub(crate) fn pack(pipeline: &mut Pipeline, base: &Path) -> Result<Self, SourceError> {
         cache_files::hash_all(pipeline, base)?;
-        let mut packed: BTreeMap<PathBuf, Packed> = BTreeMap::new();
-        let (is_cached, mut contents) = (pipeline.steps.iter().any(PlannedStep::is_cached), BTreeMap::new());
+        let mut sources = Self { packed: BTreeMap::new() };
+        let is_cached = pipeline.steps.iter().any(PlannedStep::is_cached);
         for source in pipeline.steps.iter_mut().flat_map(|step| &mut step.sources) {
-            let path = real_path(&base.join(&source.path))?;
-            if !packed.contains_key(&path) {
-                let pack = pack::pack(&path)?;
-                if is_cached {
-                    let unreadable = |error| SourceError::Write { dir: std::env::temp_dir(), error };
-                    contents.insert(path.clone(), content::hash(&pack.file).map_err(unreadable)?);
-                }
-                packed.insert(path.clone(), pack);
-            }
-            let found = &packed[&path];
-            source.blob = Some((found.hash.clone(), found.bytes));
-            source.content = contents.get(&path).cloned();
+            let (blob, content) = sources.add(&base.join(&source.path), None, is_cached)?;
+            (source.blob, source.content) = (Some(blob), content);
+        }
+        for build in pipeline.builds_mut() {
+            let (blob, content) = sources.add(&base.join(&build.path), Some(&build.file), true)?;
+            (build.blob, build.content) = (Some(blob), content);
         }
         // Otherwise the result of new files could be cached under the hash of the old ones.
         cache_files::hash_all(pipeline, base)?;
-        Ok(Self { packed })
+        Ok(sources)
+    }
+
+    /// Packs a directory, unless that was done.
+    fn add(
+        &mut self,
+        dir: &Path,
+        dockerfile: Option<&str>,
+        with_content: bool,
+    ) -> Result<(Blob, Option<BlobHash>), SourceError> {
+        let (packed, content) = match self.packed.entry((real_path(dir)?, dockerfile.map(str::to_owned))) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => {
+                let dir = &new.key().0;
+                let packed = match dockerfile {
+                    Some(dockerfile) => pack::pack_without(dir, &DockerIgnore::read(dir, dockerfile)?)?,
+                    None => pack::pack(dir)?,
+                };
+                let content = with_content.then(|| content::hash(&packed.file)).transpose();
+                new.insert((packed, content.map_err(|error| SourceError::Write { dir: std::env::temp_dir(), error })?))
+            }
+        };
+        Ok(((packed.hash.clone(), packed.bytes), content.clone()))
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&Path, &Packed)> {
-        self.packed.iter().map(|(path, packed)| (path.as_path(), packed))
+        self.packed.iter().map(|((path, _), (packed, _))| (path.as_path(), packed))
     }
 
     /// Uploads the packs that the coordinator does not have.
     pub(crate) async fn upload(self, client: &Client) -> Result<(), Failure> {
-        for packed in self.packed.into_values() {
+        for (packed, _) in self.packed.into_values() {
             if !client.has_blob(&packed.hash).await? {
                 client.put_blob(&packed.hash, tokio::fs::File::from_std(packed.file), packed.bytes).await?;
             }

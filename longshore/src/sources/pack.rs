@@ -15,6 +15,7 @@ use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 use walkdir::{DirEntry, WalkDir};
 
+use super::docker_ignore::DockerIgnore;
 use super::error::SourceError;
 use super::ignore_file::IgnoreRules;
 use super::tar_file::{BUFFER_BYTES, FileError, TarFile};
@@ -39,10 +40,21 @@ pub(crate) struct Packed {
 
 /// Packs a directory in constant memory.
 pub(super) fn pack(dir: &Path) -> Result<Packed, SourceError> {
+    pack_without(dir, &DockerIgnore::default())
+}
+
+/// Packs a build context.
+pub(super) fn pack_without(dir: &Path, ignored: &DockerIgnore) -> Result<Packed, SourceError> {
     let mut packer = Packer::new(dir)?;
     let mut entries = walk(dir);
     while let Some(entry) = entries.next() {
-        if packer.add(entry)? == Next::SkipDirectory {
+        let next = match &entry {
+            Ok(entry) if ignored.excludes(packer.name(entry.path()), entry.file_type().is_dir()) => {
+                if entry.file_type().is_dir() { Next::SkipDirectory } else { Next::Continue }
+            }
+            _ => packer.add(entry)?,
+        };
+        if next == Next::SkipDirectory {
             entries.skip_current_dir();
         }
     }

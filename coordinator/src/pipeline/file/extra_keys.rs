@@ -10,7 +10,8 @@ use super::scalars::{DurationText, Either, Scalar, SizeText};
 pub(in crate::pipeline) type RawImage = Either<String, RawBuild>;
 
 /// Names with a template or a list. The entries of `include` and `exclude` are mappings.
-pub(in crate::pipeline) type RawMatrix = IndexMap<String, Either<String, Vec<Either<Scalar, IndexMap<String, Scalar>>>>>;
+pub(in crate::pipeline) type RawMatrix =
+    IndexMap<String, Either<String, Vec<Either<Scalar, IndexMap<String, Scalar>>>>>;
 
 /// A value that the submitter gives.
 #[derive(Debug, Deserialize, JsonSchema)]

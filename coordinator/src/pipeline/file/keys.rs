@@ -13,7 +13,9 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::extra_keys::{RawCacheDir, RawImage, RawInput, RawMatrix, RawParameter, RawResources, RawRunGroup, RawSecret, RawService};
+use super::extra_keys::{
+    RawCacheDir, RawImage, RawInput, RawMatrix, RawParameter, RawResources, RawRunGroup, RawSecret, RawService,
+};
 use super::scalars::{DurationText, Either, Scalar, SizeText};
 use crate::pipeline::model::SnapshotRule;
 use crate::pipeline::normalize::normalized;

@@ -123,7 +123,7 @@ fn word(node: &Node, words: &[&str], what: &str, diagnostics: &mut Diagnostics) 
 fn wrong_kind(node: &Node, schema: &Json, what: &str, diagnostics: &mut Diagnostics) -> Option<Json> {
     let wanted = match kinds(schema).as_slice() {
         ["object"] => "a mapping",
-        ["array"] => "a list",
+        ["array"] | ["string", "array"] => "a list",
         ["boolean"] => "true or false",
         ["integer"] => "a whole number",
         ["number"] => "a number",
@@ -131,7 +131,6 @@ fn wrong_kind(node: &Node, schema: &Json, what: &str, diagnostics: &mut Diagnost
         ["integer", "object"] => "a whole number or a mapping",
         ["boolean", "object"] => "true, false or a mapping",
         ["string", "object"] => "a string or a mapping",
-        ["string", "array"] => "a list",
         _ => "a string, a number or a boolean",
     };
     let message = match node.kind() {

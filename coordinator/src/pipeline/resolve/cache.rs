@@ -1,9 +1,9 @@
 //! Resolves a step's `cache`.
 
 use super::resolver::Resolver;
-use crate::pipeline::matrix::Values;
 use crate::pipeline::file::keys::{RawCache, RawStep};
 use crate::pipeline::file::tree::Node;
+use crate::pipeline::matrix::Values;
 use crate::pipeline::model::CacheRule;
 use crate::pipeline::{limits, units};
 

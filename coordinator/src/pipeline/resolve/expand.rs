@@ -34,7 +34,8 @@ pub(super) fn expand(
             count += own.instances.len();
             if count > STEPS_MAX {
                 let error = Diagnostic::new(format!("the matrices expand to more than {STEPS_MAX} steps"));
-                diagnostics.add(error.at(nodes[at].place("name"), "with this step").at(root.place("steps"), "from here"));
+                diagnostics
+                    .add(error.at(nodes[at].place("name"), "with this step").at(root.place("steps"), "from here"));
                 return None;
             }
             all[at] = Some(own);

@@ -19,7 +19,14 @@ impl Resolver<'_> {
         let shape = Shape { caches: self.caches(step, node, values)?, ..shape };
         self.check(extra_limits::shape(&shape), self.own_or_default(node, "caches"))?;
         let entrypoint = step.entrypoint.unwrap_or_default();
-        Some(Extras { outputs: outputs?, secrets: secrets?, services: services?, entrypoint, shape, ..Extras::default() })
+        Some(Extras {
+            outputs: outputs?,
+            secrets: secrets?,
+            services: services?,
+            entrypoint,
+            shape,
+            ..Extras::default()
+        })
     }
 
     fn outputs(&mut self, step: &RawStep, node: &Node, values: &Values) -> Option<Vec<String>> {

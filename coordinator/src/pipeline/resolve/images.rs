@@ -21,7 +21,8 @@ pub(super) fn named_builds<'a>(raw: &'a RawPipeline, root: &'a Node, diagnostics
         for (image, node) in image.iter().map(|image| (image, node)).chain(of_services) {
             if let (Either::Long(build @ RawBuild { name: Some(name), .. }), Some(place)) = (image, node.get("image"))
                 && let Some((_, first)) = named.insert(name, (build, place))
-                && first.place("name") != place.place("name") // not a YAML alias
+                && first.place("name") != place.place("name")
+            // not a YAML alias
             {
                 let error = Diagnostic::new(format!("two images are called `{name}`"));
                 diagnostics.add(error.at(place.place("name"), "again").at(first.place("name"), "first here"));

@@ -36,7 +36,13 @@ impl Links {
 }
 
 /// The links of every step.
-pub(super) fn of_steps(steps: &[RawStep], root: &Node, text: &str, names: &Names<'_>, diagnostics: &mut Diagnostics) -> Vec<Links> {
+pub(super) fn of_steps(
+    steps: &[RawStep],
+    root: &Node,
+    text: &str,
+    names: &Names<'_>,
+    diagnostics: &mut Diagnostics,
+) -> Vec<Links> {
     let nodes = root.get("steps").map(Node::items).unwrap_or_default();
     let shared = [root.get("env"), root.get("defaults").and_then(|defaults| defaults.get("env"))];
     let shared: Vec<_> = shared.into_iter().flatten().flat_map(Node::entries).collect();

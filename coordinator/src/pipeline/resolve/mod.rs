@@ -1,7 +1,7 @@
 //! Resolves the keys of a file to a [`Pipeline`]: merges defaults and environments, expands matrices, finds steps by
 //! name, renders templates, and checks the limits of every value.
 //!
-//! 1. [`parameters`] takes the submitter's values, with which [`template`] renders `${{ … }}`;
+//! 1. [`parameters`] takes the submitter's values, with which [`template`] renders `${{ … }}`, or finds it [`deferrable`];
 //! 2. [`matrix`] reads a step's matrix, and [`expand`] joins it with its parent's;
 //! 3. [`links`] finds the steps that each one waits for by their [`names`], which also orders all steps;
 //! 4. [`step`] resolves each instance with a [`resolver`]: [`images`], [`spec`] (what runs), [`resources`], [`extras`],
@@ -9,6 +9,7 @@
 
 mod cache;
 mod condition;
+mod deferrable;
 mod errors;
 mod expand;
 mod extras;
@@ -44,7 +45,13 @@ use resolver::Resolver;
 use template::Templates;
 
 /// `None` only after an error was added. With a pipeline, there may be errors as well.
-pub(super) fn resolve(submission: &Submission, raw: &RawPipeline, root: &Node, text: &str, diagnostics: &mut Diagnostics) -> Option<Pipeline> {
+pub(super) fn resolve(
+    submission: &Submission,
+    raw: &RawPipeline,
+    root: &Node,
+    text: &str,
+    diagnostics: &mut Diagnostics,
+) -> Option<Pipeline> {
     if let Err(message) = limits::name(&raw.name) {
         diagnostics.add(Diagnostic::new(message).at(root.place("name"), "invalid name"));
     }
@@ -69,14 +76,21 @@ pub(super) fn resolve(submission: &Submission, raw: &RawPipeline, root: &Node, t
     let read: HashSet<usize> = named.map(|named| named.link.target.step()).collect();
     let builds = images::named_builds(raw, root, diagnostics);
     let (computed, deferred) = (Vec::new(), Deferred::default());
-    let mut resolver = Resolver { raw, root, text, names, expansions, builds, templates, diagnostics, computed, deferred };
+    let mut resolver =
+        Resolver { raw, root, text, names, expansions, builds, templates, diagnostics, computed, deferred };
     // If there are cycles, the steps are still resolved to find their errors, in the order of the file.
     let order = order.unwrap_or_else(|| (0..raw.steps.len()).collect());
     let steps: Vec<PlannedStep> =
         order.into_iter().flat_map(|at| resolver.step(at, &nodes[at], &links[at], read.contains(&at))).collect();
     let (timeout_ms, concurrency) = (resolver.run_timeout(), resolver.run_group());
     check_cache_keys(raw, &steps, nodes, resolver.diagnostics);
-    Some(Pipeline { name: raw.name.clone(), timeout_ms: timeout_ms?, no_cache: false, concurrency: concurrency?, steps })
+    Some(Pipeline {
+        name: raw.name.clone(),
+        timeout_ms: timeout_ms?,
+        no_cache: false,
+        concurrency: concurrency?,
+        steps,
+    })
 }
 
 /// Checks the number of dependencies between instances before they are created.

@@ -31,7 +31,8 @@ pub(super) fn values(
         let kind = parameter.kind.unwrap_or(if is_switch { ParameterKind::Boolean } else { ParameterKind::String });
         let default = parameter.default.as_ref().map(|default| {
             let wrong = |why| Diagnostic::new(format!("the default of `{name}` {why}"));
-            typed(&default.0, kind, parameter).map_err(|why| wrong(why).at(entry.node.place("default"), "invalid value"))
+            typed(&default.0, kind, parameter)
+                .map_err(|why| wrong(why).at(entry.node.place("default"), "invalid value"))
         });
         let given = set.iter().rfind(|(other, _)| other == name).map(|(_, text)| {
             let wrong = |why| Diagnostic::new(format!("--set {name}={text}: the value {why}"));
@@ -47,7 +48,9 @@ pub(super) fn values(
         }
     }
     let valid = errors.is_empty();
-    errors.into_iter().for_each(|error| diagnostics.add(error));
+    for error in errors {
+        diagnostics.add(error);
+    }
     valid.then_some(values)
 }
 

@@ -22,7 +22,9 @@ impl Resolver<'_> {
         let (at, all) = (link.target.step(), &self.expansions[link.target.step()].instances);
         let instances = match link.target {
             Target::Instance(_, one) => &all[one..=one],
-            Target::Step(_) => own.and_then(|own| self.names.same_values(at, own)).map_or(&all[..], |one| &all[one..=one]),
+            Target::Step(_) => {
+                own.and_then(|own| self.names.same_values(at, own)).map_or(&all[..], |one| &all[one..=one])
+            }
         };
         instances.iter().map(|values| instance_name(&self.raw.steps[at].name, values).into()).collect()
     }
@@ -35,7 +37,8 @@ impl Resolver<'_> {
         };
         let place = node.get("when");
         if code.chars().all(|c| c.is_ascii_alphabetic() || c == '_') && code.to_lowercase().parse::<bool>().is_err() {
-            let error = Diagnostic::new(format!("`when` must be passed, failed, always or an expression, not `{code}`"));
+            let error =
+                Diagnostic::new(format!("`when` must be passed, failed, always or an expression, not `{code}`"));
             let error = error.at(node.place("when"), "unknown value");
             self.diagnostics.add(error.suggest(code, Condition::WORDS.map(|(word, _)| word)));
             return None;
@@ -51,7 +54,13 @@ impl Resolver<'_> {
         Some(When::Passed)
     }
 
-    pub(super) fn inputs(&mut self, step: &RawStep, node: &Node, links: &Links, values: &Values) -> Option<Vec<PlannedInput>> {
+    pub(super) fn inputs(
+        &mut self,
+        step: &RawStep,
+        node: &Node,
+        links: &Links,
+        values: &Values,
+    ) -> Option<Vec<PlannedInput>> {
         let (mut inputs, mut valid) = (Vec::new(), true);
         let places = self.list("inputs", node.get("inputs"))?;
         for ((input, link), place) in step.inputs.iter().zip(&links.inputs).zip(places) {
@@ -103,7 +112,8 @@ impl Resolver<'_> {
             let steps = self.linked(link, Some(values));
             let is_computed = self.expansions[link.target.step()].computed.is_some();
             if !reference.is_outcome && (is_computed || self.is_whole_matrix(link, values)) {
-                let error = Diagnostic::new(format!("`{}` has several instances, each with its values", reference.step));
+                let error =
+                    Diagnostic::new(format!("`{}` has several instances, each with its values", reference.step));
                 let hint = match steps.first().filter(|_| !is_computed) {
                     Some(first) => format!("name one, as in `steps[\"{first}\"]`, or give this step the same matrix"),
                     None => "let them write files, and take those with `inputs`".to_owned(),

@@ -54,7 +54,9 @@ impl Resolver<'_> {
                 let script = self.render(script, node.get("command"), values)?;
                 Ok(Probe::Command(vec!["/bin/sh".to_owned(), "-ec".to_owned(), script]))
             }
-            (Some(Either::Long(words)), None, None) => Ok(Probe::Command(self.words(words, node.get("command"), values)?)),
+            (Some(Either::Long(words)), None, None) => {
+                Ok(Probe::Command(self.words(words, node.get("command"), values)?))
+            }
             (None, Some(port), None) => Ok(Probe::Port(port)),
             (None, None, Some(url)) => http(service, &self.render(url, node.get("http"), values)?),
             _ => Err("`ready` needs one of `command`, `port` and `http`".to_owned()),

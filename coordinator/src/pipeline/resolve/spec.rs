@@ -5,14 +5,14 @@ use longshore_protocol::PoolName;
 use longshore_protocol::job::{Command, StepSpec};
 
 use super::resolver::Resolver;
-use crate::pipeline::matrix::Values;
+use crate::pipeline::deferred::Template;
 use crate::pipeline::diagnostic::Diagnostic;
 use crate::pipeline::file::keys::RawStep;
 use crate::pipeline::file::scalars::Scalar;
-use crate::pipeline::deferred::Template;
 use crate::pipeline::file::tree::Node;
-use crate::pipeline::model::SourceDir;
 use crate::pipeline::limits;
+use crate::pipeline::matrix::Values;
+use crate::pipeline::model::SourceDir;
 
 /// An hour: long enough for most builds, short enough to notice a hung step on the same day.
 const TIMEOUT_DEFAULT_MS: u64 = 3600 * 1000;

@@ -22,9 +22,10 @@ impl Resolver<'_> {
     pub(super) fn step(&mut self, at: usize, node: &Node, links: &Links, has_readers: bool) -> Vec<PlannedStep> {
         let (raw, expansion) = (self.raw, &self.expansions[at]);
         self.check_choices(&raw.steps[at], node);
-        let names = expansion.computed.iter().flat_map(|(matrix, _)| {
-            matrix.axes.keys().chain(matrix.include.iter().flat_map(Values::keys)).cloned()
-        });
+        let names = expansion
+            .computed
+            .iter()
+            .flat_map(|(matrix, _)| matrix.axes.keys().chain(matrix.include.iter().flat_map(Values::keys)).cloned());
         self.computed = names.collect();
         let mut instances: Vec<_> =
             expansion.instances.iter().map_while(|values| self.instance(at, node, links, values)).collect();
@@ -121,7 +122,10 @@ impl Resolver<'_> {
         let at = link.target.step();
         let (parent, expansion) = (&self.raw.steps[at], &self.expansions[at]);
         if expansion.computed.is_some() {
-            let error = Diagnostic::new(format!("`{}` cannot continue from `{}`: its matrix is computed", step.name, parent.name));
+            let error = Diagnostic::new(format!(
+                "`{}` cannot continue from `{}`: its matrix is computed",
+                step.name, parent.name
+            ));
             let hint = "give it `outputs`, and take those with `inputs`";
             self.diagnostics.add(error.at(link.span.clone(), "no files of its own").hint(hint));
             return None;

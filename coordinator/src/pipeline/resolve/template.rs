@@ -14,11 +14,11 @@ use minijinja::value::{Rest, Serde, ValueKind};
 use minijinja::{Environment, ErrorKind, UndefinedBehavior, Value};
 use serde_json::Value as Json;
 
-use crate::pipeline::deferred::{Known, Part, Template, check_code};
+use super::deferrable::check_deferred;
+use crate::pipeline::deferred::{Known, Part, Template};
 use crate::pipeline::diagnostic::nearest;
 use crate::pipeline::expression::{self, CLOSE, Failure, OPEN, Piece, Token};
 use crate::pipeline::matrix::Values;
-use crate::pipeline::scope::FILTERS;
 use crate::pipeline::submission::{Checkout, Git, Submission};
 
 const NO_DIRECTORY: &str = "the pipeline has no directory";
@@ -102,16 +102,32 @@ impl Templates {
         convert: fn(&Value) -> Result<T, Failure>,
     ) -> Result<Option<T>, TemplateError> {
         let error = |(message, hint)| TemplateError { message, part: whole.to_owned(), hint };
-        let expression = self.environment.compile_expression(code).map_err(|bad| {
+        let invalid = |bad: minijinja::Error| {
             let detail = bad.detail().map(|detail| format!(": {detail}")).unwrap_or_default();
-            error((format!("`{whole}` is not a valid expression{detail}"), None))
-        })?;
+            error((format!("`{whole}` is not a valid expression{detail}"), hint_for_operators(code)))
+        };
+        let expression = self.environment.compile_expression(code).map_err(invalid)?;
+        // minijinja takes a character that it does not know for the end, so `a && b` would be `a`. Not before a bracket.
+        if self.environment.compile_expression_owned(format!("({code})")).is_err() {
+            return Err(invalid(minijinja::Error::new(ErrorKind::SyntaxError, "unexpected character")));
+        }
         // Sorted, so that a file always has the same errors.
         let mut names: Vec<_> = expression.undeclared_variables(true).into_iter().collect();
         names.sort();
         let (mut used, mut is_deferred) = (Known::new(), false);
         for name in &names {
-            is_deferred |= self.look_up(name, matrix, &mut used).map_err(error)?;
+            is_deferred |= match self.look_up(name, matrix, &mut used) {
+                // `include` gives some names to only some instances.
+                Err(_) if name.starts_with("matrix.") && allows_undefined(code) => {
+                    used.entry("matrix".to_owned()).or_default();
+                    false
+                }
+                Err((message, _)) if code.contains("steps") && code.contains(&format!("-{name}")) => {
+                    let hint = "a name with `-` needs brackets: `steps[\"my-step\"][\"my-key\"]`";
+                    return Err(error((message, Some(hint.to_owned()))));
+                }
+                found => found.map_err(error)?,
+            };
         }
         if !is_deferred {
             let value = expression::evaluate(&self.environment, code, Value::from(Serde(&used)));
@@ -163,11 +179,14 @@ impl Templates {
 
     fn unknown(&self, name: &str, matrix: Matrix<'_>) -> (String, Option<String>) {
         let of_matrix = matrix.values.keys().chain(matrix.computed).map(|key| format!("matrix.{key}"));
-        let mut known: Vec<_> = of_matrix.chain(self.parameters.keys().map(|key| format!("parameters.{key}"))).collect();
+        let mut known: Vec<_> =
+            of_matrix.chain(self.parameters.keys().map(|key| format!("parameters.{key}"))).collect();
         known.extend(["run.id", "run.name", "git.commit", "git.branch", "git.tag"].map(str::to_owned));
         let hint = match nearest(name, known.iter().map(String::as_str)) {
             Some(near) => format!("did you mean `{near}`?"),
-            None if name.starts_with("matrix") && !known[0].starts_with("matrix") => "the step has no matrix".to_owned(),
+            None if name.starts_with("matrix") && !known[0].starts_with("matrix") => {
+                "the step has no matrix".to_owned()
+            }
             None => format!("known names: {}, steps.NAME.KEY", known.join(", ")),
         };
         (format!("unknown name `{name}`"), Some(hint))
@@ -180,29 +199,24 @@ fn group<const N: usize>(values: [(&str, String); N]) -> Group {
 
 /// How the result of an expression is written. Those that 0.1.0 could evaluate keep its spelling of booleans.
 fn text_in(code: &str) -> fn(&Value) -> Result<String, Failure> {
-    if ["parameters", "run", "git", "hash"].iter().any(|word| expression::tokens(code).contains(&Token::Word((*word).into()))) {
+    if ["parameters", "run", "git", "hash"]
+        .iter()
+        .any(|word| expression::tokens(code).contains(&Token::Word((*word).into())))
+    {
         return expression::text_of;
     }
     |value| if value.kind() == ValueKind::Bool { Ok(value.to_string()) } else { expression::text_of(value) }
 }
 
-/// Finds now what would fail in the coordinator.
-fn check_deferred(code: &str, names: &[String]) -> Result<(), (String, Option<String>)> {
-    check_code(code).map_err(|message| (message, None))?;
-    expression::references(code).map_err(|message| (message.to_owned(), None))?;
-    if names.iter().any(|name| name == "hash") {
-        let hint = "give it a `${{ … }}` of its own".to_owned();
-        return Err(("`hash` cannot be part of an expression that depends on steps".to_owned(), Some(hint)));
-    }
-    for pair in expression::tokens(code).windows(2) {
-        if let [Token::Sign('|'), Token::Word(filter)] = pair
-            && !FILTERS.contains(&filter.as_str())
-        {
-            let message = format!("an expression that depends on steps cannot use the filter `{filter}`");
-            return Err((message, Some(format!("it can use {}", FILTERS.join(", ")))));
-        }
-    }
-    Ok(())
+fn hint_for_operators(code: &str) -> Option<String> {
+    let is_from_c = code.contains("&&") || code.contains("||") || code.replace("!=", "").contains('!');
+    is_from_c.then(|| "write `and`, `or` and `not` instead of `&&`, `||` and `!`".to_owned())
+}
+
+fn allows_undefined(code: &str) -> bool {
+    expression::tokens(code)
+        .iter()
+        .any(|token| matches!(token, Token::Word(word) if word == "default" || word == "defined"))
 }
 
 /// `hash("Cargo.lock", …)`. Each pattern is read once, however many instances use it.
@@ -260,7 +274,15 @@ mod tests {
         assert_eq!(error.message, "unknown name `matrix.cx`");
         assert_eq!(error.hint.as_deref(), Some("did you mean `matrix.cc`?"));
         assert!(render("${{ env.HOME }}").unwrap_err().hint.unwrap().contains("matrix.py"));
-        for bad in ["${{ range(3) }}", "${{ matrix['nope'] }}", "${{ matrix }}", "${{ }}", "${{ a b }}", "${{ x"] {
+        for bad in [
+            "${{ range(3) }}",
+            "${{ matrix['nope'] }}",
+            "${{ matrix }}",
+            "${{ }}",
+            "${{ a b }}",
+            "${{ 1 ? 2 : 3 }}",
+            "${{ x",
+        ] {
             assert!(render(bad).is_err(), "{bad}");
         }
     }

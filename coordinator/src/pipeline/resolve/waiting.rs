@@ -1,10 +1,10 @@
 //! The keys that say how a step waits, in which group, and how it is retried.
 
 use super::resolver::Resolver;
-use crate::pipeline::matrix::Values;
-use crate::pipeline::file::scalars::{DurationText, Either};
 use crate::pipeline::file::keys::{RawConcurrency, RawGroup, RawRetry, RawRetryRule, RawStep};
+use crate::pipeline::file::scalars::{DurationText, Either};
 use crate::pipeline::file::tree::Node;
+use crate::pipeline::matrix::Values;
 use crate::pipeline::model::{Concurrency, RunGroup};
 use crate::pipeline::retry::{Retry, RetryOn};
 use crate::pipeline::{limits, units};

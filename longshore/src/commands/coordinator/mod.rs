@@ -24,6 +24,7 @@ use crate::cli::CoordinatorArgs;
 use crate::daemon::{self, metrics};
 use crate::failure::Failure;
 use crate::render::screen;
+use crate::secrets;
 use crate::state_dir::{StateDir, create_private_dir, unusable};
 
 /// In RabbitMQ's list of connections, and before each line on stderr.
@@ -60,6 +61,7 @@ pub(super) async fn run(args: CoordinatorArgs) -> Result<u8, Failure> {
 /// Creates the state directory once all arguments are good.
 fn config(args: &CoordinatorArgs, metrics: PrometheusHandle) -> Result<Config, Failure> {
     let (tokens, weights) = tokens::read(args.token.as_deref(), args.tokens.as_deref())?;
+    let secrets = secrets::stored(args.secrets_key.as_deref())?;
     let dir = match &args.state {
         Some(dir) => dir.clone(),
         None => StateDir::path()?.join("coordinator"),
@@ -81,6 +83,7 @@ fn config(args: &CoordinatorArgs, metrics: PrometheusHandle) -> Result<Config, F
         core: CoreConfig { lease_ticks: args.fleet.lease, weights, ..CoreConfig::default() },
         metrics: Some(metrics),
         bucket,
+        secrets,
         retention: Some(Retention {
             keep_ms: args.keep,
             keep_bytes: args.keep_bytes,

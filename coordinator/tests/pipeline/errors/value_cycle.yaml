@@ -1,0 +1,5 @@
+name: p
+defaults: {image: debian}
+steps:
+  - name: build
+    run: echo ${{ steps.build.version }}

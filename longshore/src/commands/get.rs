@@ -1,0 +1,99 @@
+//! `longshore get RUN STEP [PATH]`: downloads what a step handed out.
+
+use std::path::{Component, Path, PathBuf};
+
+use longshore_coordinator::core::view::{RunView, StepView};
+use longshore_coordinator::pipeline::{find_name, instance_dir, select_names};
+use longshore_protocol::extras::OutputFiles;
+use serde_json::json;
+
+use super::step_name::no_such_step;
+use crate::cli::{GetArgs, Output};
+use crate::failure::Failure;
+use crate::outputs::{self, Unpacked};
+use crate::render::format::{bytes, counted};
+use crate::render::steps::{computed_instances, printable};
+use crate::render::{json, screen};
+use crate::runs::Runs;
+
+pub(super) async fn run(args: &GetArgs, output: Output) -> Result<u8, Failure> {
+    let wanted = name_among_outputs(args.path.as_deref())?;
+    let runs = Runs::open(&args.remote)?;
+    let run = runs.find(&args.run).await?;
+    let client = runs.client(run)?;
+    let view = client.run(run).await?;
+    let steps = select(&args.step, &view, &args.dir)?;
+    let (mut found, mut lacking, mut others) = (false, Vec::new(), Vec::new());
+    for (step, dir) in steps {
+        let Some(files) = files_of(step) else {
+            lacking.push(without_files(step));
+            continue;
+        };
+        let unpacked = outputs::fetch(&client, run, &step.step, files, wanted.clone(), dir.clone()).await?;
+        if unpacked.matched || args.path.is_none() {
+            found = true;
+            screen::print(report(step, &dir, &unpacked, output).as_bytes())?;
+        } else {
+            lacking.push(format!("`{}` has no output `{}`", step.step, wanted.display()));
+            others = unpacked.others;
+        }
+    }
+    if !found {
+        let names: Vec<_> = others.iter().map(|name| printable(&name.to_string_lossy())).collect();
+        let hint = (!names.is_empty()).then(|| format!("among its outputs are {}", names.join(", ")));
+        return Err(Failure::input(lacking.pop().unwrap_or_default()).maybe_hint(hint));
+    }
+    for lack in lacking {
+        screen::note(&format!("longshore: {lack}"));
+    }
+    Ok(0)
+}
+
+/// Outputs are named without a leading `/` or `./`.
+fn name_among_outputs(path: Option<&Path>) -> Result<PathBuf, Failure> {
+    let parts = path.into_iter().flat_map(Path::components);
+    if parts.clone().any(|part| part == Component::ParentDir) {
+        return Err(Failure::input("the path of an output has no `..`"));
+    }
+    Ok(parts.filter(|part| matches!(part, Component::Normal(_))).collect())
+}
+
+/// The steps that a name means, each with its directory.
+fn select<'a>(typed: &str, run: &'a RunView, dir: &Path) -> Result<Vec<(&'a StepView, PathBuf)>, Failure> {
+    let names = || run.steps.iter().map(|step| step.step.as_str());
+    let exact = find_name(typed, names()).and_then(|name| run.steps.iter().find(|step| step.step.as_str() == name));
+    let instances: Vec<_> = match exact {
+        Some(step) => computed_instances(step, run).collect(),
+        // A pattern could match instances of two steps, whose directories would be the same.
+        None if typed.contains(['*', '?']) => Vec::new(),
+        None => {
+            run.steps.iter().zip(select_names(typed, names())).filter_map(|(step, is)| is.then_some(step)).collect()
+        }
+    };
+    if instances.is_empty() {
+        return exact.map(|step| vec![(step, dir.to_owned())]).ok_or_else(|| no_such_step(typed, run));
+    }
+    Ok(instances.into_iter().map(|step| (step, dir.join(instance_dir(step.step.as_str())))).collect())
+}
+
+fn files_of(step: &StepView) -> Option<&OutputFiles> {
+    step.outputs.as_ref()?.files.as_ref()
+}
+
+fn without_files(step: &StepView) -> String {
+    match &step.outcome {
+        None => format!("`{}` has not ended yet", step.step),
+        Some(outcome) if outcome.is_passed() => format!("`{}` has no `outputs`", step.step),
+        Some(outcome) => format!("`{}` handed out no files ({})", step.step, outcome.word()),
+    }
+}
+
+fn report(step: &StepView, dir: &Path, unpacked: &Unpacked, output: Output) -> String {
+    let (step, dir, files) = (&step.step, dir.to_string_lossy(), unpacked.files);
+    match output {
+        Output::Text => format!("{step}: {}, {} in {dir}\n", counted(files, "file"), bytes(unpacked.bytes)),
+        Output::Json => {
+            json::line("outputs", &json!({ "step": step, "dir": dir, "files": files, "bytes": unpacked.bytes }))
+        }
+    }
+}

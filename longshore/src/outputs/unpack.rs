@@ -1,0 +1,180 @@
+//! Unpacks outputs on the user's machine. A step chose their names and links, so nothing may reach beyond the
+//! directory: each path is opened part by part, and no symbolic link is followed.
+
+use std::collections::HashSet;
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::os::fd::OwnedFd;
+use std::path::{Component, Path, PathBuf};
+
+use rustix::fs::{AtFlags, Mode, OFlags, linkat, mkdirat, openat, symlinkat, unlinkat};
+use rustix::io::Errno;
+use tar::{Entry, EntryType};
+
+/// How many other outputs are named to somebody who asked for one that does not exist.
+const OTHERS_MAX: usize = 5;
+
+#[derive(Debug, Default)]
+pub(crate) struct Unpacked {
+    /// Whether there was anything at the wanted path, if only an empty directory.
+    pub(crate) matched: bool,
+    /// How many files and links were written.
+    pub(crate) files: u64,
+    pub(crate) bytes: u64,
+    /// The first names that were not wanted.
+    pub(crate) others: Vec<PathBuf>,
+}
+
+/// Unpacks `wanted` and what is below it, under their whole names. Replaces files. They get the time of now.
+pub(super) fn unpack(tar: impl Read, wanted: &Path, dir: &Path) -> Result<Unpacked, String> {
+    let (mut unpacked, mut target) = (Unpacked::default(), Target { dir, files: HashSet::new() });
+    for entry in tar::Archive::new(tar).entries().map_err(|error| error.to_string())? {
+        let mut entry = entry.map_err(|error| error.to_string())?;
+        let name = entry.path().map_err(|error| error.to_string())?.into_owned();
+        let is_dir = entry.header().entry_type().is_dir();
+        if name.starts_with(wanted) {
+            let failed = |error| format!("{}: {error}", dir.join(&name).to_string_lossy().escape_debug());
+            target.add(&name, &mut entry).map_err(failed)?;
+            unpacked.matched = true;
+            unpacked.files += u64::from(!is_dir);
+            unpacked.bytes += entry.size();
+        } else if !is_dir && unpacked.others.len() < OTHERS_MAX {
+            unpacked.others.push(name);
+        }
+    }
+    Ok(unpacked)
+}
+
+struct Target<'a> {
+    dir: &'a Path,
+    /// The files that were written: a hard link may lead to no other.
+    files: HashSet<PathBuf>,
+}
+
+impl Target<'_> {
+    fn add(&mut self, name: &Path, entry: &mut Entry<'_, impl Read>) -> io::Result<()> {
+        let (parent, last) = self.parent_of(name)?;
+        let (kind, mode) = (entry.header().entry_type(), entry.header().mode()? & 0o777);
+        if kind.is_dir() {
+            // We must be able to fill it.
+            return enter(&parent, last, mode | 0o700).map(drop);
+        }
+        match unlinkat(&parent, last, AtFlags::empty()) {
+            Ok(()) | Err(Errno::NOENT) => {}
+            Err(error) => return Err(error.into()),
+        }
+        let link = entry.link_name()?.unwrap_or_default().into_owned();
+        match kind {
+            EntryType::Regular => {
+                let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+                io::copy(entry, &mut File::from(openat(&parent, last, flags, Mode::from_raw_mode(mode))?))?;
+                self.files.insert(name.to_owned());
+            }
+            EntryType::Symlink => symlinkat(&link, &parent, last)?,
+            EntryType::Link if self.files.contains(&link) => {
+                let (dir, file) = self.parent_of(&link)?;
+                linkat(dir, file, &parent, last, AtFlags::empty())?;
+            }
+            EntryType::Link => {
+                return Err(io::Error::other("it is a hard link to a file that is left out; get all outputs"));
+            }
+            _ => return Err(io::Error::other("it is no file, directory or link")),
+        }
+        Ok(())
+    }
+
+    /// Opens the directory of a name, creating what is missing, and returns it with the name's last part.
+    fn parent_of<'n>(&self, name: &'n Path) -> io::Result<(OwnedFd, &'n OsStr)> {
+        let is_inside = name.components().all(|part| matches!(part, Component::Normal(_) | Component::CurDir));
+        let last =
+            name.file_name().filter(|_| is_inside).ok_or_else(|| io::Error::other("it is not inside the directory"))?;
+        let open =
+            || File::open(self.dir).or_else(|_| fs::create_dir_all(self.dir).and_then(|()| File::open(self.dir)));
+        let mut parts = name.parent().into_iter().flatten();
+        Ok((parts.try_fold(open()?.into(), |parent, part| enter(&parent, part, 0o777))?, last))
+    }
+}
+
+fn enter(parent: &OwnedFd, name: &OsStr, mode: u32) -> io::Result<OwnedFd> {
+    match mkdirat(parent, name, Mode::from_raw_mode(mode)) {
+        Ok(()) | Err(Errno::EXIST) => {}
+        Err(error) => return Err(error.into()),
+    }
+    match openat(parent, name, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty()) {
+        Err(Errno::LOOP | Errno::NOTDIR) => {
+            Err(io::Error::other("a file or a symbolic link stands where a directory must be"))
+        }
+        opened => Ok(opened?),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::{MetadataExt as _, symlink};
+
+    use super::*;
+
+    /// Each entry has a name, a kind, and its content or the target of its link.
+    fn tar(entries: &[(&str, EntryType, &str)]) -> Vec<u8> {
+        let mut tar = tar::Builder::new(Vec::new());
+        for (name, kind, text) in entries {
+            let mut header = tar::Header::new_gnu();
+            // By hand: the library refuses to write `..`.
+            header.as_old_mut().name[..name.len()].copy_from_slice(name.as_bytes());
+            let content = if kind.is_file() { text.as_bytes() } else { &[] };
+            if !kind.is_file() {
+                header.set_link_name_literal(text).unwrap();
+            }
+            header.set_entry_type(*kind);
+            header.set_mode(0o4755);
+            header.set_size(content.len() as u64);
+            header.set_cksum();
+            tar.append(&header, content).unwrap();
+        }
+        tar.into_inner().unwrap()
+    }
+
+    #[test]
+    fn the_wanted_entries_keep_their_names_and_replace_what_is_there() {
+        let dir = tempfile::tempdir().unwrap();
+        let (out, mine) = (dir.path().join("out"), dir.path().join("mine"));
+        fs::create_dir_all(out.join("dist")).unwrap();
+        fs::write(&mine, "mine").unwrap();
+        symlink(&mine, out.join("dist/app")).unwrap();
+        let tar = tar(&[
+            ("dist/app", EntryType::Regular, "new"),
+            ("dist/hard", EntryType::Link, "dist/app"),
+            ("dist/deep/soft", EntryType::Symlink, "../app"),
+            ("distant", EntryType::Regular, ""),
+        ]);
+        let unpacked = unpack(&tar[..], "dist".as_ref(), &out).unwrap();
+        assert_eq!((unpacked.files, unpacked.bytes, unpacked.others), (3, 3, vec!["distant".into()]));
+        for name in ["dist/app", "dist/hard", "dist/deep/soft"] {
+            assert_eq!(fs::read_to_string(out.join(name)).unwrap(), "new");
+        }
+        assert_eq!(fs::read_to_string(mine).unwrap(), "mine");
+        assert_eq!(out.join("dist/app").metadata().unwrap().mode() & 0o4100, 0o100);
+        assert!(!out.join("distant").exists());
+    }
+
+    #[test]
+    fn nothing_reaches_beyond_the_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        let mine = dir.path().join("mine");
+        fs::write(&mine, "mine").unwrap();
+        let up = ("up", EntryType::Symlink, "..");
+        for (entry, reason) in [
+            (("../mine", EntryType::Regular, "x"), "not inside"),
+            ((mine.to_str().unwrap(), EntryType::Regular, "x"), "not inside"),
+            (("up/mine", EntryType::Regular, "x"), "symbolic link"),
+            (("up", EntryType::Directory, ""), "symbolic link"),
+            (("hard", EntryType::Link, "up/mine"), "hard link"),
+            (("pipe", EntryType::Fifo, ""), "no file"),
+        ] {
+            let error = unpack(&tar(&[up, entry])[..], "".as_ref(), &dir.path().join("out")).unwrap_err();
+            assert!(error.contains(reason), "{error}");
+            assert_eq!(fs::read_to_string(&mine).unwrap(), "mine");
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Where secrets come from: the key of a fleet's coordinator, or for a run on this machine the environment and a
+//! [`file`]. No message repeats a value.
+
+mod file;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::env::{self, VarError};
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::Path;
+
+use longshore_coordinator::pipeline::Pipeline;
+use longshore_coordinator::{SecretSource, SecretsKey};
+use longshore_protocol::secret::SecretValue;
+
+use crate::encoding::{SAVE_AS_UTF8, decode};
+use crate::failure::Failure;
+
+/// Room for a hundred of the largest secrets. A device such as `/dev/urandom` has no end.
+const FILE_BYTES_MAX: u64 = 8 << 20;
+
+/// The source of a coordinator with this `--secrets-key`.
+pub(crate) fn stored(key: Option<&Path>) -> Result<SecretSource, Failure> {
+    let Some(path) = unless_empty(key) else { return Ok(SecretSource::None) };
+    let key = read(path).map_err(|error| error.to_string()).and_then(|bytes| SecretsKey::new(&bytes));
+    key.map(SecretSource::Stored).map_err(|reason| {
+        Failure::input(format!("--secrets-key {}: {reason}", path.display()))
+            .hint("use the key of the fleet's other coordinators, or make the first with `head -c 32 /dev/urandom`")
+    })
+}
+
+/// The secrets that a pipeline names, from the file, else from the environment. One that is missing or empty is the
+/// error of its step, which may never run.
+pub(crate) fn given(pipeline: &Pipeline, file: Option<&Path>) -> Result<SecretSource, Failure> {
+    let mut in_file = unless_empty(file).map(read_secrets).transpose()?.unwrap_or_default();
+    let names: BTreeSet<_> =
+        pipeline.steps.iter().flat_map(|step| &step.spec.extras.secrets).map(|secret| &secret.name).collect();
+    let mut secrets = BTreeMap::new();
+    for name in names {
+        let wrong = |reason: &str| Failure::input(format!("the secret {name}: {reason}"));
+        let value = match in_file.remove(name).map_or_else(|| env::var(name), Ok) {
+            Ok(value) if !value.is_empty() => SecretValue(value),
+            Ok(_) | Err(VarError::NotPresent) => continue,
+            Err(VarError::NotUnicode(_)) => return Err(wrong("the value is not UTF-8 text; encode it with base64")),
+        };
+        value.check().map_err(|reason| wrong(&reason))?;
+        secrets.insert(name.clone(), value);
+    }
+    Ok(SecretSource::Given(secrets))
+}
+
+/// An empty variable counts as unset.
+fn unless_empty(path: Option<&Path>) -> Option<&Path> {
+    path.filter(|path| !path.as_os_str().is_empty())
+}
+
+fn read_secrets(path: &Path) -> Result<BTreeMap<String, String>, Failure> {
+    let wrong = |reason: String| Failure::input(format!("--secrets-file {}: {reason}", path.display()));
+    let bytes = read(path).map_err(|error| wrong(error.to_string()))?;
+    let text = decode(bytes).map_err(|_| wrong("it is not UTF-8 text".to_owned()).hint(SAVE_AS_UTF8))?;
+    file::parse(&text).map_err(wrong)
+}
+
+fn read(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > FILE_BYTES_MAX {
+        return Err(io::Error::other(format!("it has more than {FILE_BYTES_MAX} bytes")));
+    }
+    Ok(bytes)
+}

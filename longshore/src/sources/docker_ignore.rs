@@ -1,0 +1,115 @@
+//! `.dockerignore` leaves files out of a build context. That is the client's job: an Engine uses all that it gets.
+//!
+//! Unlike those of `.gitignore`, its patterns start at the context's root, and `!` can bring back a file of an excluded
+//! directory.
+
+use std::io::ErrorKind;
+use std::path::{Component, Path, PathBuf};
+
+use globset::{GlobBuilder, GlobMatcher};
+
+use super::error::SourceError;
+use crate::encoding::{SAVE_AS_UTF8, decode};
+
+/// The default excludes nothing.
+#[derive(Debug, Default)]
+pub(super) struct DockerIgnore {
+    /// The last one that matches decides.
+    rules: Vec<Rule>,
+    /// The build needs it whatever the rules say.
+    dockerfile: PathBuf,
+}
+
+#[derive(Debug)]
+struct Rule {
+    glob: GlobMatcher,
+    /// For a line with `!`: the directories before its first wildcard.
+    exception_in: Option<PathBuf>,
+}
+
+impl DockerIgnore {
+    /// Reads `DOCKERFILE.dockerignore`, else `.dockerignore`. Fails if there is no such Dockerfile.
+    pub(super) fn read(dir: &Path, dockerfile: &str) -> Result<Self, SourceError> {
+        if !dir.join(dockerfile).is_file() {
+            return Err(SourceError::NoDockerfile { path: dir.join(dockerfile) });
+        }
+        for path in [dir.join(format!("{dockerfile}.dockerignore")), dir.join(".dockerignore")] {
+            let text = match std::fs::read(&path) {
+                Err(error) if error.kind() == ErrorKind::NotFound => continue,
+                Err(error) => Err(error.to_string()),
+                Ok(bytes) => decode(bytes).map_err(|error| format!("{error}; {SAVE_AS_UTF8}")),
+            };
+            let rules = text.and_then(|text| Self::parse(&text, dockerfile));
+            return rules.map_err(|reason| SourceError::DockerIgnore { path, reason });
+        }
+        Ok(Self::default())
+    }
+
+    fn parse(text: &str, dockerfile: &str) -> Result<Self, String> {
+        let mut rules = Vec::new();
+        for (index, line) in text.replace("\r\n", "\n").split(['\n', '\r']).enumerate() {
+            if line.starts_with('#') || line.trim().is_empty() {
+                continue;
+            }
+            let exception = line.trim().strip_prefix('!');
+            let pattern = cleaned(exception.unwrap_or(line).trim());
+            let is_fixed = |part: &Component<'_>| !part.as_os_str().to_string_lossy().contains(['*', '?', '[', '\\']);
+            let exception_in = exception.map(|_| pattern.components().take_while(is_fixed).collect());
+            // Braces mean nothing to Docker, and `**.log` is `**/*.log`.
+            let pattern = pattern.to_string_lossy().replace('{', "[{]").replace('}', "[}]").replace("**.", "**/*.");
+            let glob = GlobBuilder::new(&pattern).literal_separator(true).build();
+            let glob = glob.map_err(|error| format!("line {}, `{}`: {}", index + 1, line.trim(), error.kind()))?;
+            rules.push(Rule { glob: glob.compile_matcher(), exception_in });
+        }
+        Ok(Self { rules, dockerfile: cleaned(dockerfile) })
+    }
+
+    /// Whether this path in the context stays out, with all that is below it.
+    pub(super) fn excludes(&self, name: &Path, is_dir: bool) -> bool {
+        let matches = |rule: &Rule| name.ancestors().any(|path| path != Path::new("") && rule.glob.is_match(path));
+        let Some(last) = self.rules.iter().rposition(matches) else { return false };
+        let mut later = self.rules[last..].iter().filter_map(|rule| rule.exception_in.as_ref());
+        let may_hold_exception = is_dir && later.any(|dir| dir.starts_with(name) || name.starts_with(dir));
+        self.rules[last].exception_in.is_none() && !may_hold_exception && !self.dockerfile.starts_with(name)
+    }
+}
+
+/// Without `.`, `..` and a leading or trailing `/`.
+fn cleaned(pattern: &str) -> PathBuf {
+    let mut path = PathBuf::new();
+    for part in Path::new(pattern).components() {
+        match part {
+            Component::Normal(part) => path.push(part),
+            Component::ParentDir => drop(path.pop()),
+            Component::CurDir | Component::RootDir | Component::Prefix(_) => {}
+        }
+    }
+    path
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NAMES: [&str; 7] = [".env", "a.log", "ci/", "ci/Dockerfile", "target/", "target/app", "target/b.log"];
+
+    fn excluded(text: &str) -> String {
+        let ignore = DockerIgnore::parse(text, "./ci/Dockerfile").unwrap();
+        NAMES
+            .into_iter()
+            .filter(|name| ignore.excludes(name.as_ref(), name.ends_with('/')))
+            .collect::<Vec<_>>()
+            .join(" ")
+    }
+
+    #[test]
+    fn patterns_start_at_the_root_and_the_last_one_decides() {
+        assert_eq!(excluded("# .env\r\n\r\n *.log \r\n"), "a.log");
+        assert_eq!(excluded("**/*.log"), "a.log target/b.log");
+        assert_eq!(excluded("**.log"), "a.log target/b.log");
+        assert_eq!(excluded("/target/\r./.env"), ".env target/ target/app target/b.log");
+        assert_eq!(excluded("*\n!target/app"), ".env a.log target/b.log");
+        assert_eq!(excluded("!target/app\ntarget"), "target/ target/app target/b.log");
+        assert!(DockerIgnore::parse("ok\n[a", "Dockerfile").unwrap_err().starts_with("line 2, `[a`"));
+    }
+}
