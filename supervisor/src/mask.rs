@@ -1,5 +1,7 @@
 //! Replaces secrets in a stream of output by `***`, wherever the stream is cut.
 
+use std::fmt;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 
@@ -21,6 +23,13 @@ pub struct Masker {
     held: Vec<u8>,
     /// How many of those bytes belong to a secret that is masked already.
     covered: usize,
+}
+
+impl fmt::Debug for Masker {
+    /// Without the secrets.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Masker").finish_non_exhaustive()
+    }
 }
 
 impl Masker {

@@ -60,7 +60,8 @@ impl Provided {
 impl Drop for Provided {
     fn drop(&mut self) {
         // The command may have put something of its own in a link's place.
-        let is_ours = |path: &&PathBuf| fs::read_link(path).unwrap_or_else(|_| (*path).clone()).starts_with(PRIVATE_DIR);
+        let is_ours =
+            |path: &&PathBuf| fs::read_link(path).unwrap_or_else(|_| (*path).clone()).starts_with(PRIVATE_DIR);
         for path in self.remove.iter().filter(is_ours) {
             let _ = fs::remove_file(path); // what stays goes when the container is cleaned or removed
         }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use longshore_supervisor::wire::{
-    CannotStart, Clean, Cleaned, Contents, EXTRACT_SOCKET, Fault, FileTime, FromSupervisor, Inject, InjectFailed, StartCommand,
-    Started, ToSupervisor, VERSION,
+    CannotStart, Clean, Cleaned, Contents, EXTRACT_SOCKET, Fault, FileTime, FromSupervisor, Inject, InjectFailed,
+    StartCommand, Started, ToSupervisor, VERSION,
 };
 
 use crate::clock;

@@ -187,7 +187,7 @@ impl Supervisor {
             (Some(command), None) => command.state(),
             (None, None) => State::Idle,
         };
-        SupervisorHello { version: VERSION, pid: std::process::id(), state, clean: self.clean }
+        SupervisorHello { version: VERSION, pid: std::process::id(), state, clean: self.clean, provides: true }
     }
 
     fn disconnect(&mut self) {

@@ -1,7 +1,7 @@
 //! What every Engine must do. Docker (a real daemon) and the fake run the same suite, with and without supervisors.
 //!
-//! `commands`, `snapshots` and `inject` hold in both cases, `between` and `adoption` need supervisors. `docker` and
-//! `docker_faults` need a real Engine, `fake` the fake.
+//! `commands`, `snapshots`, `inject`, `outputs` and `kept` hold in both cases; `between`, `adoption`, `secrets` and `beside`
+//! need supervisors. `docker`, `docker_extras` and `docker_faults` need a real Engine, `fake` the fake.
 
 #![allow(clippy::unwrap_used)] // a panic is how a test fails
 #![allow(unreachable_pub)] // `pub` says here what a module offers to the next
@@ -10,12 +10,16 @@
 mod adoption;
 #[path = "engine_contract/bench.rs"]
 mod bench;
+#[path = "engine_contract/beside.rs"]
+mod beside;
 #[path = "engine_contract/between.rs"]
 mod between;
 #[path = "engine_contract/commands.rs"]
 mod commands;
 #[path = "engine_contract/docker.rs"]
 mod docker;
+#[path = "engine_contract/docker_extras.rs"]
+mod docker_extras;
 #[path = "engine_contract/docker_faults.rs"]
 mod docker_faults;
 #[path = "engine_contract/docker_kit.rs"]
@@ -24,8 +28,14 @@ mod docker_kit;
 mod fake;
 #[path = "engine_contract/inject.rs"]
 mod inject;
+#[path = "engine_contract/kept.rs"]
+mod kept;
 #[path = "engine_contract/layers.rs"]
 mod layers;
+#[path = "engine_contract/outputs.rs"]
+mod outputs;
+#[path = "engine_contract/secrets.rs"]
+mod secrets;
 #[path = "../../tests/services.rs"]
 mod services;
 #[path = "engine_contract/snapshots.rs"]
@@ -96,6 +106,10 @@ in_both_ways!(
     inject::nothing_is_injected_outside_the_target,
     inject::links_of_the_container_are_followed_and_stay,
     inject::a_broken_tar_is_the_inputs_fault,
+    outputs::the_selected_files_of_a_failed_command_are_extracted,
+    outputs::too_many_bytes_are_refused_with_a_name,
+    outputs::values_are_read_and_not_inherited,
+    kept::a_cache_stays_for_its_tenant_and_is_in_no_snapshot,
 );
 
 suite!(
@@ -105,6 +119,8 @@ suite!(
     layers::p23_a_broken_or_damaged_load_makes_no_snapshot,
     layers::p24_an_image_is_found_without_a_pull,
     layers::p27_snapshots_are_described_in_the_order_of_their_use,
+    kept::an_image_is_built_once_and_removed,
+    kept::a_failed_build_says_why,
 );
 
 suite!(
@@ -113,6 +129,7 @@ suite!(
     commands::direct_output_without_a_reader_does_not_block,
     commands::direct_containers_run_one_command,
     commands::p18_direct_commands_have_no_lease,
+    secrets::without_a_supervisor_there_are_no_secrets,
 );
 
 suite!(
@@ -141,4 +158,10 @@ suite!(
     adoption::p10_a_missing_container_is_not_adopted,
     adoption::p17_a_command_past_its_limit_ends_without_its_worker,
     adoption::p18_a_lease_ends_without_a_worker,
+    outputs::p10_files_are_extracted_after_a_restart,
+    kept::an_exclusive_cache_has_one_command_at_a_time,
+    secrets::a_secret_is_given_masked_and_left_nowhere,
+    beside::a_service_is_probed_read_and_removed,
+    beside::a_service_that_ends_is_never_ready,
+    beside::services_of_a_dead_worker_go_with_their_container,
 );

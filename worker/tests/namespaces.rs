@@ -11,11 +11,14 @@ use std::time::Duration;
 
 use bollard::query_parameters::{KillContainerOptions, ListContainersOptionsBuilder};
 use bollard::{API_DEFAULT_VERSION, Docker};
+use longshore_protocol::extras::Shape;
 use longshore_protocol::job::{Network, Resources};
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{Attempt, ExecutionId, Fence, RunId, SnapshotId, WorkerId};
 use longshore_worker::engine::docker::DockerEngine;
-use longshore_worker::engine::{CommandSpec, ContainerName, ContainerSpec, Engine, ExecMode, ExitStatus, WorkerSetup};
+use longshore_worker::engine::{
+    CommandSpec, ContainerName, ContainerSpec, Engine, ExecMode, ExitStatus, Provided, WorkerSetup,
+};
 use tempfile::TempDir;
 use uuid::Uuid;
 
@@ -76,6 +79,8 @@ impl Rig {
             resources: Resources::default(),
             network: Network::None,
             tenant: tenant.to_owned(),
+            shape: Shape::default(),
+            hosts: Vec::new(),
         };
         self.engine.create(&spec).await.unwrap();
         name
@@ -143,6 +148,7 @@ fn sh(script: &str) -> CommandSpec {
         user: None,
         limit: Duration::from_mins(2),
         lease: None,
+        provided: Provided::default(),
     }
 }
 

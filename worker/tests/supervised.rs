@@ -20,13 +20,14 @@ use bollard::query_parameters::{
 };
 use bollard::{API_DEFAULT_VERSION, Docker};
 use futures_util::TryStreamExt;
+use longshore_protocol::extras::Shape;
 use longshore_protocol::job::{Network, Resources};
 use longshore_protocol::output::{Offsets, Stream};
 use longshore_protocol::{Attempt, ExecutionId, Fence, RunId, WorkerId};
 use longshore_worker::engine::docker::DockerEngine;
 use longshore_worker::engine::{
     Adopted, Cleaned, CommandSpec, ContainerName, ContainerSpec, Engine, EngineError, ExecMode, Exit, ExitStatus,
-    Running, WorkerSetup,
+    Provided, Running, WorkerSetup,
 };
 use tempfile::TempDir;
 use tokio::io::AsyncReadExt;
@@ -79,6 +80,8 @@ impl Rig {
             resources: Resources::default(),
             network: Network::None,
             tenant: "default".to_owned(),
+            shape: Shape::default(),
+            hosts: Vec::new(),
         };
         self.engine.create(&spec).await.unwrap();
         name
@@ -122,6 +125,7 @@ fn command(argv: &[&str]) -> CommandSpec {
         user: None,
         limit: Duration::from_hours(1),
         lease: None,
+        provided: Provided::default(),
     }
 }
 

@@ -1,7 +1,7 @@
 //! The files that a step hands out: a [`Pattern`] says which, and a [`Packer`] writes them as a tar.
 //!
 //! The supervisor walks the container's files itself. Without one, the worker reads them from the Engine. Both get the
-//! same tar.
+//! same files.
 
 mod packer;
 mod pattern;

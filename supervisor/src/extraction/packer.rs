@@ -49,8 +49,15 @@ impl<W: Write> Packer<W> {
         mut pack: impl FnMut(&mut Self, &super::Pattern) -> Result<(), PackError>,
     ) -> io::Result<Extracted> {
         let (seen, missing) = (BTreeSet::new(), Vec::new());
-        let mut packer =
-            Self { tar: Builder::new(out), bytes_left: bytes_max, seen, is_last: false, files: 0, missing, matched: false };
+        let mut packer = Self {
+            tar: Builder::new(out),
+            bytes_left: bytes_max,
+            seen,
+            is_last: false,
+            files: 0,
+            missing,
+            matched: false,
+        };
         for (n, text) in patterns.iter().enumerate() {
             (packer.matched, packer.is_last) = (false, n + 1 == patterns.len());
             match pack(&mut packer, &super::Pattern::parse(text).map_err(io::Error::other)?) {

@@ -75,7 +75,8 @@ mod tests {
     fn a_pattern_selects_what_it_matches_and_all_below_that() {
         let reports = Pattern::parse("./reports/*.xml").unwrap();
         assert_eq!((reports.base(), &*reports.path_in(Some("/src"))), ("reports".as_ref(), "/src/reports".as_ref()));
-        for (below, selected) in [("a.xml", true), (".a.xml", true), ("a.xml/b", true), ("a/b.xml", false), ("", false)] {
+        for (below, selected) in [("a.xml", true), (".a.xml", true), ("a.xml/b", true), ("a/b.xml", false), ("", false)]
+        {
             assert_eq!(reports.selects(below.as_ref()), selected, "{below}");
         }
         assert!(reports.enters("".as_ref()) && reports.enters("a.xml".as_ref()) && !reports.enters("a".as_ref()));

@@ -150,6 +150,13 @@ pub struct StartCommand {
     pub caches: Vec<CacheMount>,
 }
 
+impl StartCommand {
+    /// Whether only a supervisor that says `provides` in its hello may get it: an older one would ignore a part.
+    pub fn needs_provision(&self) -> bool {
+        self.values || !self.secrets.is_empty() || !self.caches.is_empty()
+    }
+}
+
 /// [`StartCommand::lease`], for commands of exclusive steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lease {
@@ -240,6 +247,9 @@ pub struct SupervisorHello {
     /// Whether a `Start` is allowed: no command has run since the container's start, or since the last `Clean` that
     /// worked.
     pub clean: bool,
+    /// Whether it knows `Extract`, and a command's secrets, values and caches. That of 0.1.0 does not.
+    #[serde(default)]
+    pub provides: bool,
 }
 
 /// [`SupervisorHello::state`].

@@ -269,11 +269,9 @@ pub(crate) fn command(id: &str, argv: &[&str]) -> StartCommand {
         id: id.to_owned(),
         argv: argv.iter().map(|&argument| argument.to_owned()).collect(),
         env: vec![("PATH".to_owned(), "/usr/bin:/usr/sbin".to_owned())],
-        workdir: None,
-        user: None,
         limit_ms: 3_600_000,
-        lease: None,
         volumes: vec!["/volume".to_owned()],
+        ..StartCommand::default()
     }
 }
 

@@ -1,12 +1,14 @@
 //! A container: its files, and what it is doing.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use longshore_worker::engine::{Cleaned, ContainerSpec, EngineError};
+use longshore_worker::engine::{Cleaned, ContainerSpec, EngineError, Provided};
 
 use crate::files::{Files, Node, lock};
 use crate::image::Image;
 use crate::run::Run;
+use crate::services::RunningService;
 
 /// A container's own paths. They are in no commit, and the image's files there do not change.
 const OWN_PATHS: [&str; 5] = ["dev", "etc/hosts", "etc/hostname", "etc/resolv.conf", "sys"];
@@ -25,6 +27,11 @@ pub(crate) struct Container {
     pub(crate) phase: Phase,
     /// The incarnation of its worker that created or adopted it.
     pub(crate) incarnation: u64,
+    /// What its command has, while that runs.
+    pub(crate) provided: Provided,
+    pub(crate) services: BTreeMap<String, RunningService>,
+    /// Its caches and its directories in memory.
+    mounts: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -42,17 +49,35 @@ pub(crate) enum Phase {
 impl Container {
     pub(crate) fn new(spec: ContainerSpec, base: Image, direct: bool, incarnation: u64) -> Self {
         let mut files = base.files.clone();
-        for dir in ["dev/shm", "dev/mqueue", "etc"].into_iter().chain(base.volumes.iter().map(String::as_str)) {
+        let mounts = spec.shape.caches.iter().map(|cache| &cache.path).chain(spec.shape.tmpfs.keys());
+        let mounts: Vec<_> = mounts.map(|path| Files::resolve("", path)).collect();
+        for mount in &mounts {
+            files.remove(mount);
+        }
+        let volumes = base.volumes.iter().chain(&mounts).map(String::as_str);
+        for dir in ["dev/shm", "dev/mqueue", "etc"].into_iter().chain(volumes) {
             files.make_dirs(dir);
         }
-        for (path, content) in
-            [("etc/hosts", "127.0.0.1\tlocalhost\n"), ("etc/hostname", "fake\n"), ("etc/resolv.conf", "")]
-        {
-            files.put(path.to_owned(), Node::File(content.into()));
+        let hosts = ["localhost"].into_iter().chain(spec.hosts.iter().map(String::as_str));
+        let hosts: String = hosts.flat_map(|name| ["127.0.0.1\t", name, "\n"]).collect();
+        for (path, content) in [("etc/hosts", hosts.as_str()), ("etc/hostname", "fake\n"), ("etc/resolv.conf", "")] {
+            files.put(path.to_owned(), Node::File(content.to_owned().into()));
         }
         let at_start = files.clone();
         let files = Arc::new(Mutex::new(files));
-        let container = Self { spec, base, files, at_start, baseline: None, direct, phase: Phase::Idle, incarnation };
+        let container = Self {
+            spec,
+            base,
+            files,
+            at_start,
+            baseline: None,
+            direct,
+            phase: Phase::Idle,
+            incarnation,
+            provided: Provided::default(),
+            services: BTreeMap::new(),
+            mounts,
+        };
         container.show_limits();
         container
     }
@@ -111,13 +136,14 @@ impl Container {
     }
 
     fn own_paths(&self) -> impl Iterator<Item = &str> {
-        OWN_PATHS.into_iter().chain(self.base.volumes.iter().map(String::as_str))
+        OWN_PATHS.into_iter().chain(self.base.volumes.iter().chain(&self.mounts).map(String::as_str))
     }
 
     /// A declared VOLUME in which the image has files. A new container would have them again, so this one cannot be
     /// cleaned.
     pub(crate) fn filled_volume(&self) -> Option<&str> {
-        let filled = |path: &&String| self.base.files.below(path.as_str()).next().is_some();
+        let filled =
+            |path: &&String| !self.mounts.contains(path) && self.base.files.below(path.as_str()).next().is_some();
         self.base.volumes.iter().find(filled).map(String::as_str)
     }
 

@@ -10,9 +10,9 @@ use longshore_protocol::{EngineId, SnapshotId, WorkerId};
 use longshore_worker::BootTime;
 use longshore_worker::engine::{
     Adopted, Cleaned, CommandSpec, Committed, ContainerName, ContainerSpec, Created, Engine, EngineError, EngineInfo,
-    ExecMode, Running, SnapshotChange, SnapshotWatch, WorkerSetup,
+    Entrypoint, ExecMode, Extract, Extracted, Kept, Running, SnapshotChange, SnapshotWatch, WorkerSetup,
 };
-use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::runtime::Handle;
 
 use crate::container::{Container, Phase};
@@ -160,6 +160,12 @@ impl Engine for FakeEngine {
         Ok(state.described(&id))
     }
 
+    async fn entrypoint(&self, image: &str) -> Result<Entrypoint, EngineError> {
+        let state = self.enter("entrypoint").await?;
+        let no_image = || EngineError::NoImage { reference: image.to_owned(), reason: "it is not here".to_owned() };
+        Ok(state.images[state.id_of(image).ok_or_else(no_image)?].entrypoint())
+    }
+
     async fn create(&self, spec: &ContainerSpec) -> Result<Created, EngineError> {
         let mut state = self.enter("create").await?;
         if spec.command.argv.is_empty() {
@@ -174,6 +180,9 @@ impl Engine for FakeEngine {
         let direct = state.no_supervisors.is_some() || state.duties.get(&owner).is_some_and(|on| on.duty.direct);
         let volumes = base.volumes.iter().map(|path| format!("/{path}")).collect();
         let container = Container::new(spec.clone(), base, direct, state.incarnation(&owner));
+        for cache in &spec.shape.caches {
+            state.caches.entry(Kept::cache(&spec.tenant, &cache.key)).or_default();
+        }
         state.containers.insert(spec.name.clone(), container);
         Ok(Created { volumes })
     }
@@ -214,10 +223,15 @@ impl Engine for FakeEngine {
         if command.lease.is_some_and(|lease| container.direct || lease.term_at() <= BootTime::now()) {
             return Err(conflict("start", format!("nobody could keep the lease of a command in {name}")));
         }
+        let provided = &command.provided;
+        if container.direct {
+            provided.check_direct()?;
+        }
         let command = if container.direct { container.spec.command.clone() } else { command.clone() };
-        let run = Run::new(command.attempt.clone(), container.direct, command.lease);
+        let run = Run::new(command.attempt.clone(), container.direct, command.lease, &provided.secrets);
         let process = Process::new(&command, container.direct, Arc::clone(&container.files), Arc::clone(&run), flags)?;
-        container.phase = Phase::Command(Arc::clone(&run));
+        state.provide(name, provided)?;
+        state.container(name)?.phase = Phase::Command(Arc::clone(&run));
         drop(state);
         let running = run.link(Offsets::default(), fault);
         self.run_command(name, &command, &run, process);
@@ -244,6 +258,22 @@ impl Engine for FakeEngine {
         run.kill.cancel();
         run.over().await;
         Ok(())
+    }
+
+    async fn extract(
+        &self,
+        name: &ContainerName,
+        request: &Extract,
+        tar: &mut (impl AsyncWrite + Send + Unpin),
+    ) -> Result<Extracted, EngineError> {
+        let (extracted, bytes) = self.enter("extract").await?.container(name)?.extract(request)?;
+        tar.write_all(&bytes).await.and(tar.flush().await).map_err(|error| EngineError::output(&error))?;
+        Ok(extracted)
+    }
+
+    async fn read_values(&self, name: &ContainerName, bytes_max: usize) -> Result<Option<Vec<u8>>, EngineError> {
+        let values = self.enter("read_values").await?.container(name)?.values();
+        Ok((values.len() <= bytes_max).then_some(values))
     }
 
     async fn clean(&self, name: &ContainerName) -> Result<Cleaned, EngineError> {

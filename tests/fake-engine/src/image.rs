@@ -4,6 +4,7 @@
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use longshore_protocol::ImageHash;
+use longshore_worker::engine::Entrypoint;
 
 use crate::files::{Files, Node};
 
@@ -47,6 +48,20 @@ impl Image {
             }
         }
         Self { files, volumes, layers }
+    }
+
+    /// What it runs by itself. A build writes that to files, so that layers carry it.
+    pub(crate) fn entrypoint(&self) -> Entrypoint {
+        let read = |instruction| match self.files.get(&Self::setting(instruction)) {
+            Some(Node::File(json)) => serde_json::from_slice(json).unwrap_or_default(),
+            _ => Vec::new(),
+        };
+        Entrypoint { program: read("ENTRYPOINT"), default_arguments: read("CMD") }
+    }
+
+    /// The file that has the argument of a Dockerfile's instruction.
+    pub(crate) fn setting(instruction: &str) -> String {
+        format!("etc/{instruction}")
     }
 
     pub(crate) fn hash(&self) -> ImageHash {

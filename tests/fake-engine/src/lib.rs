@@ -8,14 +8,17 @@
 //! works. So they survive a worker, which dies when its own runtime ends. Its containers are orphaned then (P17), and its
 //! next incarnation may adopt them (P10).
 //!
-//! 1. [`engine`] and [`layers`] implement the traits on a [`state`], which holds each [`image`];
+//! 1. [`engine`], [`layers`], [`services`] and [`build`] implement the traits on a [`state`], which holds each [`image`];
 //! 2. [`control`] lets tests inject [`faults`], kill containers, and let time pass;
 //! 3. [`machine`] runs commands, each a [`run`] with its output and exit;
-//! 4. a [`container`] has [`files`] and a [`process`], which [`parser`], [`shell`] and [`programs`] interpret.
+//! 4. a [`container`] has [`files`] and a [`process`], which [`parser`], [`shell`] and [`programs`] interpret;
+//! 5. [`provide`] gives a command its secrets and caches, and [`extract`] packs its outputs.
 
+mod build;
 mod container;
 mod control;
 mod engine;
+mod extract;
 mod faults;
 mod files;
 mod image;
@@ -24,7 +27,9 @@ mod machine;
 mod parser;
 mod process;
 mod programs;
+mod provide;
 mod run;
+mod services;
 mod shell;
 mod state;
 

@@ -17,7 +17,7 @@ use crate::state::gone;
 const USAGE: Usage = Usage { user_ms: 1, system_ms: 1, max_rss_bytes: 1024 * 1024 };
 
 impl FakeEngine {
-    fn machine(&self) -> Handle {
+    pub(crate) fn machine(&self) -> Handle {
         self.machine.clone().unwrap_or_else(Handle::current)
     }
 
@@ -43,6 +43,7 @@ impl FakeEngine {
                 run.end(Ok(Exit { status, oom_killed: false, ran, usage, out_of_lease: false }));
                 engine.kill(&name);
             }
+            engine.lock().release(&name);
         });
     }
 
@@ -85,7 +86,7 @@ impl Drop for WorkerLife {
     }
 }
 
-async fn run_to_end(run: &Run, process: Process) {
+pub(crate) async fn run_to_end(run: &Run, process: Process) {
     let direct = process.is_init();
     let (ended, oom_killed) = process.run().await;
     let status = match ended {

@@ -79,7 +79,9 @@ impl Process {
         lock(&files).make_dirs(&dir);
         let image = [("PATH", "/usr/bin:/bin"), ("HOME", "/root")];
         let image = image.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let env = image.chain(command.env.iter().cloned()).collect();
+        let secrets = command.provided.secrets.iter().filter(|secret| secret.file.is_none());
+        let secrets = secrets.map(|secret| (secret.name.clone(), secret.value.clone()));
+        let env = image.chain(command.env.iter().cloned()).chain(secrets).collect();
         let (argv, term) = (command.argv.clone(), run.term.subscribe());
         let trapped = Arc::default();
         Ok(Self { argv, env, dir, files, run, term, flags, init, trap: None, trapped, background: None, last: 0 })

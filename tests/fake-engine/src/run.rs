@@ -5,15 +5,16 @@
 //! lost.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use longshore_protocol::output::{LINE_BYTES_MAX, Offsets, Stream};
 use longshore_protocol::process::{wall_ms, watch};
+use longshore_supervisor::mask::Masker;
 use longshore_worker::BootTime;
-use longshore_worker::engine::{CommandLease, EngineError, Exit, OUTPUT_PIECES_MAX, Piece, Running};
+use longshore_worker::engine::{CommandLease, EngineError, Exit, OUTPUT_PIECES_MAX, Piece, Running, Secret};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -38,6 +39,8 @@ pub(crate) struct Run {
     out_of_lease: AtomicBool,
     direct: bool,
     kept: watch::Sender<Kept>,
+    /// For standard output and error, if the command has secrets.
+    maskers: Mutex<Option<[Masker; 2]>>,
 }
 
 #[derive(Debug, Default)]
@@ -90,7 +93,8 @@ impl Drop for EndOnDrop {
 }
 
 impl Run {
-    pub(crate) fn new(attempt: String, direct: bool, lease: Option<CommandLease>) -> Arc<Self> {
+    pub(crate) fn new(attempt: String, direct: bool, lease: Option<CommandLease>, secrets: &[Secret]) -> Arc<Self> {
+        let masker = || Masker::new(secrets.iter().map(|secret| secret.value.as_str()));
         Arc::new(Self {
             attempt,
             lease: watch::Sender::new(lease),
@@ -101,6 +105,7 @@ impl Run {
             kill: CancellationToken::new(),
             direct,
             kept: watch::Sender::default(),
+            maskers: Mutex::new((!secrets.is_empty()).then(|| [masker(), masker()])),
         })
     }
 
@@ -113,9 +118,23 @@ impl Run {
         };
         // It cannot be closed: this holds the sender.
         let _ = self.kept.subscribe().wait_for(fits).await;
+        let masked = self.mask(stream, |masker| masker.push(&bytes));
+        self.keep(stream, masked.unwrap_or(bytes));
+    }
+
+    /// `None` if the command has no secrets.
+    fn mask(&self, stream: Stream, mask: impl FnOnce(&mut Masker) -> Vec<u8>) -> Option<Bytes> {
+        let mut maskers = self.maskers.lock().unwrap_or_else(PoisonError::into_inner);
+        Some(mask(&mut maskers.as_mut()?[usize::from(stream == Stream::Stderr)]).into())
+    }
+
+    fn keep(&self, stream: Stream, bytes: Bytes) {
+        if bytes.is_empty() {
+            return;
+        }
         self.kept.send_modify(|kept| {
             let start = kept.written.of(stream);
-            *kept.written.of_mut(stream) += len;
+            *kept.written.of_mut(stream) += bytes.len() as u64;
             if kept.detached {
                 kept.acknowledge(kept.written);
             } else {
@@ -126,9 +145,22 @@ impl Run {
 
     /// Notes how the command ended, unless that is known already.
     pub(crate) fn end(&self, answer: Result<Exit, EngineError>) {
+        for stream in [Stream::Stdout, Stream::Stderr] {
+            self.keep(stream, self.mask(stream, Masker::finish).unwrap_or_default());
+        }
         self.kept.send_modify(|kept| {
             kept.ended.get_or_insert(answer);
         });
+    }
+
+    /// How the command has ended.
+    pub(crate) fn exit(&self) -> Option<Exit> {
+        self.kept.borrow().ended.clone()?.ok()
+    }
+
+    /// The output of both streams, of a command that no worker reads.
+    pub(crate) fn output(&self) -> Vec<u8> {
+        self.kept.borrow().pieces.iter().flat_map(|(_, piece)| piece.bytes.to_vec()).collect()
     }
 
     /// P18: extends the lease.

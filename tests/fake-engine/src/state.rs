@@ -6,14 +6,14 @@ use longshore_protocol::process::{wall_ms, watch};
 use longshore_protocol::{SnapshotId, WorkerId};
 use longshore_worker::engine::layers::Login;
 use longshore_worker::engine::{
-    self, ContainerName, EngineError, ExecMode, ImageId, SNAPSHOT_CHANGES_MAX, SnapshotChange, SnapshotWatch,
+    self, ContainerName, EngineError, ExecMode, ImageId, Kept, SNAPSHOT_CHANGES_MAX, SnapshotChange, SnapshotWatch,
     WorkerSetup,
 };
 use tokio::sync::mpsc;
 
 use crate::container::{Container, Phase};
 use crate::faults::Faults;
-use crate::files::Files;
+use crate::files::{Files, Node};
 use crate::image::Image;
 
 #[derive(Debug, Default)]
@@ -26,6 +26,8 @@ pub(crate) struct State {
     /// Image ids by reference, each with its number.
     pub(crate) tags: BTreeMap<String, (String, u64)>,
     pub(crate) containers: BTreeMap<ContainerName, Container>,
+    /// The files of each cache, as the last command has left them.
+    pub(crate) caches: BTreeMap<Kept, Vec<(String, Node)>>,
     /// The workers that have left a mark.
     pub(crate) marks: BTreeSet<WorkerId>,
     /// The last call of [`Engine::begin`](longshore_worker::engine::Engine::begin) of each worker.
@@ -60,7 +62,7 @@ impl Default for Disk {
 }
 
 fn is_snapshot(reference: &str) -> bool {
-    reference.starts_with("longshore/")
+    reference.starts_with("longshore/") && Kept::parse(reference).is_none()
 }
 
 #[derive(Debug)]

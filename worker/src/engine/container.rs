@@ -3,9 +3,12 @@
 use std::fmt;
 use std::time::Duration;
 
+use longshore_protocol::extras::Shape;
 use longshore_protocol::job::{Network, Resources};
 use longshore_protocol::{Fence, WorkerId};
+use longshore_supervisor::wire::{CacheMount, Secret};
 
+use super::error::EngineError;
 use super::running::Running;
 use crate::clock::BootTime;
 
@@ -31,6 +34,17 @@ impl ContainerName {
             && attempt.parse::<u32>().is_ok()
             && parts.next().is_none();
         is_fence.then(|| Self(name.to_owned()))
+    }
+
+    /// The name of one of its services.
+    pub fn service(&self, service: &str) -> String {
+        format!("{self}.{service}")
+    }
+
+    /// Reads the name of a service, and returns the container to which it belongs.
+    pub fn of_service(name: &str) -> Option<Self> {
+        let (end, _) = name.match_indices('.').nth(3)?;
+        Self::parse(&name[..end])
     }
 
     /// The worker that created it.
@@ -66,6 +80,10 @@ pub struct ContainerSpec {
     pub network: Network,
     /// The tenant of the run: tenants never share a network namespace, not even one after the other.
     pub tenant: String,
+    /// Its caches, which are those of the tenant, and its other settings that cannot be changed later.
+    pub shape: Shape,
+    /// The names of its services, which resolve to `127.0.0.1`. A container that has some has a network of its own.
+    pub hosts: Vec<String>,
 }
 
 /// A command to be started.
@@ -85,6 +103,32 @@ pub struct CommandSpec {
     pub limit: Duration,
     /// P18: set for exclusive steps. It needs a supervisor: nobody else could end the command in time.
     pub lease: Option<CommandLease>,
+    /// Its secrets, the file for its values, and its locks.
+    pub provided: Provided,
+}
+
+/// What a command gets for as long as it runs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Provided {
+    /// Supervised: variables and files. They are masked in its output, and neither the Engine nor a snapshot has them.
+    pub secrets: Vec<Secret>,
+    /// Whether it finds an empty file at [`values_path`](super::ExecMode::values_path), which everybody may write.
+    pub values: bool,
+    /// The container's caches, which are locked meanwhile. An exclusive one needs a supervisor.
+    pub caches: Vec<CacheMount>,
+}
+
+impl Provided {
+    /// Refuses what only a supervisor can provide.
+    pub fn check_direct(&self) -> Result<(), EngineError> {
+        if self.secrets.is_empty() && self.caches.iter().all(|cache| !cache.exclusive) {
+            return Ok(());
+        }
+        Err(EngineError::CannotStart {
+            reason: "secrets and exclusive caches need a supervisor".to_owned(),
+            exit: None,
+        })
+    }
 }
 
 /// Until when an exclusive command may run unless that is [extended](super::Engine::extend), whatever happens to the

@@ -72,6 +72,24 @@ pub enum EngineError {
         /// 127 where the program does not exist, 126 where it cannot be executed: what a shell would say.
         exit: Option<u8>,
     },
+    /// Another command has a cache that this one needs. Nothing was started, and the same start may be tried again.
+    #[error("another step is using the cache {path}")]
+    Busy {
+        /// Where the container sees it.
+        path: String,
+    },
+    /// An image's Dockerfile is wrong, or one of its instructions failed.
+    #[error("the image cannot be built: {reason}")]
+    BuildFailed {
+        /// In the Engine's words.
+        reason: String,
+    },
+    /// The files that were extracted could not be written.
+    #[error("the extracted files cannot be kept: {reason}")]
+    Output {
+        /// In the writer's words.
+        reason: String,
+    },
     /// The container has files whose names mark deletions in an image. A commit would lose them, and the files that
     /// they seem to delete.
     #[error(
@@ -109,20 +127,28 @@ pub enum EngineError {
 }
 
 impl EngineError {
+    /// [`Output`](Self::Output), for a writer's error.
+    pub fn output(error: &std::io::Error) -> Self {
+        Self::Output { reason: error.to_string() }
+    }
+
     /// What the caller can do about it.
     pub fn class(&self) -> ErrorClass {
         match self {
-            Self::Unreachable { .. } | Self::Slow { .. } | Self::Input { .. } => ErrorClass::Retry,
+            Self::Unreachable { .. } | Self::Slow { .. } | Self::Input { .. } | Self::Busy { .. } => ErrorClass::Retry,
             Self::Refused { status, .. } if *status >= 500 || matches!(status, 408 | 409 | 429) => ErrorClass::Retry,
             Self::Unusable { .. }
             | Self::DiskFull { .. }
             | Self::Gone { .. }
             | Self::LayerLost { .. }
             | Self::Exists { .. }
+            | Self::Output { .. }
             | Self::Refused { status: 410, .. } => ErrorClass::Host,
-            Self::NoImage { .. } | Self::CannotStart { .. } | Self::ReservedNames { .. } | Self::Refused { .. } => {
-                ErrorClass::Request
-            }
+            Self::NoImage { .. }
+            | Self::BuildFailed { .. }
+            | Self::CannotStart { .. }
+            | Self::ReservedNames { .. }
+            | Self::Refused { .. } => ErrorClass::Request,
         }
     }
 }

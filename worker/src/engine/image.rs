@@ -20,6 +20,22 @@ pub struct Image {
     pub hash: ImageHash,
 }
 
+/// What an image runs by itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Entrypoint {
+    /// Its ENTRYPOINT.
+    pub program: Vec<String>,
+    /// Its CMD.
+    pub default_arguments: Vec<String>,
+}
+
+impl Entrypoint {
+    /// What `docker run IMAGE ARGUMENTS` would start. It is empty if there is nothing.
+    pub fn argv(&self, arguments: &[String]) -> Vec<String> {
+        [&self.program[..], if arguments.is_empty() { &self.default_arguments } else { arguments }].concat()
+    }
+}
+
 /// A snapshot that was committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {

@@ -6,8 +6,10 @@ mod container;
 pub mod docker;
 mod error;
 mod image;
+mod kept;
 pub mod layers;
 mod running;
+mod services;
 
 use std::future::Future;
 use std::path::PathBuf;
@@ -16,12 +18,18 @@ use std::time::Duration;
 use longshore_protocol::job::Resources;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{EngineId, SnapshotId, WorkerId};
-use tokio::io::AsyncRead;
+pub use longshore_supervisor::extraction::{Extract, Extracted};
+pub use longshore_supervisor::wire::{CacheMount, Secret};
+use tokio::io::{AsyncRead, AsyncWrite};
 
-pub use self::container::{Adopted, Cleaned, CommandLease, CommandSpec, ContainerName, ContainerSpec, Created};
+pub use self::container::{
+    Adopted, Cleaned, CommandLease, CommandSpec, ContainerName, ContainerSpec, Created, Provided,
+};
 pub use self::error::{EngineError, ErrorClass};
-pub use self::image::{Committed, Image, ImageId, SNAPSHOT_CHANGES_MAX, SnapshotChange, SnapshotWatch};
+pub use self::image::{Committed, Entrypoint, Image, ImageId, SNAPSHOT_CHANGES_MAX, SnapshotChange, SnapshotWatch};
+pub use self::kept::{Keeps, Kept};
 pub use self::running::{Exit, ExitStatus, OUTPUT_PIECES_MAX, Piece, Running};
+pub use self::services::{Probed, ServiceExit, Services};
 use crate::clock::BootTime;
 
 /// The containers, images and snapshots of one Engine.
@@ -32,7 +40,7 @@ use crate::clock::BootTime;
 ///
 /// Where supervisors work ([`ExecMode::Supervised`]), a container runs several commands, and they survive the worker (P16,
 /// P17). Elsewhere ([`ExecMode::Direct`]) it runs one command and cannot be adopted. "Supervised" marks what needs them.
-pub trait Engine: layers::Layers + Clone + Send + Sync + 'static {
+pub trait Engine: layers::Layers + Services + Keeps + Clone + Send + Sync + 'static {
     /// Describes the Engine. The cheapest call, so it also tells whether the Engine answers.
     fn info(&self) -> impl Future<Output = Result<EngineInfo, EngineError>> + Send;
 
@@ -54,8 +62,12 @@ pub trait Engine: layers::Layers + Clone + Send + Sync + 'static {
     /// upgrade may change the Engine's id, but not what it holds.
     fn holds(&self, worker: &WorkerId) -> impl Future<Output = Result<bool, EngineError>> + Send;
 
-    /// Pulls an image unless it is here. Concurrent calls for one reference share one pull, of one tag.
+    /// Pulls an image unless it is here. Concurrent calls for one reference share one pull, of one tag. An image that
+    /// workers [build](Keeps::build_image) is never pulled: [`EngineError::NoImage`].
     fn ensure_image(&self, reference: &str) -> impl Future<Output = Result<Image, EngineError>> + Send;
+
+    /// What an image that is here runs by itself. A snapshot has that of its image.
+    fn entrypoint(&self, image: &str) -> impl Future<Output = Result<Entrypoint, EngineError>> + Send;
 
     /// Creates a container, ready to start a command. After an error there is no container of that name, except with
     /// [`EngineError::Exists`]: then there was one already, so the fence was used twice. An image that has lost a layer is
@@ -74,7 +86,7 @@ pub trait Engine: layers::Layers + Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<(), EngineError>> + Send;
 
     /// Starts a command, and loses none of its output. Without a supervisor it is the one that the container was
-    /// created with.
+    /// created with. After [`EngineError::Busy`] it may be started again.
     fn start(
         &self,
         container: &ContainerName,
@@ -92,6 +104,24 @@ pub trait Engine: layers::Layers + Clone + Send + Sync + 'static {
     /// Ends a running command: TERM, then KILL after `grace`. When this returns nothing of it runs any more, and
     /// [`Running::exit`] follows. `Ok` also if nothing ran, or the container does not exist.
     fn stop(&self, container: &ContainerName, grace: Duration) -> impl Future<Output = Result<(), EngineError>> + Send;
+
+    /// Writes files of a container to `tar`, in constant memory, after a command has ended and before the container is
+    /// cleaned. Without a `workdir`, relative patterns begin in the image's. Only with [`Extracted::Packed`] is the tar
+    /// whole. It may be called again, also after adoption.
+    fn extract(
+        &self,
+        container: &ContainerName,
+        request: &Extract,
+        tar: &mut (impl AsyncWrite + Send + Unpin),
+    ) -> impl Future<Output = Result<Extracted, EngineError>> + Send;
+
+    /// Reads the file of a command with [`Provided::values`], when [`extract`](Self::extract) may be called. It is empty if
+    /// the command has removed it. `None`: it has more than `bytes_max` bytes.
+    fn read_values(
+        &self,
+        container: &ContainerName,
+        bytes_max: usize,
+    ) -> impl Future<Output = Result<Option<Vec<u8>>, EngineError>> + Send;
 
     /// Supervised: removes all that a command left behind, except its files (`docs/containers.md`), so that another one
     /// may run in the container. After an error, or [`Cleaned::Unfit`], none may.
@@ -150,11 +180,11 @@ pub trait Engine: layers::Layers + Clone + Send + Sync + 'static {
     /// Removes a snapshot. `Ok` also if it is not here. If a container still uses it, its files go with that container.
     fn remove_snapshot(&self, snapshot: &SnapshotId) -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// Removes a container with its anonymous volumes, running or not. `Ok` also if it is not here.
+    /// Removes a container with its services and its anonymous volumes, running or not. `Ok` also if it is not here.
     fn destroy(&self, container: &ContainerName) -> impl Future<Output = Result<(), EngineError>> + Send;
 
     /// All containers that were created for attempts, of every worker; [`ContainerName::owner`] says whose they are.
-    /// What [`begin`](Self::begin) keeps for a worker is not among them.
+    /// What [`begin`](Self::begin) keeps for a worker is not among them. One of which only services are left is.
     fn containers(&self) -> impl Future<Output = Result<Vec<ContainerName>, EngineError>> + Send;
 }
 
@@ -184,6 +214,20 @@ pub enum ExecMode {
         /// Why there is no supervisor, for people.
         because: String,
     },
+}
+
+impl ExecMode {
+    /// The [`values_path`](Self::values_path) without a supervisor.
+    pub const DIRECT_VALUES_PATH: &str = "/.longshore-values";
+
+    /// Where a command with [`Provided::values`] finds the file for them. The Engine cannot reach a container's `/dev`, so
+    /// without a supervisor it is among the container's files.
+    pub fn values_path(&self) -> &'static str {
+        match self {
+            Self::Supervised => longshore_supervisor::wire::VALUES_PATH,
+            Self::Direct { .. } => Self::DIRECT_VALUES_PATH,
+        }
+    }
 }
 
 /// What an Engine says about itself.

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use longshore_protocol::extras::Shape;
 use longshore_protocol::job::{Network, Resources};
 use longshore_protocol::output::{Offsets, Stream};
 use longshore_protocol::{Attempt, ExecutionId, Fence, RunId, SnapshotId, WorkerId};
 use longshore_worker::engine::{
-    Adopted, CommandSpec, ContainerName, ContainerSpec, Created, Engine, EngineError, Exit, ExitStatus, Running,
-    WorkerSetup,
+    Adopted, CommandSpec, ContainerName, ContainerSpec, Created, Engine, EngineError, Exit, ExitStatus, Provided,
+    Running, WorkerSetup,
 };
 use tokio::sync::OnceCell;
 use uuid::Uuid;
@@ -114,6 +115,7 @@ impl<E: Engine> Bench<E> {
             user: None,
             limit: FOR_EVER,
             lease: None,
+            provided: Provided::default(),
         }
     }
 
@@ -126,6 +128,8 @@ impl<E: Engine> Bench<E> {
             resources: Resources::default(),
             network: Network::None,
             tenant: "test".to_owned(),
+            shape: Shape::default(),
+            hosts: Vec::new(),
         }
     }
 

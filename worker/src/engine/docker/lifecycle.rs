@@ -1,5 +1,6 @@
 //! A step's container, from its creation to its removal: with a supervisor and a kept network namespace where they work.
 
+use std::io::Cursor;
 use std::time::Duration;
 
 use bollard::models::ImageInspect;
@@ -9,7 +10,7 @@ use super::api::errors::lacks_layer;
 use super::parts::Parts;
 use super::supervised::volumes_of;
 use super::{containers, direct};
-use crate::engine::{Cleaned, ContainerName, ContainerSpec, Created, EngineError, ExecMode};
+use crate::engine::{Cleaned, ContainerName, ContainerSpec, Created, EngineError, ErrorClass, ExecMode};
 
 pub(super) async fn create(parts: &Parts, spec: &ContainerSpec) -> Result<Created, EngineError> {
     create_container(parts, spec).await.map_err(|error| {
@@ -33,13 +34,16 @@ async fn create_container(parts: &Parts, spec: &ContainerSpec) -> Result<Created
             direct::create(&parts.api, spec, image.config.as_ref(), &parts.proxies, &parts.ipv6).await?;
         }
     }
+    if spec.hosts.is_empty() {
+        parts.services.expect_none(&spec.name);
+    }
     Ok(Created { volumes: volumes_of(image.config.as_ref()) })
 }
 
 async fn create_supervised(parts: &Parts, spec: &ContainerSpec, image: &ImageInspect) -> Result<(), EngineError> {
     let joined = match spec.network {
-        Network::None => parts.namespaces.take(&spec.tenant, &spec.name).await,
-        Network::Bridge => None,
+        Network::None if spec.hosts.is_empty() => parts.namespaces.take(&spec.tenant, &spec.name).await,
+        Network::None | Network::Bridge => None,
     };
     let config = image.config.as_ref();
     let body = containers::supervised_body(spec, config, joined, parts.ipv6.is_there());
@@ -48,13 +52,40 @@ async fn create_supervised(parts: &Parts, spec: &ContainerSpec, image: &ImageIns
         // Nothing has run in the namespace.
         parts.namespaces.give_back(&spec.name, true).await;
     }
-    created.map_err(|error| containers::create_error(error, spec))
+    created.map_err(|error| containers::create_error(error, spec))?;
+    let Some(user) = containers::unprivileged_user(spec, config) else { return Ok(()) };
+    // Boxed: it is large, and few containers need it.
+    let given = Box::pin(give_parents_of_mounts(parts, spec, user)).await;
+    if given.is_err()
+        && let Err(error) = Box::pin(destroy(parts, &spec.name)).await
+    {
+        tracing::warn!(container = %spec.name, %error, "a container that could not be prepared was not removed");
+    }
+    given
+}
+
+/// The Engine makes the missing directories above a mount for root. A user with a cache at `~/.cache/pip` could not
+/// write to `~/.cache` then.
+async fn give_parents_of_mounts(parts: &Parts, spec: &ContainerSpec, user: &str) -> Result<(), EngineError> {
+    if containers::mount_points(&spec.shape).next().is_none() {
+        return Ok(());
+    }
+    let mut made = containers::added_paths(&parts.api, &spec.name).await?;
+    made.retain(|path| containers::mount_points(&spec.shape).any(|mount| mount != path && mount.starts_with(path)));
+    let tar = Cursor::new(direct::directories_of_root(&made));
+    match parts.supervisors.inject(&spec.name, Some(user), "/", tar).await {
+        // There is no such user: the start will fail, and say so.
+        Ok(Err(error)) if error.class() == ErrorClass::Request => Ok(()),
+        injected => injected.unwrap_or(Ok(())),
+    }
 }
 
 pub(super) async fn destroy(parts: &Parts, container: &ContainerName) -> Result<(), EngineError> {
+    parts.services.remove(container).await?;
     let in_order = end(parts, container).await;
     containers::remove(&parts.api, container.as_str()).await?;
     parts.supervisors.forget(container.as_str()).await;
+    parts.services.forget(container);
     parts.namespaces.give_back(container, in_order).await;
     // This container may have been the last to use a removed snapshot. The container itself is gone, as was asked for, so
     // a failure here is only logged.

@@ -1,24 +1,28 @@
 //! The Docker Engine, through its API. Each module uses only those above it:
 //!
 //! 1. [`api`] finds the Engine and connects to it;
-//! 2. [`images`] pulls images;
+//! 2. [`images`] pulls images, and [`build`] builds them;
 //! 3. [`containers`] creates and removes containers, and says what they are given (`docs/containers.md`);
 //! 4. [`direct`] runs a command as the first process of its container;
 //! 5. [`supervised`] runs commands by a supervisor, which is the first process: this is the usual way;
-//! 6. [`namespaces`] keeps network namespaces ready for new containers;
-//! 7. [`snapshots`] commits what steps have written, and [`layers`] moves it between Engines;
+//! 6. [`namespaces`] keeps network namespaces ready for new containers, and [`services`] runs containers beside a step;
+//! 7. [`outputs`] reads what steps hand out, [`snapshots`] commits what they have written, and [`layers`] moves it between Engines;
 //! 8. [`lifecycle`] creates and destroys the containers of steps with all of these, [`setup`] prepares the Engine for a
 //!    worker, and [`traces`] finds what workers have left here.
 
 mod api;
+mod build;
 mod containers;
 mod direct;
+mod engine_extras;
 mod engine_layers;
 mod images;
 mod layers;
 mod lifecycle;
 mod namespaces;
+mod outputs;
 mod parts;
+mod services;
 mod setup;
 mod snapshots;
 mod supervised;
@@ -32,7 +36,7 @@ use std::time::Duration;
 use longshore_protocol::job::Resources;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{EngineId, SnapshotId, WorkerId};
-use tokio::io::AsyncRead;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use self::api::{Api, Endpoint, Environment, QUESTION, Settings, config_dir};
@@ -40,7 +44,7 @@ pub(crate) use self::namespaces::NAMESPACE_METRICS;
 use self::parts::Parts;
 use super::{
     Adopted, Cleaned, CommandSpec, Committed, ContainerName, ContainerSpec, Created, Engine, EngineError, EngineInfo,
-    ExecMode, Image, Running, SnapshotWatch, WorkerSetup,
+    Entrypoint, ExecMode, Extract, Extracted, Image, Running, SnapshotWatch, WorkerSetup,
 };
 use crate::clock::BootTime;
 
@@ -126,6 +130,15 @@ impl Engine for DockerEngine {
         self.parts.images.ensure(reference).await
     }
 
+    async fn entrypoint(&self, image: &str) -> Result<Entrypoint, EngineError> {
+        let no_image = || EngineError::NoImage { reference: image.to_owned(), reason: "it is not here".to_owned() };
+        let config = self.parts.api.inspect_image(image).await?.ok_or_else(no_image)?.config.unwrap_or_default();
+        Ok(Entrypoint {
+            program: config.entrypoint.unwrap_or_default(),
+            default_arguments: config.cmd.unwrap_or_default(),
+        })
+    }
+
     async fn create(&self, spec: &ContainerSpec) -> Result<Created, EngineError> {
         lifecycle::create(&self.parts, spec).await
     }
@@ -150,7 +163,7 @@ impl Engine for DockerEngine {
                 let reason = "without a supervisor nobody could end the command with its lease".to_owned();
                 Err(EngineError::Refused { operation: "start", status: 409, reason })
             }
-            None => direct::start(&self.parts.api, container).await,
+            None => direct::start(&self.parts.api, container, &command.provided).await,
         }
     }
 
@@ -160,6 +173,19 @@ impl Engine for DockerEngine {
 
     async fn stop(&self, container: &ContainerName, grace: Duration) -> Result<(), EngineError> {
         self.parts.supervisors.stop(container, grace).await
+    }
+
+    async fn extract(
+        &self,
+        container: &ContainerName,
+        request: &Extract,
+        tar: &mut (impl AsyncWrite + Send + Unpin),
+    ) -> Result<Extracted, EngineError> {
+        outputs::extract(&self.parts, container, request, tar).await
+    }
+
+    async fn read_values(&self, container: &ContainerName, bytes_max: usize) -> Result<Option<Vec<u8>>, EngineError> {
+        outputs::read_values(&self.parts, container, bytes_max).await
     }
 
     async fn clean(&self, container: &ContainerName) -> Result<Cleaned, EngineError> {

@@ -4,10 +4,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::api::{Api, ProxyEnvironment};
+use super::build::Builds;
 use super::containers::Ipv6;
 use super::images::Images;
 use super::layers::{NextLoad, Storage};
 use super::namespaces::Namespaces;
+use super::services::ServiceContainers;
 use super::snapshots::Snapshots;
 use super::supervised::Supervisors;
 
@@ -17,6 +19,8 @@ pub(super) struct Parts {
     pub(super) proxies: Arc<ProxyEnvironment>,
     pub(super) ipv6: Arc<Ipv6>,
     pub(super) images: Images,
+    pub(super) builds: Builds,
+    pub(super) services: ServiceContainers,
     pub(super) supervisors: Arc<Supervisors>,
     pub(super) namespaces: Namespaces,
     pub(super) snapshots: Snapshots,
@@ -29,8 +33,11 @@ impl Parts {
     pub(super) fn new(api: Api, proxies: ProxyEnvironment, config_dir: PathBuf) -> Self {
         let (proxies, ipv6) = (Arc::new(proxies), Arc::new(Ipv6::default()));
         let supervisors = Arc::new(Supervisors::new(api.clone(), Arc::clone(&proxies), Arc::clone(&ipv6)));
+        let images = Images::new(api.clone(), config_dir);
         Self {
-            images: Images::new(api.clone(), config_dir),
+            builds: Builds::new(api.clone(), images.clone(), Arc::clone(&proxies)),
+            services: ServiceContainers::new(api.clone(), Arc::clone(&proxies)),
+            images,
             namespaces: Namespaces::new(api.clone(), Arc::clone(&supervisors), Arc::clone(&ipv6)),
             snapshots: Snapshots::new(api.clone()),
             next_load: NextLoad::default(),

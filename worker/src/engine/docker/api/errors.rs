@@ -5,7 +5,7 @@ use std::io;
 
 use bollard::errors::Error as ClientError;
 
-use crate::engine::{ContainerName, EngineError};
+use crate::engine::EngineError;
 
 /// Translates any error. Callers that know more refine it, by [`gone`] for instance.
 pub(crate) fn from_client(address: &str, operation: &'static str, error: ClientError) -> EngineError {
@@ -76,7 +76,7 @@ pub(crate) fn unreachable(address: &str, error: &(dyn StdError + 'static)) -> En
 }
 
 /// Why a start was refused: because of the command, with the exit code that a shell would give, or for another reason.
-pub(crate) fn start_refused(error: EngineError, container: &ContainerName) -> EngineError {
+pub(crate) fn start_refused(error: EngineError, container: &impl ToString) -> EngineError {
     let EngineError::Refused { status, reason, operation } = error else { return error };
     if status == 404 && reason.contains("No such container") {
         return EngineError::Gone { name: container.to_string() };
@@ -91,6 +91,7 @@ pub(crate) fn start_refused(error: EngineError, container: &ContainerName) -> En
         || says("unable to find group")
         || says("no matching entries")
         || says("chdir to cwd")
+        || says("rlimit")
         || says("mkdir") && says("not a directory")
     {
         None
@@ -110,7 +111,7 @@ pub(crate) fn lacks_layer(error: &EngineError) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::ErrorClass;
+    use crate::engine::{ContainerName, ErrorClass};
 
     fn server(status_code: u16, message: &str) -> ClientError {
         ClientError::DockerResponseServerError { status_code, message: message.to_owned() }

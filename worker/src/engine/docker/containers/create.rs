@@ -10,6 +10,7 @@ use bollard::query_parameters::CreateContainerOptionsBuilder;
 use longshore_protocol::job::{Network, Resources};
 use uuid::Uuid;
 
+use super::shape::{is_wrong_shape, with_shape};
 use crate::engine::docker::api::{Api, ProxyEnvironment};
 use crate::engine::{ContainerSpec, EngineError};
 
@@ -52,6 +53,9 @@ pub(crate) async fn create(api: &Api, name: &str, body: ContainerCreateBody) -> 
 /// Why a step's container was not created.
 pub(crate) fn create_error(error: EngineError, spec: &ContainerSpec) -> EngineError {
     match error {
+        EngineError::Refused { reason, .. } if !spec.shape.is_empty() && is_wrong_shape(&reason) => {
+            EngineError::CannotStart { reason, exit: None }
+        }
         EngineError::Refused { operation: "create", status, reason } => match status {
             409 if reason.contains("is already in use") => EngineError::Exists { name: spec.name.to_string() },
             404 => EngineError::NoImage { reference: spec.image.clone(), reason },
@@ -81,7 +85,7 @@ pub(crate) fn direct_body(
         user: command.user.clone(),
         attach_stdout: Some(true),
         attach_stderr: Some(true),
-        host_config: Some(host_config(&spec.resources)),
+        host_config: Some(with_shape(host_config(&spec.resources), &spec.shape, &spec.tenant)),
         ..bare_body(spec, image)
     }
 }
@@ -94,12 +98,20 @@ pub(crate) fn supervised_body(
     joined: Option<String>,
     has_ipv6: bool,
 ) -> ContainerCreateBody {
-    let host = host_config(&spec.resources);
+    let hosts = (!spec.hosts.is_empty()).then(|| spec.hosts.iter().map(|name| format!("{name}:127.0.0.1")).collect());
+    let host = HostConfig { extra_hosts: hosts, ..host_config(&spec.resources) };
+    let host = with_shape(host, &spec.shape, &spec.tenant);
     let body = |host| ContainerCreateBody { host_config: Some(host), ..bare_body(spec, image) };
     match joined {
         Some(network) => body(HostConfig { network_mode: Some(network), ..host }),
         None => own_network(body(host), spec.network, has_ipv6),
     }
+}
+
+/// The user of a container's first command, unless that is root.
+pub(crate) fn unprivileged_user<'a>(spec: &'a ContainerSpec, image: Option<&'a ImageConfig>) -> Option<&'a str> {
+    let user = spec.command.user.as_deref().filter(|user| !user.is_empty()).or_else(|| image?.user.as_deref())?;
+    (!matches!(user, "" | "0" | "root")).then_some(user)
 }
 
 fn bare_body(spec: &ContainerSpec, image: Option<&ImageConfig>) -> ContainerCreateBody {
@@ -125,7 +137,7 @@ pub(crate) fn own_network(mut body: ContainerCreateBody, network: Network, has_i
             // is chosen, in the Engine's form: twelve hex digits. The first is a letter, because a number would be
             // taken for an address.
             let name = format!("c{}", &Uuid::new_v4().simple().to_string()[..11]);
-            host.extra_hosts = Some(vec![format!("{name}:127.0.0.1")]);
+            host.extra_hosts.get_or_insert_default().push(format!("{name}:127.0.0.1"));
             body.hostname = Some(name);
             "none"
         }

@@ -4,12 +4,15 @@ mod create;
 mod ipv6;
 mod layer;
 mod overlay;
+mod shape;
 mod stop;
 
 pub(crate) use self::create::{
     CPU_PERIOD_US, cpu_quota, create, create_error, direct_body, host_config, own_network, supervised_body,
+    unprivileged_user,
 };
 pub(crate) use self::ipv6::Ipv6;
 pub(crate) use self::layer::{layer_of, walk};
 pub(crate) use self::overlay::{Baseline, Overlay};
+pub(crate) use self::shape::{added_paths, has_cache_at, is_wrong_shape, mount_points, with_shape};
 pub(crate) use self::stop::{list, names_of, remove, stop};

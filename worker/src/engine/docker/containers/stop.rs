@@ -1,5 +1,6 @@
 //! Ends what runs in a container, and removes and lists containers. The Engine does it all, without a supervisor.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use bollard::models::ContainerSummary;
@@ -88,10 +89,12 @@ pub(crate) async fn remove(api: &Api, container: &str) -> Result<(), EngineError
     }
 }
 
-/// The containers that were created for attempts.
+/// The containers that were created for attempts, and those of which services are left.
 pub(crate) async fn list(api: &Api) -> Result<Vec<ContainerName>, EngineError> {
     let found = api.list_containers(Some(("name", "longshore."))).await?;
-    Ok(found.iter().flat_map(names_of).filter_map(ContainerName::parse).collect())
+    let of_attempt = |name| ContainerName::parse(name).or_else(|| ContainerName::of_service(name));
+    let mut seen = HashSet::new();
+    Ok(found.iter().flat_map(names_of).filter_map(of_attempt).filter(|name| seen.insert(name.clone())).collect())
 }
 
 /// A container's names, without the leading `/`.

@@ -6,12 +6,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use bollard::models::{ChangeType, ImageConfig};
+use bollard::models::ImageConfig;
 use bollard::query_parameters::UploadToContainerOptionsBuilder;
 use bytes::Bytes;
 
 use super::{owner, rewrite};
-use crate::engine::docker::api::{Api, ProxyEnvironment, QUESTION};
+use crate::engine::docker::api::{Api, ProxyEnvironment};
 use crate::engine::docker::containers::{self, Ipv6};
 use crate::engine::{ContainerName, ContainerSpec, EngineError};
 
@@ -30,8 +30,8 @@ pub(crate) async fn create(
     let body = containers::own_network(body, spec.network, ipv6.is_there());
     let created = containers::create(api, spec.name.as_str(), body).await;
     created.map_err(|error| containers::create_error(error, spec))?;
-    let Some(user) = user_of_workdir(spec, image) else { return Ok(()) };
-    let given = give_new_directories(api, &spec.name, &user).await;
+    let Some(user) = user_of_directories(spec, image) else { return Ok(()) };
+    let given = give_new_directories(api, spec, &user).await;
     if given.is_err()
         && let Err(error) = containers::remove(api, spec.name.as_str()).await
     {
@@ -40,22 +40,24 @@ pub(crate) async fn create(
     given
 }
 
-/// The user that must own the working directory: `None` where that is root, or the directory is `/`.
-fn user_of_workdir(spec: &ContainerSpec, image: Option<&ImageConfig>) -> Option<String> {
-    let set = |value: Option<&String>| value.filter(|value| !value.is_empty()).cloned();
-    let user = set(spec.command.user.as_ref()).or_else(|| set(image?.user.as_ref()))?;
-    let workdir = set(spec.command.workdir.as_ref()).or_else(|| set(image?.working_dir.as_ref()))?;
-    (!matches!(user.as_str(), "0" | "root") && workdir != "/").then_some(user)
+/// The user that must own the working directory and the caches: `None` where that is root, or there are none.
+fn user_of_directories(spec: &ContainerSpec, image: Option<&ImageConfig>) -> Option<String> {
+    let workdir = spec.command.workdir.as_ref().filter(|dir| !dir.is_empty()).or_else(|| image?.working_dir.as_ref());
+    let has_any = workdir.is_some_and(|dir| !matches!(dir.as_str(), "" | "/")) || !spec.shape.caches.is_empty();
+    containers::unprivileged_user(spec, image).filter(|_| has_any).map(str::to_owned)
 }
 
 /// Gives the directories that the Engine made in a new container to this user.
-async fn give_new_directories(api: &Api, container: &ContainerName, user: &str) -> Result<(), EngineError> {
-    // Nothing else has changed yet, so these are the working directory and its missing parents.
-    let call = api.client().container_changes(container.as_str());
-    let changes = api.limited("changes", QUESTION, call).await?.unwrap_or_default();
-    let made = changes.into_iter().filter(|change| change.kind == ChangeType::_1);
-    let made: Vec<PathBuf> = made.map(|change| PathBuf::from(change.path.trim_start_matches('/'))).collect();
-    if made.is_empty() {
+async fn give_new_directories(api: &Api, spec: &ContainerSpec, user: &str) -> Result<(), EngineError> {
+    // This also makes the Engine create the directories on the way to them.
+    let caches = spec.shape.caches.iter().map(|cache| PathBuf::from(cache.path.trim_start_matches('/')));
+    give(api, &spec.name, &caches.collect::<Vec<_>>(), user).await?;
+    // Nothing else has changed yet, so these are the working directory and missing parents.
+    give(api, &spec.name, &containers::added_paths(api, &spec.name).await?, user).await
+}
+
+async fn give(api: &Api, container: &ContainerName, directories: &[PathBuf], user: &str) -> Result<(), EngineError> {
+    if directories.is_empty() {
         return Ok(());
     }
     let owner = match owner::find(api, container, user).await {
@@ -65,7 +67,12 @@ async fn give_new_directories(api: &Api, container: &ContainerName, user: &str) 
         Err(error) => return Err(error),
     };
     let options = UploadToContainerOptionsBuilder::new().path("/").build();
-    let body = bollard::body_full(Bytes::from(rewrite::directories(&made, owner)));
+    let body = bollard::body_full(Bytes::from(rewrite::directories(directories, owner)));
     let call = api.client().upload_to_container(container.as_str(), Some(options), body);
     api.limited("inject", UPLOAD, call).await
+}
+
+/// A tar of empty directories, for one who gives them their owner.
+pub(crate) fn directories_of_root(paths: &[PathBuf]) -> Vec<u8> {
+    rewrite::directories(paths, rewrite::Owner { uid: 0, gid: 0 })
 }

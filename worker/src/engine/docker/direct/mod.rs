@@ -3,10 +3,12 @@
 //!
 //! 1. [`create`] makes the container, with a working directory that its [`owner`] can write to;
 //! 2. [`inject`] streams a tar through a [`rewrite`] into [`uploads`], which the Engine unpacks;
-//! 3. [`run`] starts the command, copies its [`output`], and reports its exit.
+//! 3. [`run`] starts the command, copies its [`output`], and reports its exit;
+//! 4. [`extract`] packs the files that it hands out.
 
 mod create;
 mod directories;
+mod extract;
 mod inject;
 mod output;
 mod owner;
@@ -14,6 +16,7 @@ mod rewrite;
 mod run;
 mod uploads;
 
-pub(crate) use self::create::create;
+pub(crate) use self::create::{create, directories_of_root};
+pub(crate) use self::extract::extract;
 pub(crate) use self::inject::inject;
 pub(crate) use self::run::start;

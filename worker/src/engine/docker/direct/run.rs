@@ -1,5 +1,6 @@
 //! Runs a container's own process: attaches, starts, and reports its output and its exit.
 
+use std::io;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -11,9 +12,12 @@ use longshore_protocol::process::watch;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
+use super::inject::inject;
 use super::output::{AttachedFrames, OutputCopy, OutputEnd};
 use crate::engine::docker::api::{Api, QUESTION, errors};
-use crate::engine::{ContainerName, EngineError, Exit, ExitStatus, OUTPUT_PIECES_MAX, Piece, Running};
+use crate::engine::{
+    ContainerName, EngineError, ExecMode, Exit, ExitStatus, OUTPUT_PIECES_MAX, Piece, Provided, Running,
+};
 
 /// A start is 0.1 to 0.3 s; on a host that swaps, seconds.
 const START: Duration = Duration::from_mins(2);
@@ -27,12 +31,16 @@ const OOM_LOOKS: u32 = 8;
 /// From the first look to the second; then it doubles.
 const OOM_PAUSE: Duration = Duration::from_millis(20);
 
-pub(crate) async fn start(api: &Api, container: &ContainerName) -> Result<Running, EngineError> {
+pub(crate) async fn start(api: &Api, container: &ContainerName, provided: &Provided) -> Result<Running, EngineError> {
+    provided.check_direct()?;
     // The Engine would start a container that has ended once more.
     let status = api.inspect(container.as_str()).await?.state.and_then(|state| state.status);
     if status.is_some_and(|status| status.to_string() != "created") {
         let reason = format!("{container} was started before");
         return Err(EngineError::Refused { operation: "start", status: 400, reason });
+    }
+    if provided.values {
+        Box::pin(add_values_file(api, container)).await?;
     }
     // The Engine connects the streams before it answers, so no output is lost from here on.
     let options = AttachContainerOptionsBuilder::new().stream(true).stdout(true).stderr(true).logs(false).build();
@@ -49,6 +57,18 @@ pub(crate) async fn start(api: &Api, container: &ContainerName) -> Result<Runnin
     let (spooled, _) = watch::channel(Offsets::default());
     tokio::spawn(follow(api.clone(), container.clone(), attached.output, output_tx, exit_tx));
     Ok(Running { output, exit, spooled })
+}
+
+/// It replaces that of an earlier step. Everybody may write it: a script may switch users.
+async fn add_values_file(api: &Api, container: &ContainerName) -> Result<(), EngineError> {
+    let mut header = tar::Header::new_gnu();
+    header.set_mode(0o666);
+    header.set_size(0);
+    header.set_mtime(0);
+    let mut tar = tar::Builder::new(Vec::new());
+    let written = tar.append_data(&mut header, ExecMode::DIRECT_VALUES_PATH.trim_start_matches('/'), io::empty());
+    let tar = written.and_then(|()| tar.into_inner()).expect("INVARIANT: it is in memory, and its name is short");
+    inject(api, container, Some(""), "/", io::Cursor::new(tar)).await
 }
 
 /// The task behind a [`Running`]: copies the output, and answers with the exit.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bollard::query_parameters::CreateImageOptionsBuilder;
 use futures_util::future::{BoxFuture, FutureExt, Shared};
 use futures_util::stream::StreamExt;
+use longshore_protocol::extras::Build;
 use longshore_protocol::process::blocking;
 
 use super::reference::{Reference, is_image_id};
@@ -51,6 +52,9 @@ impl Images {
         let reference = Reference::parse(text).map_err(no_image)?;
         if let Some(image) = self.look_up(&reference).await? {
             return Ok(image);
+        }
+        if reference.name().strip_prefix("docker.io/") == Some(Build::REPOSITORY) {
+            return Err(no_image("it has not been built here".into()));
         }
         // Each caller may have written the reference differently, and gets its own words back.
         self.join_pull(reference).await.map_err(|error| match error {

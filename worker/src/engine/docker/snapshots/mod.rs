@@ -14,5 +14,5 @@ mod remove;
 mod sieve;
 mod usage;
 
-pub(crate) use self::listing::{list, watch};
+pub(crate) use self::listing::{images, list, watch};
 pub(crate) use self::remove::Snapshots;

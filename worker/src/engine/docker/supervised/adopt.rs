@@ -31,9 +31,10 @@ impl Supervisors {
         }
         let image = self.api.inspect_image(&inspected.image.unwrap_or_default()).await?;
         let image = image.ok_or_else(|| broken(name, "the image that it was created from is gone"))?;
-        let resources = limits_of(&inspected.host_config.unwrap_or_default());
+        let host = inspected.host_config.unwrap_or_default();
+        let resources = limits_of(&host);
         let (connected, adopted) = self.take_over(begun, name, have).await?;
-        let image = Arc::new(ImageDefaults::of(image.config.as_ref()));
+        let image = Arc::new(ImageDefaults::of(image.config.as_ref()).without_caches(Some(&host)));
         let supervised = Supervised { image, resources, ..connected };
         self.containers().insert(name.to_owned(), supervised);
         Ok(adopted)

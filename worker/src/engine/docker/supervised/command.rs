@@ -82,13 +82,16 @@ fn run_of(image: &ImageDefaults, command: &CommandSpec, proxies: &ProxyEnvironme
             grace_ms: u64::try_from(lease.grace.as_millis()).unwrap_or(u64::MAX),
         }),
         volumes: image.volumes.clone(),
+        secrets: command.provided.secrets.clone(),
+        values: command.provided.values,
+        caches: command.provided.caches.clone(),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::CommandLease;
+    use crate::engine::{CommandLease, Provided};
 
     #[test]
     fn a_steps_settings_replace_the_images() {
@@ -107,6 +110,7 @@ mod tests {
             user: Some(String::new()),
             limit: Duration::from_millis(1500),
             lease: Some(CommandLease { dead_by: BootTime(7_000), grace: Duration::from_secs(5) }),
+            provided: Provided::default(),
         };
         let run = run_of(&image, &command, &ProxyEnvironment::default());
         assert_eq!(run.env, [pair("A", "image"), pair("A", "step")]);

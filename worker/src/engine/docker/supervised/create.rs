@@ -21,7 +21,7 @@ use crate::engine::docker::containers::{self, Overlay, layer_of};
 
 /// Where a container sees its directory. It is under `/dev`, the container's own tmpfs: a mount point there is in no
 /// commit.
-pub(super) const MOUNTED_AT: &str = "/dev/longshore";
+pub(crate) const MOUNTED_AT: &str = "/dev/longshore";
 
 /// A start is 0.1 to 0.3 s; on a host that swaps, seconds.
 const START: Duration = Duration::from_mins(2);
@@ -41,7 +41,7 @@ impl Supervisors {
         image: Option<&ImageConfig>,
         resources: Resources,
     ) -> Result<(), EngineError> {
-        let image = ImageDefaults::of(image);
+        let image = ImageDefaults::of(image).without_caches(body.host_config.as_ref());
         // Boxed: a body is large, and there are three of them.
         match Box::pin(self.create_once(name, body.clone(), image.clone(), resources)).await {
             // The first container tells whether the kernel has IPv6. A worker that adopts its network namespaces starts
@@ -128,7 +128,17 @@ impl Supervisors {
         let unseen = |error: &io::Error| tracing::debug!(container = name, %error, "cannot see a container's layers");
         let overlay = overlay.inspect_err(unseen).ok().map(Arc::new);
         let (image, resources) = (Arc::default(), Resources::default());
-        Ok(Supervised { link, pid, image, layer, overlay, resources, contents: None, baseline: None })
+        Ok(Supervised {
+            link,
+            pid,
+            image,
+            layer,
+            overlay,
+            resources,
+            contents: None,
+            baseline: None,
+            extracting: Arc::default(),
+        })
     }
 }
 

@@ -4,6 +4,7 @@
 //! DIR/supervisor-<hash>        the binary of this version
 //! DIR/c/<short>/supervisor     the same file again: a container sees its own directory only
 //! DIR/c/<short>/sock           while a worker listens
+//! DIR/c/<short>/out            since the worker has first extracted files
 //! ```
 
 use std::collections::HashSet;
@@ -13,6 +14,8 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
+
+use longshore_supervisor::wire::EXTRACT_SOCKET;
 
 /// A static program for this machine's architecture, built by `build.rs`.
 static BINARY: &[u8] = include_bytes!(env!("LONGSHORE_SUPERVISOR"));
@@ -84,10 +87,19 @@ impl Files {
 
     /// Listens in a container's directory, in place of an earlier listener. Blocks.
     pub(super) fn listen(&self, container: &str) -> io::Result<UnixListener> {
+        self.bind(container, "sock")
+    }
+
+    /// Likewise, for the files that are extracted. Blocks.
+    pub(super) fn listen_for_files(&self, container: &str) -> io::Result<UnixListener> {
+        self.bind(container, EXTRACT_SOCKET)
+    }
+
+    fn bind(&self, container: &str, socket: &str) -> io::Result<UnixListener> {
         // A socket's path has at most 107 bytes, and a directory's any number: so the directory is opened, and named by
         // its descriptor.
         let dir = File::open(self.dir(container))?;
-        let path = PathBuf::from(format!("/proc/self/fd/{}/sock", dir.as_raw_fd()));
+        let path = PathBuf::from(format!("/proc/self/fd/{}/{socket}", dir.as_raw_fd()));
         remove_if_there(&path)?;
         let listener = UnixListener::bind(&path)?;
         fs::set_permissions(&path, Permissions::from_mode(SOCKET))?;

@@ -2,8 +2,9 @@
 //!
 //! 1. [`files`] has its binary, and a directory for each container;
 //! 2. [`create`] makes a container and waits for its supervisor;
-//! 3. [`command`] runs commands in it, [`inject`] streams files to it, [`clean`] prepares it for the next command,
-//!    [`reset`] for a sibling, [`limits`] changes its limits, and [`adopt`] takes it over after a restart of the worker;
+//! 3. [`command`] runs commands in it, [`inject`] streams files to it and [`extract`] from it, [`clean`] prepares it for
+//!    the next command, [`reset`] for a sibling, [`limits`] changes its limits, and [`adopt`] takes it over after a restart
+//!    of the worker;
 //! 4. [`supervisors`] knows all of these containers;
 //! 5. [`link`] talks to one supervisor.
 
@@ -12,6 +13,7 @@ mod clean;
 mod command;
 mod create;
 mod errors;
+mod extract;
 mod files;
 mod inject;
 mod limits;
@@ -19,4 +21,5 @@ mod link;
 mod reset;
 mod supervisors;
 
+pub(crate) use self::create::MOUNTED_AT;
 pub(crate) use self::supervisors::{Supervisors, volumes_of};

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use bollard::models::ImageConfig;
+use bollard::models::{HostConfig, ImageConfig};
 use longshore_protocol::job::Resources;
 use longshore_protocol::process::{blocking, watch};
 use longshore_supervisor::wire::Contents;
@@ -15,7 +15,7 @@ use super::errors::broken;
 use super::files::Files;
 use super::link::{Link, Request};
 use crate::engine::docker::api::{Api, ProxyEnvironment};
-use crate::engine::docker::containers::{Baseline, Ipv6, Overlay};
+use crate::engine::docker::containers::{Baseline, Ipv6, Overlay, has_cache_at};
 use crate::engine::{ContainerName, EngineError, ExecMode, WorkerSetup};
 
 /// A supervisor that is told to end does so at once; on a host that swaps, soon. Otherwise the Engine kills it.
@@ -59,6 +59,8 @@ pub(super) struct Supervised {
     pub(super) contents: Option<Contents>,
     /// The files that a reset returns to.
     pub(super) baseline: Option<Arc<Baseline>>,
+    /// Locked while files are extracted: there is one socket for them.
+    pub(super) extracting: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// What an image sets for commands.
@@ -84,6 +86,12 @@ impl ImageDefaults {
             user: set(&config.user),
             volumes: volumes_of(Some(config)),
         }
+    }
+
+    /// A cache takes the place of a VOLUME, and must not be emptied as that would be.
+    pub(super) fn without_caches(mut self, host: Option<&HostConfig>) -> Self {
+        self.volumes.retain(|volume| !has_cache_at(host, volume));
+        self
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use longshore_protocol::output::Offsets;
+use longshore_supervisor::extraction::Extract;
 use longshore_supervisor::wire::{Clean, Cleaned, Inject, StartCommand};
 use tokio::sync::{mpsc, oneshot};
 
@@ -30,6 +31,8 @@ pub(in super::super) enum Request {
     Inject(Inject, Answer<()>),
     InjectData(Bytes),
     InjectEnd,
+    /// Answered when the supervisor will be asked. Its tar comes through another connection.
+    Extract(Extract, Answer<()>),
     /// Answered when the connection has ended.
     End(Answer<()>),
 }

@@ -63,6 +63,7 @@ impl Task {
         let wire::CannotStart { exit, reason, fault, .. } = cannot;
         let _ = answer.send(Err(match fault {
             Fault::Container => errors::refused("start", 500, reason),
+            Fault::Busy => EngineError::Busy { path: reason },
             Fault::Input | Fault::Request => EngineError::CannotStart { reason, exit },
         }));
     }
@@ -92,6 +93,6 @@ fn inject_error(failed: InjectFailed) -> EngineError {
     match fault {
         Fault::Input => EngineError::Input { reason },
         Fault::Request => EngineError::Refused { operation: "inject", status: 400, reason },
-        Fault::Container => errors::refused("inject", 500, reason),
+        Fault::Container | Fault::Busy => errors::refused("inject", 500, reason),
     }
 }

@@ -4,6 +4,7 @@
 use std::sync::{Arc, OnceLock};
 
 use longshore_protocol::output::Offsets;
+use longshore_supervisor::extraction::Extract;
 use longshore_supervisor::wire::{self, ToSupervisor};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::mpsc;
@@ -17,6 +18,9 @@ use super::connection::{Connection, Exchanged};
 use super::handle::{Answer, Link, Opening, Request};
 use crate::clock::BootTime;
 use crate::engine::EngineError;
+
+/// Of a container that was adopted over an upgrade. The step's next attempt gets a new one.
+const TOO_OLD: &str = "its supervisor is of a version without outputs, values, secrets and caches";
 
 /// Begins to talk to a supervisor. `opening` gets its first answer.
 pub(in super::super) fn open(
@@ -39,6 +43,8 @@ pub(super) struct Task {
     /// Since when the supervisor is not connected.
     away_since: Instant,
     pub(super) opening: Option<Opening>,
+    /// As in the supervisor's hello.
+    pub(super) provides: bool,
     pub(super) command: Option<Command>,
     /// P18: the end of the command's lease, as it was extended last.
     extended: Option<BootTime>,
@@ -78,6 +84,7 @@ impl Task {
             connection: None,
             away_since: Instant::now(),
             opening: Some(opening),
+            provides: false,
             command: None,
             extended: None,
             stops: Vec::new(),
@@ -180,6 +187,9 @@ impl Task {
 
     fn handle(&mut self, request: Request) {
         match request {
+            Request::Start(run, answer) if run.needs_provision() && !self.provides => {
+                let _ = answer.send(Err(self.broken(TOO_OLD)));
+            }
             Request::Start(run, answer) => {
                 let (mut command, running) = Command::new(&run.id, Offsets::default());
                 command.starting = Some(Starting { run: run.clone(), running, answer });
@@ -202,6 +212,7 @@ impl Task {
             Request::Inject(inject, answer) => self.inject(inject, answer),
             Request::InjectData(bytes) => self.inject_data(&bytes),
             Request::InjectEnd => self.send(&ToSupervisor::InjectEnd),
+            Request::Extract(extract, answer) => drop(answer.send(self.extract(extract))),
             Request::End(answer) => {
                 if self.connection.is_some() {
                     self.send(&ToSupervisor::End);
@@ -229,6 +240,20 @@ impl Task {
         } else {
             let _ = answer.send(Err(self.broken("its supervisor is not connected")));
         }
+    }
+
+    fn extract(&mut self, extract: Extract) -> Result<(), EngineError> {
+        if !self.is_greeted() {
+            return Err(self.broken("its supervisor is not connected"));
+        }
+        if !self.provides {
+            return Err(self.broken(TOO_OLD));
+        }
+        if self.command.as_ref().is_some_and(Command::runs) {
+            return Err(self.broken("a command runs in it"));
+        }
+        self.send(&ToSupervisor::Extract(extract));
+        Ok(())
     }
 
     /// After a failure the rest of the tar is not sent: the supervisor waits only for its end.

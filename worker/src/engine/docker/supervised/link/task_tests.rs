@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::super::{Identity, Link, Opening, Request};
 use super::open;
-use crate::engine::{Adopted, EngineError, ErrorClass, ExitStatus, Running};
+use crate::engine::{Adopted, EngineError, ErrorClass, ExitStatus, Extract, Running};
 
 /// Nobody listens there: an Engine that does not answer.
 const NO_ENGINE: &str = "http://127.0.0.1:1";
@@ -52,7 +52,15 @@ impl Rig {
 
     async fn connect(&self, state: State) -> FakeSupervisor {
         let mut supervisor = self.connect_silently().await;
-        supervisor.send(FromSupervisor::Hello(SupervisorHello { version: VERSION, pid: 1, state, clean: true })).await;
+        supervisor
+            .send(FromSupervisor::Hello(SupervisorHello {
+                version: VERSION,
+                pid: 1,
+                state,
+                clean: true,
+                provides: false,
+            }))
+            .await;
         assert!(matches!(supervisor.receive().await, ToSupervisor::Hello(hello) if hello.orphan_ms == 600_000));
         supervisor
     }
@@ -64,16 +72,7 @@ impl Rig {
 
     /// Requests a command, and does not wait for the answer.
     async fn run(&self) -> oneshot::Receiver<Result<Running, EngineError>> {
-        let run = StartCommand {
-            id: "a".to_owned(),
-            argv: vec!["x".to_owned()],
-            env: Vec::new(),
-            workdir: None,
-            user: None,
-            limit_ms: 1000,
-            lease: None,
-            volumes: Vec::new(),
-        };
+        let run = StartCommand { id: "a".to_owned(), argv: vec!["x".to_owned()], limit_ms: 1000, ..Default::default() };
         let (answer, running) = oneshot::channel();
         self.link.send(Request::Start(run, answer)).await.unwrap();
         running
@@ -266,7 +265,7 @@ async fn a_supervisor_of_another_version_is_an_error() {
     let (answer, opened) = oneshot::channel();
     let rig = Rig::new(Opening::New(answer));
     let mut supervisor = rig.connect_silently().await;
-    let hello = SupervisorHello { version: VERSION + 1, pid: 1, state: State::Idle, clean: true };
+    let hello = SupervisorHello { version: VERSION + 1, pid: 1, state: State::Idle, clean: true, provides: true };
     supervisor.send(FromSupervisor::Hello(hello)).await;
     assert!(opened.await.unwrap().unwrap_err().to_string().contains("version"));
     supervisor.until_left().await;
@@ -315,4 +314,15 @@ async fn the_connection_closes_with_the_last_link() {
     supervisor.until_left().await;
     // Whoever waits for the command gets an answer.
     assert_eq!(running.exit.await.unwrap().unwrap_err().class(), ErrorClass::Retry);
+}
+
+#[tokio::test]
+async fn an_older_supervisor_is_not_asked_for_what_it_would_ignore() {
+    let (rig, _supervisor) = Rig::opened().await;
+    let run = StartCommand { values: true, ..Default::default() };
+    let started = rig.link.call(|answer| Request::Start(run, answer)).await.map(drop);
+    let extract = Extract { workdir: None, patterns: Vec::new(), bytes_max: 0 };
+    for refused in [started, rig.link.call(|answer| Request::Extract(extract, answer)).await] {
+        assert!(refused.unwrap_err().to_string().contains("of a version without"));
+    }
 }

@@ -1,0 +1,54 @@
+//! Reads what a command hands out.
+
+use std::io::Write;
+use std::path::Path;
+
+use longshore_supervisor::extraction::{PackError, Packer, Pattern};
+use longshore_supervisor::injection::Kind;
+use longshore_supervisor::wire::VALUES_PATH;
+use longshore_worker::engine::{EngineError, ExecMode, Extract, Extracted};
+
+use crate::container::Container;
+use crate::files::{Files, Node};
+use crate::state::conflict;
+
+impl Container {
+    /// The answer, and the tar.
+    pub(crate) fn extract(&self, request: &Extract) -> Result<(Extracted, Vec<u8>), EngineError> {
+        if self.running().is_some() {
+            return Err(conflict("extract", format!("a command runs in {}", self.spec.name)));
+        }
+        let (files, mut tar) = (self.files(), Vec::new());
+        let extracted = Packer::pack_all(&mut tar, &request.patterns, request.bytes_max, |packer, pattern| {
+            pack(&files, packer, pattern, &pattern.path_in(request.workdir.as_deref()))
+        });
+        Ok((extracted.map_err(|error| conflict("extract", error.to_string()))?, tar))
+    }
+
+    pub(crate) fn values_path(&self) -> String {
+        Files::resolve("", if self.direct { ExecMode::DIRECT_VALUES_PATH } else { VALUES_PATH })
+    }
+
+    pub(crate) fn values(&self) -> Vec<u8> {
+        match self.files().get(&self.values_path()) {
+            Some(Node::File(content)) => content.to_vec(),
+            _ => Vec::new(),
+        }
+    }
+}
+
+fn pack(files: &Files, packer: &mut Packer<impl Write>, pattern: &Pattern, base: &Path) -> Result<(), PackError> {
+    let base = Files::resolve("", &base.to_string_lossy());
+    for (path, node) in files.entries() {
+        let Some(below) = Path::new(path).strip_prefix(&base).ok().filter(|below| pattern.selects(below)) else {
+            continue;
+        };
+        let (kind, mode, content) = match node {
+            Node::File(content) => (Kind::File, 0o644, &content[..]),
+            Node::Dir => (Kind::Directory, 0o755, &[][..]),
+            Node::Link(to) => (Kind::Symlink(to.into()), 0o777, &[][..]),
+        };
+        packer.add(&pattern.base().join(below), &kind, mode, content.len() as u64, content)?;
+    }
+    Ok(())
+}

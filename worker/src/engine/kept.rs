@@ -1,0 +1,67 @@
+//! What an Engine keeps between runs beside snapshots: cache directories, and images that were built.
+
+use std::future::Future;
+
+use longshore_protocol::BlobHash;
+use longshore_protocol::extras::Build;
+use tokio::io::AsyncRead;
+use tokio::sync::mpsc;
+
+use super::{EngineError, Image};
+
+/// Builds images, and lists and removes them and the caches. A cache is made with the first container that has it.
+pub trait Keeps {
+    /// Builds the image [`Build::reference`] from a tar (uncompressed) of its directory, unless it is here. Calls for one
+    /// reference run one after the other. `progress` gets lines without their ends, and may be closed. Dropping the
+    /// future ends the build. [`EngineError::BuildFailed`] and [`EngineError::NoImage`] are for the step's author.
+    fn build_image(
+        &self,
+        tenant: &str,
+        build: &Build,
+        context: impl AsyncRead + Send + Unpin + 'static,
+        progress: mpsc::Sender<String>,
+    ) -> impl Future<Output = Result<Image, EngineError>> + Send;
+
+    /// All caches and built images, of every worker. An Engine does not know when they were used.
+    fn kept(&self) -> impl Future<Output = Result<Vec<Kept>, EngineError>> + Send;
+
+    /// Removes one, unless a container uses it. Returns whether it is gone, also if it was not here.
+    fn remove_kept(&self, kept: &Kept) -> impl Future<Output = Result<bool, EngineError>> + Send;
+}
+
+/// A cache or a built image.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub enum Kept {
+    /// A cache, by the name of its volume.
+    Cache(String),
+    /// An image, by its [`Build::reference`].
+    Image(String),
+}
+
+impl Kept {
+    /// How the names of the caches' volumes begin.
+    pub const CACHE_PREFIX: &str = "longshore-cache-";
+
+    /// The cache of a tenant that has this key.
+    pub fn cache(tenant: &str, key: &str) -> Self {
+        Self::Cache(format!("{}{}", Self::CACHE_PREFIX, BlobHash::of(format!("{tenant}\0{key}").as_bytes())))
+    }
+
+    /// Reads the name of a volume or an image. `None`: it is something else, or somebody else's.
+    pub fn parse(name: &str) -> Option<Self> {
+        let has_hash = |prefix: &str, digits| {
+            name.strip_prefix(prefix)
+                .is_some_and(|hash| hash.len() == digits && hash.bytes().all(|b| b.is_ascii_hexdigit()))
+        };
+        if has_hash(Self::CACHE_PREFIX, 64) {
+            return Some(Self::Cache(name.to_owned()));
+        }
+        has_hash(&format!("{}:", Build::REPOSITORY), 32).then(|| Self::Image(name.to_owned()))
+    }
+
+    /// Its name on the Engine.
+    pub fn name(&self) -> &str {
+        let (Self::Cache(name) | Self::Image(name)) = self;
+        name
+    }
+}
