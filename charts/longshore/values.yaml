@@ -36,6 +36,15 @@ auth:
   existingSecret: ""
   existingSecretKey: token
 
+# The key that encrypts the secrets of `longshore secret set`: at least 32 random characters. Without one, the fleet
+# stores no secrets. With another one, all secrets must be set again.
+secrets:
+  # The chart stores it in a Secret.
+  key: ""
+  # Alternatively, an existing Secret that has it under this key.
+  existingSecret: ""
+  existingSecretKey: secrets-key
+
 # After this many seconds without a message from a worker, the coordinator considers it lost. All processes use this
 # value.
 leaseSeconds: 30
@@ -64,6 +73,9 @@ coordinator:
 pools:
   - name: default
     slots: 4
+    # Lets pipelines start privileged services, such as a Docker Engine. Whoever can submit a run is then root on these
+    # nodes.
+    allowPrivileged: false
     nodeSelector: {}
     tolerations: []
     resources:

@@ -8,6 +8,10 @@ use longshore_tests::services;
 const SETTINGS: &str = "image.repository=registry.example/longshore,broker.url=amqp://user:pass@mq:5672,auth.token=secret,\
     metrics.podMonitor.enabled=true,metrics.dashboard.enabled=true,metrics.alerts.enabled=true";
 
+const KEY: &str = "a-key-of-at-least-thirty-two-characters";
+
+const PRIVILEGED_POOL: &str = "pools[0].name=docker,pools[0].slots=1,pools[0].allowPrivileged=true";
+
 /// Runs helm from the PATH, or the one that `scripts/setup.sh test` built.
 fn helm(args: &[&str]) -> Output {
     let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
@@ -105,8 +109,42 @@ fn a_worker_sees_the_processes_of_its_node_unless_disabled() {
 }
 
 #[test]
+fn only_coordinators_get_the_key_for_secrets_and_as_a_file() {
+    let render = |settings: &str| text(&helm(&["template", "--set", &format!("{SETTINGS},{settings}")]));
+    assert!(!render("secrets.key=").contains("secrets-key"));
+    assert!(!helm(&["template", "--set", &format!("{SETTINGS},secrets.key=short")]).status.success());
+    for (settings, secret, key, copies) in [
+        (format!("secrets.key={KEY}"), "fleet-longshore", "secrets-key", 1),
+        (format!("secrets.key={KEY},secrets.existingSecret=vault,secrets.existingSecretKey=ci"), "vault", "ci", 0),
+    ] {
+        let documents = render(&settings);
+        assert_eq!(documents.matches(KEY).count(), copies, "in the Secret and nowhere else");
+        let of_kind = |kind| documents.split("\n---").find(|document| document.contains(kind)).expect("rendered");
+        assert!(!of_kind("kind: DaemonSet").contains("secrets-key"));
+
+        let coordinator: serde_json::Value = serde_saphyr::from_str(of_kind("kind: StatefulSet")).expect("YAML");
+        let pod = &coordinator["spec"]["template"]["spec"];
+        let (volume, container) = (&pod["volumes"][0], &pod["containers"][0]);
+        let item = &volume["secret"]["items"][0];
+        assert_eq!((&volume["secret"]["secretName"], &item["key"]), (&secret.into(), &key.into()));
+        let mount = container["volumeMounts"].as_array().into_iter().flatten().find(|it| it["name"] == volume["name"]);
+        let (dir, file) = (mount.expect("mounted")["mountPath"].as_str(), item["path"].as_str());
+        assert_eq!(container["args"][2], format!("--secrets-key={}/{}", dir.expect("a path"), file.expect("a path")));
+    }
+}
+
+#[test]
+fn only_pools_that_say_so_allow_privileged_services() {
+    let settings = format!("{SETTINGS},{PRIVILEGED_POOL},pools[1].name=default,pools[1].slots=1");
+    let documents = text(&helm(&["template", "--set", &settings]));
+    let workers = documents.split("\n---").filter(|document| document.contains("kind: DaemonSet"));
+    assert_eq!(workers.map(|worker| worker.contains("--allow-privileged")).collect::<Vec<_>>(), [true, false]);
+    assert!(!text(&helm(&["template", "--set", SETTINGS])).contains("--allow-privileged"));
+}
+
+#[test]
 fn the_binary_knows_every_flag_and_variable_in_the_chart() {
-    let settings = format!("{SETTINGS},database.url=postgres://pg/longshore");
+    let settings = format!("{SETTINGS},database.url=postgres://pg/longshore,secrets.key={KEY},{PRIVILEGED_POOL}");
     let rendered = String::from_utf8(helm(&["template", "--set", &settings]).stdout).expect("YAML is UTF-8");
     for command in ["coordinator", "worker"] {
         let help =

@@ -44,6 +44,12 @@ key: {{ if .Values.auth.existingSecret }}{{ .Values.auth.existingSecretKey }}{{ 
 {{- else if gt (int .Values.coordinator.replicas) 1 }}{{ fail "for more than one coordinator (coordinator.replicas), set database.url, or set database.existingSecret to the name of a Secret that has it: only one coordinator can use SQLite" }}{{ end }}
 {{- end }}
 
+{{- /* Empty without a key for secrets. */ -}}
+{{- define "longshore.keySecret" -}}
+{{- if .Values.secrets.existingSecret }}{{ .Values.secrets.existingSecret }}
+{{- else if .Values.secrets.key }}{{ include "longshore.fullname" . }}{{ end }}
+{{- end }}
+
 {{- /* Settings of both processes. They are variables, since arguments would show the secrets to other users. */ -}}
 {{- define "longshore.env" -}}
 - name: LONGSHORE_AMQP

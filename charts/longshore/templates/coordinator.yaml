@@ -1,4 +1,5 @@
 {{- $database := include "longshore.databaseSecret" . }}
+{{- $key := include "longshore.keySecret" . }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -78,7 +79,12 @@ spec:
           image: {{ include "longshore.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command: [longshore, coordinator]
-          args: ["--listen", "0.0.0.0:{{ .Values.coordinator.port }}", "--state", /var/lib/longshore]
+          args:
+            - --listen=0.0.0.0:{{ .Values.coordinator.port }}
+            - --state=/var/lib/longshore
+            {{- if $key }}
+            - --secrets-key=/etc/longshore/secrets-key
+            {{- end }}
           env: {{- include "longshore.env" . | nindent 12 }}
             {{- with .Values.coordinator.keep }}
             - name: LONGSHORE_KEEP
@@ -119,7 +125,21 @@ spec:
               mountPath: /var/lib/longshore
             - name: tmp
               mountPath: /tmp
+            {{- if $key }}
+            - name: secrets-key
+              mountPath: /etc/longshore
+              readOnly: true
+            {{- end }}
       volumes:
+        {{- if $key }}
+        - name: secrets-key
+          secret:
+            secretName: {{ $key }}
+            defaultMode: 0440
+            items:
+              - key: {{ if .Values.secrets.existingSecret }}{{ .Values.secrets.existingSecretKey }}{{ else }}secrets-key{{ end }}
+                path: secrets-key
+        {{- end }}
         - name: tmp
           emptyDir: {}
         {{- if $database }}

@@ -1,5 +1,6 @@
 {{- $database := and .Values.database.url (not .Values.database.existingSecret) }}
-{{- if or (not .Values.broker.existingSecret) (not .Values.auth.existingSecret) $database }}
+{{- $key := and .Values.secrets.key (not .Values.secrets.existingSecret) }}
+{{- if or (not .Values.broker.existingSecret) (not .Values.auth.existingSecret) $database $key }}
 apiVersion: v1
 kind: Secret
 metadata:
@@ -12,6 +13,9 @@ stringData:
   {{- end }}
   {{- if $database }}
   database: {{ .Values.database.url | quote }}
+  {{- end }}
+  {{- if $key }}
+  secrets-key: {{ .Values.secrets.key | quote }}
   {{- end }}
   {{- if not .Values.auth.existingSecret }}
   token: {{ .Values.auth.token | quote }}

@@ -45,6 +45,9 @@ spec:
             - --state={{ $.Values.worker.stateHostPath }}/{{ $.Release.Name }}-{{ $pool.name }}
             - --pool={{ $pool.name }}
             - --slots={{ $pool.slots }}
+            {{- if $pool.allowPrivileged }}
+            - --allow-privileged
+            {{- end }}
             - --drain={{ max 0 (sub (int $.Values.worker.terminationGracePeriodSeconds) 25) }}
             - --metrics=0.0.0.0:{{ $.Values.worker.metricsPort }}
           env: {{- include "longshore.env" $ | nindent 12 }}
