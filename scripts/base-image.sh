@@ -4,12 +4,18 @@
 #   base-image.sh busybox [TAG]     Debian's static busybox; default busybox:latest
 #   base-image.sh debian-cc [TAG]   Debian bookworm with gcc and make;
 #                                   default longshore-demo/debian-cc:bookworm
+#   base-image.sh python [TAG]      this machine's Python with pip; default python:3.11-slim
+#   base-image.sh postgres [TAG]    this machine's Postgres; default postgres:15
+#   base-image.sh crane [TAG]       this machine's crane; default alpine/crane:latest
+#   base-image.sh docker [TAG]      this machine's Docker Engine and client; default docker:dind
 #   base-image.sh test              the images of the tests: longshore-test/*
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"
 # shellcheck source=scripts/lib/apt.sh
 . "$(dirname "$0")/lib/apt.sh"
+# shellcheck source=scripts/lib/host-images.sh
+. "$(dirname "$0")/lib/host-images.sh"
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -57,6 +63,18 @@ test_images() {
     import "$work/busybox.tar" longshore-test/configured:latest \
         'ENV PATH=/usr/bin:/bin' 'ENV FROM_IMAGE=yes' 'USER tester' 'WORKDIR /home/tester' \
         'ENTRYPOINT ["/bin/echo", "entrypoint"]' 'CMD ["cmd"]'
+}
+
+# ---- programs of this machine ---------------------------------------------------
+
+# host_image NAME TAG [CHANGE...]
+host_image() {
+    local name=$1 tag=$2
+    shift 2
+    busybox_rootfs "$work/root"
+    "${name}_rootfs" "$work/root"
+    copy_libraries "$work/root"
+    tar -C "$work/root" --numeric-owner -cf - . | import - "$tag" 'ENV PATH=/usr/local/bin:/usr/bin' "$@"
 }
 
 # ---- Debian with a C compiler --------------------------------------------------
@@ -110,6 +128,15 @@ case ${1:-} in
         import "$work/busybox.tar" "${2:-busybox:latest}" 'ENV PATH=/usr/bin:/bin' 'CMD ["sh"]'
         ;;
     debian-cc) debian_cc "${2:-longshore-demo/debian-cc:bookworm}" ;;
+    python) host_image python "${2:-python:3.11-slim}" 'CMD ["python"]' ;;
+    postgres)
+        host_image postgres "${2:-postgres:15}" 'USER postgres' 'ENTRYPOINT ["entrypoint"]' 'CMD ["postgres"]'
+        ;;
+    crane) host_image crane "${2:-alpine/crane:latest}" 'ENTRYPOINT ["crane"]' ;;
+    # A volume, because overlay2 does not work on an overlay.
+    docker)
+        host_image docker "${2:-docker:dind}" 'VOLUME /var/lib/docker' 'ENTRYPOINT ["entrypoint"]' 'CMD ["dockerd"]'
+        ;;
     test) test_images ;;
     *) usage ;;
 esac

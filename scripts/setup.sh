@@ -4,7 +4,8 @@
 #   setup.sh demo    an engine, a broker, and what builds a base image
 #   setup.sh test    that, an image registry, prometheus, postgres, pgbouncer, and helm
 #   setup.sh chaos   what demo needs, and postgres
-#   setup.sh fleet   what demo needs, an image registry, and moto as an S3 server
+#   setup.sh fleet   what demo needs, an image registry, moto as an S3 server, and what examples/ci.yaml needs: postgres,
+#                    crane and some Python packages
 #   setup.sh bench   what demo needs, an image registry, Python with venv, and perf
 #   setup.sh lint    rustfmt, clippy, shellcheck, cargo-deny
 set -euo pipefail
@@ -13,6 +14,8 @@ set -euo pipefail
 
 cargo_deny_version=0.20.2
 moto_version=5.2.5
+crane_version=v0.15.2 # Debian 12's Go can build it
+pg8000_version=1.31.8 # as in examples/ci.yaml
 helm_version=v3.19.0
 # The newest version that Go before 1.21 can build. Debian 12 has such a Go, which cannot download a toolchain.
 helm_version_old_go=v3.11.3
@@ -38,7 +41,7 @@ have xz             | xz-utils
 have bzip2          | bzip2
 have curl           | curl
 END
-    if [ "$1" = test ] || [ "$1" = chaos ]; then echo 'have_postgres       | postgresql'; fi
+    if [[ $1 =~ ^(test|chaos|fleet)$ ]]; then echo 'have_postgres       | postgresql'; fi
     if [[ $1 =~ ^(test|fleet|bench)$ ]]; then echo 'have docker-registry| docker-registry'; fi
     if [ "$1" = fleet ] || [ "$1" = bench ]; then echo 'python_venv         | python3-venv'; fi
     if [ "$1" = test ]; then cat <<'END'
@@ -169,6 +172,14 @@ install_helm() {
     GOBIN=$cache/bin GOFLAGS=-trimpath go install "helm.sh/helm/v3/cmd/helm@$(helm_for_go)"
 }
 
+install_crane() {
+    if have crane; then return; fi
+    have go || install_packages golang-go
+    say "building crane $crane_version into $cache/bin (a minute)"
+    GOBIN=$cache/bin GOFLAGS=-trimpath CGO_ENABLED=0 \
+        go install "github.com/google/go-containerregistry/cmd/crane@$crane_version"
+}
+
 # Not moto[server], which brings the dependencies of every other AWS service.
 install_moto() {
     local venv=$cache/moto-$moto_version
@@ -180,6 +191,17 @@ install_moto() {
     ln -sf "$venv/bin/moto_server" "$cache/bin/moto_server"
 }
 
+# The fleet's tests have no network. They serve these files to examples/ci.yaml as a package index.
+download_ci_packages() {
+    local dir=$cache/ci-packages
+    local -a pip=("$cache/moto-$moto_version/bin/pip" download --quiet --disable-pip-version-check --dest "$dir.new")
+    if [ -f "$dir/pg8000-$pg8000_version.tar.gz" ]; then return; fi
+    say "downloading pg8000 $pg8000_version from PyPI into $dir, with what builds and tests it"
+    "${pip[@]}" --no-binary pg8000 "pg8000==$pg8000_version" hatchling versioningit 'pytest<9' pytest-mock pytz
+    rm -rf "$dir"
+    mv "$dir.new" "$dir"
+}
+
 # ---- command line -------------------------------------------------------------------
 
 have cargo || die "needs cargo: install Rust first"
@@ -189,7 +211,7 @@ case ${1:-} in
         # shellcheck disable=SC2046  # a list of package names
         install_packages $(needs "$1" | missing_packages)
         if [ "$1" = test ]; then install_helm; fi
-        if [ "$1" = fleet ]; then install_moto; fi
+        if [ "$1" = fleet ]; then install_moto; install_crane; download_ci_packages; fi
         ;;
     lint)
         # shellcheck disable=SC2046

@@ -45,7 +45,7 @@ inside() {
     # The fleets' state and spools must be on a disk, and /tmp may be in memory.
     mkdir -p "$fleet/tmp"
     in_group env RUST_BACKTRACE=0 "TMPDIR=$fleet/tmp" "LONGSHORE_TEST_BINARY=$target/debug/longshore" \
-        "LONGSHORE_FLEET_ROWS=$2" "$1"
+        "LONGSHORE_FLEET_PACKAGES=$cache/ci-packages" "LONGSHORE_FLEET_ROWS=$2" "$1"
 }
 
 # ---- command line -----------------------------------------------------------------------
@@ -61,5 +61,5 @@ mkdir -p "$fleet"
 only_one "$fleet/lock" "make test-fleet"
 suite=$(build)
 # The rest needs root: it creates a namespace and mounts small disks.
-as_root env "PATH=$PATH" "CARGO_TARGET_DIR=$target" \
+as_root env "PATH=$PATH" "CARGO_TARGET_DIR=$target" "XDG_CACHE_HOME=${cache%/*}" \
     unshare --net "$root/scripts/test-fleet.sh" --inside "$suite" "${1:-all}"

@@ -27,6 +27,9 @@ pub(crate) fn reset_all() {
             try_docker(&engine, &["image", "rm", "--force", image]);
         }
         docker(&engine, &["image", "prune", "--force"]);
+        for volume in docker(&engine, &["volume", "ls", "--quiet"]).lines() {
+            try_docker(&engine, &["volume", "rm", volume]);
+        }
         if !images.contains(BUSYBOX) {
             import_base_images(&engine);
         }

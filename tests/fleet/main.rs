@@ -2,22 +2,24 @@
 //!
 //! Each of the [`rows`] starts a fleet of its own, the [`scenario`], on the services of `scripts/test-fleet.sh`. It sees
 //! what a user sees: the API, the command line, the [`engines`] and the [`files`] on disk. It returns its evidence as one
-//! line, or panics.
+//! line, or panics. Some rows also [`search`] all that is stored, or serve a package [`index`].
 //!
 //! `LONGSHORE_FLEET_ROWS` selects the rows: `all`, `short`, `list`, or names with commas between. Without it, as within
 //! `make test`, none runs.
 
 mod engines;
 mod files;
+mod index;
 mod rows;
 mod scenario;
+mod search;
 
 use std::process::ExitCode;
 use std::time::Instant;
 
 use longshore_tests::rows::panic_message;
 
-use crate::rows::{ROWS, Row};
+use crate::rows::{NOT_CHECKED, ROWS, Row};
 
 fn main() -> ExitCode {
     let Ok(selected) = std::env::var("LONGSHORE_FLEET_ROWS") else {
@@ -40,19 +42,27 @@ fn main() -> ExitCode {
 fn run(rows: &[&Row]) -> ExitCode {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let began = Instant::now();
-    let mut failed = Vec::new();
+    let (mut failed, mut unchecked) = (Vec::new(), 0);
     for row in rows {
         println!("{:<20} {}", row.name, row.what);
         let began = Instant::now();
         engines::reset_all();
         // In a task of its own: a panic is the result of this row only.
         let result = runtime.block_on(runtime.spawn((row.run)()));
-        let verdict = if result.is_ok() { "ok" } else { "FAILED" };
+        let verdict = match &result {
+            Ok(evidence) if evidence.starts_with(NOT_CHECKED) => {
+                unchecked += 1;
+                "-"
+            }
+            Ok(_) => "ok",
+            Err(_) => "FAILED",
+        };
         failed.extend(result.is_err().then_some(row.name));
         let text = result.unwrap_or_else(panic_message);
         println!("  {verdict:<6} {:>4} s      {}", began.elapsed().as_secs(), text.lines().next().unwrap_or_default());
     }
-    println!("\n{} passed, {} failed, in {} s", rows.len() - failed.len(), failed.len(), began.elapsed().as_secs());
+    let (passed, seconds) = (rows.len() - failed.len() - unchecked, began.elapsed().as_secs());
+    println!("\n{passed} passed, {} failed, {unchecked} not checked, in {seconds} s", failed.len());
     if failed.is_empty() {
         return ExitCode::SUCCESS;
     }

@@ -1,6 +1,7 @@
 //! A fleet as its users see it: by the coordinator's API, the command line, and the workers' metrics.
 
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 use std::time::Duration;
 
 use longshore_coordinator::core::view::WorkerView;
@@ -8,9 +9,10 @@ use longshore_protocol::RunId;
 use reqwest::{RequestBuilder, StatusCode};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use tokio::io::AsyncWriteExt as _;
 
 use crate::fleet::Fleet;
-use crate::process::Process;
+use crate::process::{self, Process};
 use crate::run::Run;
 use crate::wait::poll;
 
@@ -27,7 +29,8 @@ impl Fleet {
     pub async fn submit_as(&self, run: RunId, pipeline: &str) -> Run<'_> {
         let plan = longshore_coordinator::pipeline::parse("test.yaml", pipeline)
             .unwrap_or_else(|diagnostics| panic!("{diagnostics}\n{diagnostics:?}"));
-        self.post("/v1/runs", &json!({ "run": run, "pipeline": plan })).await;
+        let path = if plan.is_extended() { "/v2/runs" } else { "/v1/runs" };
+        self.post(path, &json!({ "run": run, "pipeline": plan })).await;
         self.remember(run);
         Run::new(self, run)
     }
@@ -84,6 +87,24 @@ impl Fleet {
         let output = lines.join("\n");
         assert_eq!(code, 0, "longshore {args:?}: {output}");
         output
+    }
+
+    /// Runs `longshore secret set NAME` with the value on its standard input.
+    pub async fn set_secret(&self, name: &str, value: &str) {
+        let mut command = process::command(None);
+        command.args(["secret", "set", name]).env("LONGSHORE_COORDINATOR", self.url(""));
+        command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
+        let mut child = command.spawn().expect("longshore starts");
+        child.stdin.take().expect("piped above").write_all(value.as_bytes()).await.expect("it reads the value");
+        let output = child.wait_with_output().await.expect("a child");
+        assert!(output.status.success(), "longshore secret set {name}: {}", String::from_utf8_lossy(&output.stderr));
+    }
+
+    /// Runs `longshore get RUN STEP` into a new directory, and returns that.
+    pub async fn download(&self, run: RunId, step: &str) -> PathBuf {
+        let dir = self.dir().join(format!("outputs-{}", uuid::Uuid::new_v4().simple()));
+        self.cli(&["get", &run.to_string(), step, "-o", &dir.display().to_string()]).await;
+        dir
     }
 
     /// A run that was submitted before.

@@ -19,6 +19,7 @@ pub struct FleetBuilder {
     lease_secs: Option<u32>,
     coordinators: Option<Endpoints>,
     coordinator_args: Vec<String>,
+    keeps_secrets: bool,
     env: Vec<(String, String)>,
 }
 
@@ -70,6 +71,13 @@ impl FleetBuilder {
         self
     }
 
+    /// Gives the coordinator a key for secrets.
+    #[must_use]
+    pub fn with_secrets(mut self) -> Self {
+        self.keeps_secrets = true;
+        self
+    }
+
     /// Sets a variable for coordinator and workers.
     #[must_use]
     pub fn env(mut self, name: &str, value: &str) -> Self {
@@ -99,8 +107,13 @@ impl FleetBuilder {
     }
 
     /// The fleet, without a running process.
-    pub fn prepare(self) -> Fleet {
+    pub fn prepare(mut self) -> Fleet {
         let dir = tempfile::tempdir().expect("a directory");
+        if self.keeps_secrets {
+            let key = dir.path().join("secrets.key");
+            std::fs::write(&key, uuid::Uuid::new_v4().to_string()).expect("writable");
+            self.coordinator_args.extend(["--secrets-key".to_owned(), key.display().to_string()]);
+        }
         let workers = self.workers.into_iter().map(|(name, spec)| {
             let state = dir.path().join(&name);
             (name, Worker { spec, state, metrics: free_address(), coordinator: None, process: None })

@@ -18,6 +18,9 @@ type EntryCounts = BTreeMap<(String, String), u32>;
 /// Counts each step that a `retry_asked` entry names, as if it had an entry of its own.
 const STEP_RETRIED: &str = "step_retried";
 
+/// Counts each `evaluated` entry that appends the instances of a computed matrix, as if it had a type of its own.
+const EXPANDED: &str = "expanded";
+
 impl Fleet {
     /// Checks the promises of `docs/architecture.md` on every run that was submitted, stops the workers, and checks
     /// that they leave nothing behind. A worker that does not run is considered gone for good: this removes its
@@ -93,6 +96,9 @@ impl Fleet {
         for entry in self.journal_entries(run).await {
             let text = |key: &str| entry[key].as_str().unwrap_or_default().to_owned();
             *counts.entry((text("type"), text("execution"))).or_default() += 1;
+            if entry["evaluation"]["runs"]["instances"].is_array() {
+                *counts.entry((EXPANDED.to_owned(), text("execution"))).or_default() += 1;
+            }
             for step in entry["steps"].as_array().into_iter().flatten().filter(|_| entry["type"] == "retry_asked") {
                 let execution = step.as_str().unwrap_or_default().to_owned();
                 *counts.entry((STEP_RETRIED.to_owned(), execution)).or_default() += 1;
@@ -112,8 +118,10 @@ fn settled_once(journal: &EntryCounts, view: &RunView) {
         let retries = count(STEP_RETRIED, &execution).unwrap_or(0);
         assert_eq!(count("settled", &execution), Some(1 + retries), "{}: {journal:?}", step.step);
         assert_eq!(step.phase, StepPhase::Settled, "{}", step.step);
-        // Promise 2: a step that passed has an attempt whose worker reported that it passed.
-        if step.outcome == Some(Outcome::Passed) {
+        if count(EXPANDED, &execution).is_some() {
+            assert!(step.attempts.is_empty(), "{} only stands for its instances, but ran", step.step);
+        } else if step.outcome == Some(Outcome::Passed) {
+            // Promise 2: a step that passed has an attempt whose worker reported that it passed.
             let reported = step.attempts.last().and_then(|attempt| attempt.outcome.clone());
             assert_eq!(reported, Some(Outcome::Passed), "{}", step.step);
         }

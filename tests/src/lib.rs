@@ -22,6 +22,7 @@
 //!   pooler in front of such a database;
 //! * [`proxy`] breaks HTTP requests, [`disk`] fills disks, [`gate`] holds a step until a test is ready;
 //! * [`fan_out`] is a pipeline whose children check the files of their parent;
+//! * [`examples`] has the files in `examples/` and their images;
 //! * [`rows`] is what the suites that print a table share;
 //! * [`store_contract`] is the test suite of every store;
 //! * [`wait`] waits with a limit, [`rng`] draws random choices that a seed repeats, [`ports`] finds free ports.
@@ -33,6 +34,7 @@ pub mod builder;
 pub mod check;
 pub mod disk;
 pub mod engine;
+pub mod examples;
 pub mod fan_out;
 pub mod fleet;
 pub mod gate;

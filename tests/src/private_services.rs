@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use crate::examples::make_image;
 use crate::host::run_command;
 use crate::services;
 
@@ -67,7 +68,5 @@ impl Drop for PrivateServices {
 
 /// Imports the tests' base images into an Engine.
 pub fn import_base_images(engine: &str) {
-    let script = services::root().join("scripts/base-image.sh");
-    let status = std::process::Command::new(script).arg("test").env("DOCKER_HOST", engine).status();
-    assert!(status.expect("the script starts").success(), "no base images on {engine}");
+    make_image(engine, "test");
 }

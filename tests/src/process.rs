@@ -5,13 +5,14 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, BufReader};
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
 
 use crate::binary;
-use crate::wait::within_patience;
+use crate::wait::{PATIENCE, within_patience};
 
 /// A running `longshore`. It is killed when this is dropped; its output is printed if the test panics.
 #[derive(Debug)]
@@ -30,24 +31,10 @@ impl Process {
     }
 
     /// The same with more variables, and in the network namespace at that path.
-    pub(crate) fn start_with(name: &str, args: &[String], env: &[(String, String)], namespace: Option<&Path>) -> Self {
-        let mut command = Command::new(binary::longshore());
-        if let Some(namespace) = namespace {
-            // nsenter execs its command, so the process id is longshore's own.
-            command = Command::new("nsenter");
-            command.arg(format!("--net={}", namespace.display())).arg(binary::longshore());
-        }
-        // Every flag has an environment variable; only the test's own arguments may count. LONGSHORE_SERVICES stays: if
-        // this test is killed, scripts/services.sh finds its processes by that.
-        let is_flag = |name: &OsStr| name.as_bytes().starts_with(b"LONGSHORE_") && name != "LONGSHORE_SERVICES";
-        // No test may reach the S3 account of whoever runs it.
-        for (name, _) in std::env::vars_os().filter(|(name, _)| is_flag(name) || name.as_bytes().starts_with(b"AWS_")) {
-            command.env_remove(name);
-        }
-        let mut child = command
+    pub fn start_with(name: &str, args: &[String], env: &[(String, String)], namespace: Option<&Path>) -> Self {
+        let mut child = command(namespace)
             .args(args)
             .envs(env.iter().cloned())
-            .env("LONGSHORE_LOG", "info")
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -107,14 +94,19 @@ impl Process {
     }
 
     /// Waits until it exits by itself. Returns its exit code and its output.
-    pub async fn exits(mut self) -> (i32, Vec<String>) {
+    pub async fn exits(self) -> (i32, Vec<String>) {
+        self.exits_within(PATIENCE).await
+    }
+
+    /// The same for a process that takes longer than [`PATIENCE`].
+    pub async fn exits_within(mut self, patience: Duration) -> (i32, Vec<String>) {
         let end = async {
             let status = self.child.wait().await.expect("a child");
             // Until both streams are read to their end.
             while self.lines.changed().await.is_ok() {}
             status
         };
-        let Some(status) = within_patience(end).await else {
+        let Ok(status) = tokio::time::timeout(patience, end).await else {
             panic!("{} does not exit:\n{}", self.name, self.output().join("\n"));
         };
         let code = status.code().unwrap_or_else(|| panic!("{}: {status}", self.name));
@@ -136,6 +128,25 @@ impl Drop for Process {
             eprintln!("---- output of {}:\n{}", self.name, self.output().join("\n"));
         }
     }
+}
+
+/// `longshore` without the settings of whoever runs the tests, in the network namespace at that path.
+pub(crate) fn command(namespace: Option<&Path>) -> Command {
+    let mut command = Command::new(binary::longshore());
+    if let Some(namespace) = namespace {
+        // nsenter execs its command, so the process id is longshore's own.
+        command = Command::new("nsenter");
+        command.arg(format!("--net={}", namespace.display())).arg(binary::longshore());
+    }
+    // Every flag has an environment variable; only the test's own arguments may count. LONGSHORE_SERVICES stays: if
+    // this test is killed, scripts/services.sh finds its processes by that.
+    let is_flag = |name: &OsStr| name.as_bytes().starts_with(b"LONGSHORE_") && name != "LONGSHORE_SERVICES";
+    // No test may reach the S3 account of whoever runs it.
+    for (name, _) in std::env::vars_os().filter(|(name, _)| is_flag(name) || name.as_bytes().starts_with(b"AWS_")) {
+        command.env_remove(name);
+    }
+    command.env("LONGSHORE_LOG", "info");
+    command
 }
 
 fn collect_lines(

@@ -54,7 +54,9 @@ docker_flags() {
         --exec-opt native.cgroupdriver=cgroupfs --cgroup-parent "/longshore-$id-$n" \
         --storage-driver overlay2
     if [ "${HOST_NETWORK:-}" ]; then
-        printf '%s\n' --bridge "ls-$id" --iptables=false --ip6tables=false --ip-masq=false
+        # Engines share the bridge, so each gives out its own quarter of the addresses.
+        printf '%s\n' --bridge "ls-$id" --iptables=false --ip6tables=false --ip-masq=false \
+            --fixed-cidr "10.213.$((16#${id:0:2})).$((n * 64))/26"
     fi
 }
 

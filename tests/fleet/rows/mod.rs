@@ -1,15 +1,21 @@
 //! The scenarios, one row each.
 
+mod ci;
 mod disks;
+mod docker;
 mod equal;
 mod killed;
 mod registry;
 mod removed;
 mod retention;
 mod s3;
+mod secret;
 mod travel;
 
 use futures_util::future::BoxFuture;
+
+/// Begins the evidence of a row that this machine cannot run.
+pub(crate) const NOT_CHECKED: &str = "NOT CHECKED";
 
 pub(crate) struct Row {
     pub(crate) name: &'static str,
@@ -22,6 +28,11 @@ pub(crate) struct Row {
 
 /// All rows, in the order in which they run.
 pub(crate) const ROWS: &[Row] = &[
+    // First: it reads all files of the broker, which grow with each row.
+    row("secret", "a secret is in nothing that is stored", || Box::pin(secret::nowhere())).short(),
+    row("ci-local", "examples/ci.yaml under `longshore run`", || Box::pin(ci::locally())),
+    row("ci", "examples/ci.yaml on two hosts", || Box::pin(ci::on_a_fleet())).short(),
+    row("docker", "examples/docker.yaml on two hosts", || Box::pin(docker::in_a_step())),
     row("share", "164 children of 1 s on two hosts of 2 slots", || Box::pin(travel::share())).short(),
     row("fan-out", "1 → 30 on three hosts, through the blob store", || Box::pin(travel::fan_out())).short(),
     row("fan-out-registry", "1 → 30 through a registry with a login", || Box::pin(registry::fan_out())).short(),

@@ -1,10 +1,11 @@
-//! Cache records (P25), pins, and the deletion of runs (P27).
+//! Cache records (P25), secrets (P29), pins, and the deletion of runs (P27).
 
 use longshore_coordinator::core::journal::{CacheKey, CacheRecord, Origin, SharedResult};
 use longshore_coordinator::core::view::StepPhase;
-use longshore_coordinator::store::batch::{Batch, ChunkRow};
+use longshore_coordinator::store::batch::{Batch, ChunkRow, SecretRow};
 use longshore_protocol::event::{AttemptId, AttemptResult};
 use longshore_protocol::output::Offsets;
+use longshore_protocol::secret::Sealed;
 use longshore_protocol::transfer::Location;
 use longshore_protocol::{Attempt, ExecutionId, Outcome, RunId};
 
@@ -98,4 +99,24 @@ pub async fn p27_a_deleted_run_leaves_nothing_and_others_stay_whole(database: &i
     assert_eq!(store.run_bytes(gone).await.unwrap(), 0);
     assert!(store.run_bytes(stays).await.unwrap() > 5_000);
     assert_eq!(store.cache_records(&[key(10), key(20)]).await.unwrap(), [record(20, stays)]);
+}
+
+/// P29: they are set, replaced and removed one by one.
+pub async fn p29_a_tenant_has_its_own_secrets(database: &impl TestDatabase) {
+    let store = database.open().await;
+    let epoch = store.take_epoch("t").await.unwrap().unwrap();
+    let sealed = |at: u64| Sealed(format!("set at {at}"));
+    let change = |(tenant, name, at): (&str, &str, Option<u64>)| {
+        ((tenant.to_owned(), name.to_owned()), at.map(|at| SecretRow { sealed: sealed(at), set_at_ms: at }))
+    };
+    let first = [("a", "X", Some(1)), ("a", "Y", Some(2)), ("b", "Y", Some(3))];
+    let second = [("a", "X", Some(4)), ("a", "Y", None), ("b", "X", None)];
+    for changes in [first, second] {
+        store.save(epoch, &Batch { secrets: changes.map(change).into(), ..Batch::default() }).await.unwrap();
+    }
+    for (tenant, kept, at, removed) in [("a", "X", 4, "Y"), ("b", "Y", 3, "X")] {
+        assert_eq!(store.secret_names(tenant).await.unwrap(), [(kept.to_owned(), at)].into());
+        assert_eq!(store.secret(tenant, kept).await.unwrap(), Some(sealed(at)));
+        assert_eq!(store.secret(tenant, removed).await.unwrap(), None);
+    }
 }

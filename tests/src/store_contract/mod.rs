@@ -4,7 +4,7 @@
 //! * [`writing`]: a batch is saved whole or not at all, and survives a crash (P3);
 //! * [`recovering`]: what a new leader reads;
 //! * [`reading`]: what the API reads about runs; [`logs`]: about logs;
-//! * [`keeping`]: cache records, pins, and the deletion of runs.
+//! * [`keeping`]: cache records, secrets, pins, and the deletion of runs.
 //!
 //! [`store_contract!`](crate::store_contract) makes a test of each rule.
 
@@ -72,6 +72,7 @@ macro_rules! store_contract {
             logs::p14_a_sealed_chunk_replaces_its_rows,
             logs::a_log_row_is_found_by_its_line_number,
             keeping::p25_a_key_leads_to_its_newest_record,
+            keeping::p29_a_tenant_has_its_own_secrets,
             keeping::p27_a_pin_stays_until_it_is_removed,
             keeping::p27_a_deleted_run_leaves_nothing_and_others_stay_whole,
         );

@@ -76,7 +76,17 @@ pub fn step_row(change: u64, run: RunId, index: usize, phase: StepPhase) -> Step
     let step = format!("s{index}").as_str().into();
     let execution = ExecutionId::of_step(run, &step);
     let (attempts, rebuilds) = (vec![], vec![]);
-    let view = StepView { step, execution, phase, outcome: None, cancelling: false, cached: false, attempts, rebuilds };
+    let view = StepView {
+        step,
+        execution,
+        phase,
+        outcome: None,
+        cancelling: false,
+        cached: false,
+        attempts,
+        rebuilds,
+        outputs: None,
+    };
     StepRow { change, run, index, view }
 }
 
