@@ -109,6 +109,12 @@ impl Collector {
             }
         }
         blobs.retain(|blob, _| all_read && !in_use.contains(blob));
+        if !dry_run && !deleted.is_empty() {
+            // Until its deletion, another run may have reused the outputs of a run.
+            let (staying, all_read) = self.inventory(&mut known).await.unwrap_or_default();
+            let needed: BTreeSet<_> = staying.iter().flat_map(|run| &run.blobs).collect();
+            blobs.retain(|blob, _| all_read && !needed.contains(blob));
+        }
         let before = self.retention.uploaded_before(now);
         let (garbage, blobs) = Garbage::of(&runs, &deleted, blobs, before);
         if !dry_run {

@@ -30,8 +30,8 @@ pub(super) struct Timeline<'a> {
     pub(super) backoff_until: Option<Millis>,
     pub(super) retries: Retries,
     pub(super) cancelled: bool,
-    /// Its run was cancelled as a whole.
-    run_ends: bool,
+    /// The user has cancelled its run.
+    run_cancelled: bool,
     /// The equal step that its current attempt follows.
     pub(super) follows: Option<&'a Origin>,
     no_cache: bool,
@@ -95,7 +95,7 @@ impl<'a> Timeline<'a> {
             backoff_until: None,
             retries: Retries::default(),
             cancelled: false,
-            run_ends: false,
+            run_cancelled: false,
             follows: None,
             no_cache: pipeline.no_cache,
         };
@@ -250,7 +250,8 @@ impl<'a> Timeline<'a> {
         let spared = match by {
             CancelledBy::Sibling(_) if !self.step.when.is_passed() || asks_outcomes => Some("when"),
             CancelledBy::Sibling(_) => self.step.keep_going.then_some("keep_going"),
-            _ => (!std::mem::replace(&mut self.run_ends, true) && !self.step.when.is_passed()).then_some("when"),
+            CancelledBy::User if std::mem::replace(&mut self.run_cancelled, true) => None,
+            _ => (!self.step.when.is_passed()).then_some("when"),
         };
         self.cancelled |= spared.is_none();
         let text = text + &spared.map(|key| format!(", but not this step ({key})")).unwrap_or_default();
@@ -258,7 +259,7 @@ impl<'a> Timeline<'a> {
     }
 
     fn reopened(&mut self, at: Millis, only: &[NotPassed], steps: &[ExecutionId]) {
-        (self.cancelled, self.run_ends) = (false, false);
+        (self.cancelled, self.run_cancelled) = (false, false);
         if !steps.contains(&self.execution) {
             return;
         }

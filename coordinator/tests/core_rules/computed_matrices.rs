@@ -74,3 +74,25 @@ fn a_retry_runs_only_the_failed_instance_from_rebuilt_files() {
     core.end(&collect, Outcome::Passed);
     assert_eq!(core.run_outcome(run), Some(RunOutcome::Passed));
 }
+
+#[test]
+fn a_retry_that_no_longer_computes_the_matrix_still_settles() {
+    let mut core = TestCore::with_current_worker();
+    let (run, submitted) = core.submit_file(
+        "steps:
+        - {name: test, keep_going: true}
+        - {name: pick, when: failed, needs: [test]}
+        - {name: again, matrix: {case: '${{ steps.pick.list }}'}}
+        - {name: debug, from: pick, keep_going: true, matrix: {case: '${{ steps.pick.list }}'}}",
+    );
+    let pick = core.end(&submitted.first_job(), FAILED).first_job();
+    for (_, job) in core.hand_out(&pick, Outcome::Passed, outputs("", &[("list", "[1]")])).jobs().iter().rev() {
+        core.end(job, FAILED);
+    }
+    let retried = core.retry(run, &[]);
+    assert_eq!(names(&retried), ["test", "again[case=1]"]);
+    core.end(&retried.jobs()[1].1, FAILED);
+    core.end(&retried.first_job(), Outcome::Passed);
+    assert_eq!(core.outcome_text(run, "debug[case=1]"), "skipped because of pick");
+    assert_eq!(core.run_outcome(run), Some(RunOutcome::Failed));
+}

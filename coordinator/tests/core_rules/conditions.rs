@@ -119,6 +119,16 @@ fn with_snapshot_always_the_files_of_every_failed_attempt_stay() {
 }
 
 #[test]
+fn a_clean_up_step_continues_with_the_files_of_a_step_that_was_cancelled_while_it_ran() {
+    let mut core = TestCore::with_current_worker();
+    let (run, submitted) = core.submit_file("steps:\n- {name: deploy}\n- {name: teardown, from: deploy, when: always}");
+    core.accept("a", &claim_of(&submitted.first_job()));
+    core.cancel(run);
+    let teardown = core.end(&submitted.first_job(), BY_USER).first_job();
+    assert_eq!(orders(&core.end(&teardown, Outcome::Passed)), ["a: remove"]);
+}
+
+#[test]
 fn p20_the_files_of_a_failure_are_never_rebuilt() {
     let mut core = TestCore::with_current_worker();
     let (run, submitted) = core.submit_file(UPLOAD_THE_LOG);

@@ -108,3 +108,22 @@ fn a_step_whose_input_failed_is_skipped() {
     assert_eq!(core.outcome_text(run, "publish"), "skipped because of build");
     assert!(core.view(run, "build").outputs.is_some(), "people can still get them");
 }
+
+#[test]
+fn p25_the_child_of_a_step_that_a_retry_gave_other_inputs_runs_again() {
+    let mut core = TestCore::with_current_worker();
+    let (run, _) = core.submit_file(
+        "steps:
+        - {name: test, keep_going: true, outputs: [junit.xml]}
+        - {name: report, when: always, cache: true, inputs: [{from: test, target: /in}]}
+        - {name: publish, from: report, cache: true}",
+    );
+    let mut test = core.resolve("a", run, Some(image()));
+    for content in ["one failure", "another failure"] {
+        let report = core.hand_out(&test.first_job(), FAILED, outputs(content, &[])).first_job();
+        let publish = core.end(&report, Outcome::Passed);
+        assert_eq!(names(&publish), ["publish"], "{content}");
+        core.end(&publish.first_job(), Outcome::Passed);
+        test = core.retry(run, &[]);
+    }
+}

@@ -25,3 +25,12 @@ fn p28_children_do_not_go_to_an_older_worker_beside_their_files() {
         .submit_file("steps:\n- {name: build}\n- {name: test, from: build, matrix: {v: [1, 2, 3]}, outputs: [out]}");
     assert_eq!(core.end(&submitted.first_job(), Outcome::Passed).queues(), [own_queue("a")]);
 }
+
+#[test]
+fn p28_many_steps_for_one_newer_worker_do_not_keep_the_older_ones_idle() {
+    let mut core = TestCore::new();
+    core.join("old", "e", 4);
+    core.join_current("a", "f", 1);
+    core.submit_file("steps:\n- {name: test, matrix: {v: [1, 2, 3, 4, 5, 6, 7, 8]}, outputs: [out]}");
+    assert_eq!(core.submit(["w", "x", "y", "z"].map(step).into()).1.queues(), vec![pool_queue(); 4]);
+}

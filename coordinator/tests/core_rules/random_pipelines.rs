@@ -13,6 +13,7 @@ use longshore_protocol::{Outcome, RunId, SnapshotId};
 
 use crate::harness::{FAILED, ReadDecision, TestCore, claim_of, engine_failure, image, outputs};
 
+/// `RANDOM_PIPELINES=20000` tries more.
 const SEEDS: u64 = 400;
 
 struct Dice(u64);
@@ -90,6 +91,9 @@ impl World {
                 return self.does(|core| core.files_not_found("a", &claim_of(&job)));
             }
             (1, _) => engine_failure(),
+            (5, _) if self.core.run_summary(job.run).unwrap().cancelling && !job.keep_failed => {
+                Outcome::Cancelled { by: CancelledBy::User }
+            }
             (2..=4, _) => FAILED,
             _ => Outcome::Passed,
         };
@@ -124,7 +128,7 @@ impl World {
 
 #[test]
 fn every_run_settles_and_leaves_no_snapshot() {
-    for seed in 0..SEEDS {
+    for seed in 0..std::env::var("RANDOM_PIPELINES").map_or(SEEDS, |count| count.parse().unwrap()) {
         let mut dice = Dice(seed);
         let file = file(&mut dice);
         println!("seed {seed}\n{file}");

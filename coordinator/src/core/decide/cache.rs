@@ -6,7 +6,7 @@ use longshore_protocol::RunId;
 
 use super::{Core, Decision};
 use crate::core::journal::{CacheChange, CacheKey, CacheRecord, Millis};
-use crate::core::state::AttemptKey;
+use crate::core::state::{AttemptKey, Stage};
 use crate::pipeline::SnapshotRule;
 
 /// A heartbeat that arrives so soon after a record was made may have been written before the commit.
@@ -87,7 +87,11 @@ impl Core {
     pub(super) fn update_record(&self, key: AttemptKey, now: Millis, out: &mut Decision) {
         let (run, attempt) = (&self.state.runs[&key.run], self.state.attempt(key));
         let passed = attempt.result().is_some_and(|result| result.outcome.is_passed());
-        let Some(cache_key) = run.cache_key(key.step).filter(|_| passed) else { return };
+        // The user may have retried the step meanwhile, and other inputs give it another key.
+        let step = &run.steps[key.step];
+        let is_outdated =
+            run.pipeline.is_extended && (step.last() != key.attempt || matches!(step.stage, Stage::Waiting { .. }));
+        let Some(cache_key) = run.cache_key(key.step).filter(|_| passed && !is_outdated) else { return };
         let (origin, log) = (run.origin(key.run, key.step, attempt), self.state.attempt_id(key));
         let change = match (self.shared_result(key), run.steps[key.step].rebuild_of) {
             _ if attempt.follows.is_some() => CacheChange::Used(origin, log),

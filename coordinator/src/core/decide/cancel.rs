@@ -12,7 +12,7 @@ use crate::core::state::{AttemptKey, Stage};
 impl Core {
     pub(super) fn cancel(&mut self, id: RunId, by: &CancelledBy, now: Millis, out: &mut Decision) {
         let Some(run) = self.state.runs.get(&id) else { return };
-        if run.outcome.is_none() && run.is_news(by) {
+        if run.outcome.is_none() && run.is_new_cancel(by) {
             self.append(Entry::CancelAsked { run: id, by: by.clone() }, now, out);
         }
     }

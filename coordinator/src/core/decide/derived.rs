@@ -14,7 +14,7 @@ use crate::core::state::{AttemptKey, Run, Stage};
 pub(super) enum Shown {
     Nothing,
     Run(RunId),
-    /// By index in the pipeline.
+    /// By its index in the run.
     Step(RunId, usize),
     RunAndSteps(RunId, Vec<usize>),
 }

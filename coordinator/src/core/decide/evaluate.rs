@@ -5,11 +5,14 @@ use longshore_protocol::extras::Input;
 use longshore_protocol::{Outcome, RunId, StepName};
 
 use super::{Core, Decision};
-use crate::core::journal::{End, Entry, Evaluation, Millis, PlannedInstance, Rendered, Runs};
+use crate::core::journal::{End, Entry, Evaluation, Millis, PlannedInstance, Rendered, Runs, input_bytes};
 use crate::core::state::Run;
 use crate::pipeline::{
     ComputedMatrix, Deferred, PlannedInput, STEPS_MAX, Scope, StepResult, TEXT_BYTES_MAX, When, instance_dir,
 };
+
+/// What the inputs of one step may take in its job: twice those of a fan-in from the largest matrix.
+const INPUTS_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Why a step does not run.
 enum Refusal {
@@ -65,11 +68,20 @@ fn evaluation(run: &Run, index: usize) -> Result<Evaluation, Refusal> {
     {
         return Err(Refusal::Skipped(run.planned(parent).name.to_string()));
     }
-    let mut inputs = Vec::new();
-    for input in &planned.inputs {
-        add_inputs(run, input, &mut inputs)?;
-    }
     let mut room = TEXT_BYTES_MAX.saturating_sub(run.rendered_bytes);
+    let (mut inputs, mut bytes) = (Vec::new(), 0);
+    for input in &planned.inputs {
+        let before = inputs.len();
+        add_inputs(run, input, &mut inputs)?;
+        bytes += inputs[before..].iter().map(input_bytes).sum::<usize>();
+        if bytes > room.min(INPUTS_BYTES_MAX) {
+            let of = if bytes > INPUTS_BYTES_MAX { "it has" } else { "the steps of its run have" };
+            return Err(
+                format!("{of} too many inputs; let one step collect those of a matrix, and take that one's").into()
+            );
+        }
+    }
+    room -= bytes;
     let runs = match &deferred.matrix {
         Some(matrix) => Runs::Instances(instances(run, index, matrix, &mut scope, &mut room)?),
         None => Runs::Step(render(run, index, &scope, &mut room)?),

@@ -131,10 +131,11 @@ impl Core {
         }
     }
 
-    /// The unclaimed jobs in a pool's queues, without those that none of its workers can take.
+    /// The unclaimed jobs in a pool's queues. P28: those for newer workers count only up to these workers' slots, so that
+    /// they do not keep older workers idle.
     pub(in crate::core) fn queued_in(&self, pool: &PoolName) -> usize {
-        let is_read = self.slots.of_pool(pool).extended > 0;
-        let extended = if is_read { self.fleet.queues.len(&JobQueue::Pool2(pool.clone())) } else { 0 };
+        let extended =
+            self.fleet.queues.len(&JobQueue::Pool2(pool.clone())).min(self.slots.of_pool(pool).extended_slots);
         extended + self.fleet.queues.len(&JobQueue::Pool(pool.clone()))
     }
 

@@ -37,6 +37,10 @@ impl Core {
         }
         // P18: an exclusive step never runs again. And a failure may not happen again.
         let passed = step.outcome.as_ref().is_some_and(Outcome::is_passed);
+        if !passed && step.files.is_none() {
+            let because = run.planned(parent).name.to_string();
+            return self.settle(id, child, Outcome::Skipped { because }, now, out);
+        }
         if run.planned(parent).spec.exclusive || !passed {
             let (name, lost) = (&run.planned(parent).name, step.lost_because.as_deref().unwrap_or("they are lost"));
             let is = if passed { "is exclusive" } else { "did not pass" };
@@ -145,7 +149,7 @@ impl Core {
     pub(super) fn discard_failed_files(&self, key: AttemptKey, out: &mut Decision) {
         let attempt = self.state.attempt(key);
         let is_kept = self.state.runs[&key.run].keeps_failures_for_people(key.step);
-        let failed = attempt.result().filter(|result| result.outcome.is_users_failure() && !is_kept);
+        let failed = attempt.result().filter(|result| !result.outcome.is_passed() && !is_kept);
         if let (Some(snapshot), Some(owner)) = (failed.and_then(|result| result.snapshot.clone()), &attempt.owner) {
             self.tell(owner, Control::RemoveSnapshot { snapshot }, out);
         }

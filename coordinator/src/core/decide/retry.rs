@@ -30,22 +30,26 @@ impl Core {
         if run.outcome.is_none() {
             return Err(NotRetried::Open);
         }
-        let (mut follows, mut blocked) = (vec![false; run.steps.len()], vec![false; run.steps.len()]);
+        // Per step: one that it waits for is retried; one that blocks it is not.
+        let (mut after_retried, mut blocked) = (vec![false; run.steps.len()], vec![false; run.steps.len()]);
         let (mut chosen, mut all_passed) = (Vec::new(), true);
         // In this order a step stands behind all that it waits for.
         let submitted = run.users_steps().filter(|step| !run.graph.placeholder.contains_key(step));
         for index in submitted.flat_map(|step| run.instances_of(step).chain([step])) {
             let step = &run.steps[index];
-            let missed = step.outcome.as_ref().filter(|outcome| !outcome.is_passed() && !run.is_excused(index));
-            all_passed &= missed.is_none();
-            let asked = missed.is_some_and(|outcome| only.is_empty() || only.iter().any(|only| only.covers(outcome)));
-            let retried = (asked || follows[index]) && !blocked[index];
+            let not_passed = step.outcome.as_ref().filter(|outcome| !outcome.is_passed() && !run.is_excused(index));
+            all_passed &= not_passed.is_none();
+            let wanted = not_passed.is_some_and(|it| only.is_empty() || only.iter().any(|only| only.covers(it)));
+            let retried = (wanted || after_retried[index]) && !blocked[index];
             chosen.extend(retried.then_some(step.execution));
-            for &after in &run.graph.dependents[index] {
-                // A matrix is computed once: from then on its placeholder depends on its instances alone.
-                let is_instance = run.graph.placeholder.get(&index) == Some(&after);
-                follows[after] |= retried && (is_instance || !run.graph.instances.contains_key(&after));
-                blocked[after] |= !retried && (run.blocks(index, after) || (is_instance && missed.is_some()));
+            if let Some(&placeholder) = run.graph.placeholder.get(&index) {
+                after_retried[placeholder] |= retried;
+                blocked[placeholder] |= !retried && not_passed.is_some();
+            }
+            // A matrix is computed once: from then on its placeholder depends on its instances alone.
+            for &after in run.graph.dependents[index].iter().filter(|after| !run.graph.instances.contains_key(after)) {
+                after_retried[after] |= retried;
+                blocked[after] |= !retried && run.blocks(index, after);
             }
         }
         match (chosen.is_empty(), all_passed) {

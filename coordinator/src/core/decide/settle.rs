@@ -198,5 +198,5 @@ impl Core {
 
 /// The steps that run only if this one passes.
 fn needing(run: &Run, step: usize) -> impl Iterator<Item = usize> {
-    run.graph.dependents[step].iter().copied().filter(move |after| !run.may_fail(step, *after))
+    run.graph.dependents[step].iter().copied().filter(move |after| !run.only_waits(step, *after))
 }

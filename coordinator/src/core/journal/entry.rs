@@ -26,7 +26,7 @@ pub enum Entry {
         /// The whole pipeline.
         pipeline: Box<Pipeline>,
     },
-    /// The end of a run was requested. If the user asks while it is ending already, its clean-up steps end too.
+    /// The end of a run was requested. If the user asks a second time, its clean-up steps end too.
     CancelAsked {
         /// The run.
         run: RunId,

@@ -62,6 +62,13 @@ impl Rendered {
     }
 }
 
+/// About how much an input takes in a job, and in memory.
+pub(crate) fn input_bytes(input: &Input) -> usize {
+    /// Its hash, its numbers, and the names of its fields.
+    const FIXED: usize = 150;
+    FIXED + input.from.as_str().len() + input.path.len() + input.target.len()
+}
+
 impl Evaluation {
     /// The steps that it appends.
     pub fn instances(&self) -> &[PlannedInstance] {

@@ -12,6 +12,7 @@ pub use attempt::{CacheLook, End, JournaledBase, LogGap, RetryCause};
 pub use cache::{CacheChange, CacheKey, CacheRecord, ImageName, Origin, ResolvedImage, SharedResult};
 pub use effect::{Effect, JobQueue, SecretsWanted};
 pub use entry::Entry;
+pub(crate) use evaluation::input_bytes;
 pub use evaluation::{Evaluation, PlannedInstance, Rendered, Runs};
 pub use input::{Input, Millis};
 pub use outcome::{NotPassed, RunOutcome};

@@ -41,6 +41,8 @@ pub(crate) struct PoolSlots {
     pub(crate) workers: usize,
     /// Those that know all keys of today's pipelines (P28).
     pub(crate) extended: usize,
+    /// Their slots.
+    pub(crate) extended_slots: usize,
     pub(crate) slots: usize,
     /// Slots for jobs of the pool's queue: neither taken nor needed for a worker's own queue.
     pub(crate) spare: usize,
@@ -85,6 +87,7 @@ impl Slots {
             let pool = self.pools.entry(before.pool.clone()).or_default();
             pool.workers -= 1;
             pool.extended -= usize::from(before.extended);
+            pool.extended_slots -= usize::from(before.extended) * before.slots;
             pool.slots -= before.slots;
             pool.spare -= before.spare();
             pool.own_queued -= before.queued;
@@ -100,6 +103,7 @@ impl Slots {
             let pool = self.pools.entry(now.pool.clone()).or_default();
             pool.workers += 1;
             pool.extended += usize::from(now.extended);
+            pool.extended_slots += usize::from(now.extended) * now.slots;
             pool.slots += now.slots;
             pool.spare += now.spare();
             pool.own_queued += now.queued;

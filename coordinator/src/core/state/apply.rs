@@ -114,10 +114,10 @@ impl State {
     fn cancel_asked(&mut self, run: RunId, by: &CancelledBy) -> Checked {
         let run = self.run(run)?;
         ensure(run.outcome.is_none(), "the run is settled")?;
-        ensure(run.is_news(by), "it was cancelled before")?;
+        ensure(run.is_new_cancel(by), "it was cancelled before")?;
         match by {
             CancelledBy::User => {
-                run.cleanup_cancelled = run.ended_by().is_some();
+                run.cleanup_cancelled = run.cancelled;
                 run.cancelled = true;
             }
             CancelledBy::RunTimeout => {

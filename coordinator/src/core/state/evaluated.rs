@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::check::{Checked, ensure};
 use super::{Run, Stage, State, Step};
-use crate::core::journal::{Evaluation, Millis, PlannedInstance, Rendered, Runs};
+use crate::core::journal::{Evaluation, Millis, PlannedInstance, Rendered, Runs, input_bytes};
 
 /// What a step's jobs have beside its part of the pipeline.
 #[derive(Clone, Debug, PartialEq)]
@@ -52,6 +52,7 @@ impl State {
                 }
             }
         }
+        run.rendered_bytes += inputs.iter().map(input_bytes).sum::<usize>();
         Ok(())
     }
 }

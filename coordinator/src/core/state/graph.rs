@@ -31,7 +31,7 @@ pub(crate) struct Graph {
 }
 
 impl Graph {
-    /// INVARIANT: a step waits for steps with a lower index only.
+    /// INVARIANT: a step waits for steps with a lower index only; later, a placeholder also for its instances.
     pub(crate) fn of(pipeline: &Pipeline) -> Result<Self, &'static str> {
         let count = pipeline.steps.len();
         let mut graph = Self {

@@ -65,7 +65,7 @@ pub(crate) struct Run {
     pub(crate) cancelled: bool,
     /// Its timeout or a newer run of its group, if that came before the user's cancel.
     pub(crate) stopped_by: Option<CancelledBy>,
-    /// The user cancelled it while it was ending already: its clean-up steps end too.
+    /// The user cancelled it twice: its clean-up steps end too.
     pub(crate) cleanup_cancelled: bool,
     /// The step whose failure cancelled the others.
     pub(crate) failed_first: Option<String>,
@@ -74,7 +74,7 @@ pub(crate) struct Run {
     pub(crate) steps: Vec<Step>,
     /// The hidden ones among them.
     pub(crate) hidden: Vec<usize>,
-    /// The length of all that was rendered with values of steps.
+    /// The length of all inputs, and of all that was rendered with values of steps.
     pub(crate) rendered_bytes: usize,
     /// The steps' executions. INVARIANT: in the order of `steps`. Its hash has a fixed seed, so that nothing varies between
     /// runs; crafted names could slow down look-ups of their own run only, which has at most ten thousand steps.
@@ -253,7 +253,7 @@ impl Run {
     }
 
     /// Whether a cancel would change anything.
-    pub(crate) fn is_news(&self, by: &CancelledBy) -> bool {
+    pub(crate) fn is_new_cancel(&self, by: &CancelledBy) -> bool {
         match by {
             CancelledBy::User => !self.cancelled || (self.pipeline.has_cleanup && !self.cleanup_cancelled),
             CancelledBy::RunTimeout | CancelledBy::NewerRun => self.ended_by().is_none(),
@@ -268,8 +268,9 @@ impl Run {
             return Some(CancelledBy::User);
         }
         if let Some(by) = self.ended_by() {
-            let may_clean_up = self.pipeline.has_cleanup && !self.cleanup_cancelled;
-            if !may_clean_up || (self.steps[step].rebuild_of.is_none() && self.planned(step).when.is_passed()) {
+            let serves_cleanup = self.steps[step].rebuild_of.is_some() || !self.planned(step).when.is_passed();
+            let is_spared = serves_cleanup && self.pipeline.has_cleanup && !self.cleanup_cancelled;
+            if !is_spared {
                 return Some(by);
             }
         }

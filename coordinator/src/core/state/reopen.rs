@@ -1,7 +1,7 @@
 //! The user retries a settled run: the steps that did not pass run again.
 //!
-//! What passed stays, unless it ran after one of them. The others keep counting their attempts, so that fences stay unique, and earlier charges are
-//! forgiven. Files that were removed meanwhile are rebuilt (P20).
+//! What passed stays, unless it ran after one of them. The others keep counting their attempts, so that fences stay
+//! unique, and earlier charges are forgiven. Files that were removed meanwhile are rebuilt (P20).
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use longshore_protocol::{ExecutionId, Outcome, RunId};
 
 use super::check::{Checked, ensure};
 use super::{Charged, Run, Stage, State};
-use crate::core::journal::Millis;
+use crate::core::journal::{Millis, input_bytes};
 
 impl State {
     pub(super) fn retry_asked(&mut self, run: RunId, steps: &[ExecutionId], at: Millis) -> Checked {
@@ -59,7 +59,7 @@ impl Run {
         let step = &mut self.steps[index];
         // An instance stays what its matrix made it.
         if let Some(evaluated) = step.evaluated.take_if(|_| !self.graph.placeholder.contains_key(&index)) {
-            self.rendered_bytes -= evaluated.rendered.bytes();
+            self.rendered_bytes -= evaluated.rendered.bytes() + evaluated.inputs.iter().map(input_bytes).sum::<usize>();
         }
         step.files = None;
         let Some(outcome) = step.outcome.take() else { return };

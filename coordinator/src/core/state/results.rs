@@ -11,19 +11,22 @@ impl Run {
         self.find(&ExecutionId::of_step(self.id, name))
     }
 
-    /// Whether `after` needs only the end of `before`, not that it passes.
-    pub(crate) fn may_fail(&self, before: usize, after: usize) -> bool {
-        self.pipeline.is_extended
-            && (!self.planned(after).when.is_passed()
-                || self.graph.asked.contains(&(before, after))
-                || self.graph.placeholder.get(&before) == Some(&after)
-                // Whether an instance runs after its parent was decided for its placeholder.
-                || self.graph.placeholder.contains_key(&after))
+    /// Whether `after` goes on however `before` ends.
+    pub(crate) fn only_waits(&self, before: usize, after: usize) -> bool {
+        // A matrix is computed once. From then on its placeholder only adds up its instances.
+        if self.graph.instances.contains_key(&after) {
+            return true;
+        }
+        let written = self.graph.placeholder.get(&after).copied().unwrap_or(after);
+        !self.planned(after).when.is_passed() || self.graph.asked.contains(&(before, written))
     }
 
     /// Whether a step keeps one that waits for it from running.
     pub(crate) fn blocks(&self, before: usize, after: usize) -> bool {
-        self.steps[before].outcome.as_ref().is_none_or(|outcome| !outcome.is_passed() && !self.may_fail(before, after))
+        self.steps[before]
+            .outcome
+            .as_ref()
+            .is_none_or(|outcome| !outcome.is_passed() && !self.only_waits(before, after))
     }
 
     /// The steps that waited for a settled one and no longer do.
@@ -31,9 +34,9 @@ impl Run {
         self.graph.dependents[step].iter().copied().filter(|after| !self.blocks(step, *after)).collect()
     }
 
-    /// Whether a step may continue with the files that this one fails with.
+    /// Whether a step may continue with the files that this one fails or is cancelled with.
     pub(crate) fn keeps_failed_files(&self, step: usize) -> bool {
-        let wants_them = |child: usize| self.steps[child].stage != Stage::Settled && self.may_fail(step, child);
+        let wants_them = |child: usize| self.steps[child].stage != Stage::Settled && self.only_waits(step, child);
         self.pipeline.is_extended && self.steps[step].rebuild_of.is_none() && self.children_of(step).any(wants_them)
     }
 

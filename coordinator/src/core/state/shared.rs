@@ -24,7 +24,7 @@ impl Run {
     /// A cached ancestor that ran again, after its `ttl` for example, has other files under the same recipe. So the key
     /// says which execution of the nearest one it continues.
     ///
-    /// What the step and the ancestors after that one took from other steps counts too. Files of a failure have no key.
+    /// What the step and its ancestors up to that one took from other steps counts too. Files of a failure have no key.
     pub(crate) fn cache_key(&self, step: usize) -> Option<CacheKey> {
         let (recipe, image) = (self.planned(step).cached.as_deref()?, self.image_in_key(step)?);
         let mut recipe = self.with_evaluation(recipe.clone(), self.original(step))?;
@@ -34,10 +34,10 @@ impl Run {
             if self.pipeline.is_extended && !self.steps[ancestor].outcome.as_ref()?.is_passed() {
                 return None;
             }
+            recipe = self.with_evaluation(recipe, ancestor)?;
             if self.planned(ancestor).cached.is_some() {
                 break ancestor;
             }
-            recipe = self.with_evaluation(recipe, ancestor)?;
         };
         let ran = match &self.steps[cached].attempts.last()?.follows {
             Some(follows) => ExecutionId::of_step(follows.origin.run, &follows.origin.step),

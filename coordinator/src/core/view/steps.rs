@@ -16,7 +16,7 @@ impl Core {
         Some(RunView { summary: summary(run, state), steps })
     }
 
-    /// One step of a run, by its index in the pipeline.
+    /// One step of a run, by its index. Hidden steps have no view.
     pub fn step_view(&self, run: RunId, index: usize) -> Option<StepView> {
         let run = self.state.runs.get(&run)?;
         run.steps.get(index)?.rebuild_of.is_none().then(|| step_view(run, index))

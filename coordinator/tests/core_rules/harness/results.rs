@@ -54,7 +54,7 @@ impl TestCore {
         let own =
             SnapshotId::ephemeral(&Fence { execution: job.execution, attempt: job.attempt, owner: worker_id("a") });
         let snapshot = match &job.keep {
-            _ if !outcome.is_passed() => (job.keep_failed && outcome.is_users_failure()).then_some(own),
+            _ if !outcome.is_passed() => (job.keep_failed && !outcome.is_infra()).then_some(own),
             Keep::Nothing => None,
             Keep::Cached { id } => Some(id.on_image(image())),
             _ => Some(own),
