@@ -45,13 +45,13 @@ variants! {
     network: Network { None, Bridge }
     event: Event { Hello, Accepted, Started, Finished, Records, Transfer, Resolved }
     phase: Phase { Preparing, Running, Snapshotting, Finished }
-    outcome: Outcome { Passed, Failed, Signaled, TimedOut, OomKilled, Cancelled, Skipped, Infra }
-    cancelled_by: CancelledBy { User, Sibling, RunTimeout }
+    outcome: Outcome { Passed, Failed, Signaled, TimedOut, OomKilled, Error, Cancelled, Skipped, Infra }
+    cancelled_by: CancelledBy { User, Sibling, RunTimeout, NewerRun }
     stage: InfraStage { Queue, Claim, Prepare, Exec, Snapshot, Lease }
     heartbeat: HeartbeatMessage { Heartbeat, Tick }
     stream: Stream { Stdout, Stderr }
     ending: Ending { Newline, Split, Eof }
-    control: Control { Abandon, Go, Heard, Cancel, Settled, Sync, Resend, Stored, Release, RemoveSnapshot, Push, Fetch, Resolve, Evict, Refused }
+    control: Control { Abandon, Go, Heard, Secrets, Cancel, Settled, Sync, Resend, Stored, Release, RemoveSnapshot, Push, Fetch, Resolve, Evict, Refused }
 }
 
 /// The type and the JSON of every example.
@@ -141,13 +141,12 @@ fn every_message_has_an_example_that_can_be_read() {
     assert!(missing.is_empty(), "docs/messages.md has no example of {missing:?}");
 }
 
-/// Adds a field to every object at any depth. Except in `env`, whose names are the user's, and in `command` and `by`,
-/// where the only field selects a variant.
+/// Adds a field to every object at any depth. Except where the names are the user's, or the only field selects a variant.
 fn add(value: &mut serde_json::Value, name: &str) {
     match value {
         serde_json::Value::Object(fields) => {
             fields.iter_mut().for_each(|(name, value)| add(value, name));
-            if !matches!(name, "env" | "command" | "by") {
+            if !matches!(name, "env" | "args" | "values" | "ulimits" | "command" | "by" | "probe" | "answer") {
                 fields.insert("since_then".to_owned(), serde_json::json!([1, { "x": null }]));
             }
         }

@@ -20,6 +20,9 @@ pub const SPOOL_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 /// P15: the default of [`Config::output_bytes_max`].
 pub const OUTPUT_BYTES_MAX: u64 = 4 * SPOOL_BYTES_MAX;
 
+/// The default of [`Config::outputs_bytes_max`].
+pub const OUTPUTS_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
+
 /// How long a container stays parked. Nobody waits for a chain whose next step has not come by then; the container is
 /// committed and removed.
 pub const PARKED_FOR: Duration = Duration::from_mins(10);
@@ -93,6 +96,10 @@ pub struct Config {
     /// P15: how many bytes of output one step may write in total, if its pipeline does not say. The rest is dropped and
     /// counted, and the log says so.
     pub output_bytes_max: u64,
+    /// How large the files that one step hands out may be together. They wait in the state directory for their upload.
+    pub outputs_bytes_max: u64,
+    /// Whether it starts privileged services. Whoever can submit such a step has all rights on this host.
+    pub allow_privileged: bool,
     /// How many containers may be parked, each for a child that continues in it. `None`: as many as there are slots.
     pub parked_max: Option<u32>,
     /// How long a container stays parked.
@@ -132,6 +139,8 @@ impl Config {
             spool_bytes_max: SPOOL_BYTES_MAX,
             spools_bytes_max: None,
             output_bytes_max: OUTPUT_BYTES_MAX,
+            outputs_bytes_max: OUTPUTS_BYTES_MAX,
+            allow_privileged: false,
             parked_max: None,
             parked_for: PARKED_FOR,
             direct: false,

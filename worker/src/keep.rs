@@ -123,6 +123,8 @@ pub(crate) struct Plan {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Facts<'a> {
     pub(crate) keep: &'a Keep,
+    /// A clean-up step starts from the files even if this step failed.
+    pub(crate) keep_failed: bool,
     pub(crate) outcome: &'a Outcome,
     /// Another command could run in the container, and this worker parks containers.
     pub(crate) may_park: bool,
@@ -132,12 +134,14 @@ pub(crate) struct Facts<'a> {
     pub(crate) average: Option<Duration>,
 }
 
-/// Decides. Promise 6: only files of a step that passed are kept, or those that `snapshot: always` keeps for people.
+/// Decides. Promise 6: only files of a step that passed are kept, or those that `snapshot: always` keeps for people,
+/// or that a clean-up step asks for.
 pub(crate) fn plan(facts: &Facts<'_>) -> Plan {
-    let Facts { keep, outcome, may_park, supervised, chain, average } = *facts;
+    let Facts { keep, keep_failed, outcome, may_park, supervised, chain, average } = *facts;
     let commit = |cause, park| Plan { commit: Some(cause), park };
     match keep {
         Keep::Always if outcome.is_passed() || outcome.is_users_failure() => commit(Cause::Always, false),
+        _ if keep_failed && outcome.is_users_failure() => commit(Cause::Asked, false),
         _ if !outcome.is_passed() => Plan::default(),
         Keep::Nothing | Keep::Always => Plan::default(),
         Keep::Live if !supervised => commit(Cause::Direct, false),
@@ -215,7 +219,15 @@ mod tests {
         let id = SnapshotId("longshore/cache:k".to_owned());
         let (failed, infra) = (Outcome::Failed { exit: 1 }, Outcome::infra(InfraStage::Exec, "x"));
         let plan_of = |keep: &Keep, outcome: &Outcome, may_park, ran_ms| {
-            let facts = Facts { keep, outcome, may_park, supervised: true, chain: ran(ran_ms), average: None };
+            let facts = Facts {
+                keep,
+                keep_failed: false,
+                outcome,
+                may_park,
+                supervised: true,
+                chain: ran(ran_ms),
+                average: None,
+            };
             plan(&facts)
         };
         let committed = |cause, park| Plan { commit: Some(cause), park };
@@ -236,6 +248,7 @@ mod tests {
         assert_eq!(plan_of(&Keep::Live, &Outcome::Passed, true, 600_000), committed(Cause::Checkpoint, true));
         let facts = Facts {
             keep: &Keep::Live,
+            keep_failed: false,
             outcome: &Outcome::Passed,
             may_park: false,
             supervised: false,

@@ -23,7 +23,7 @@
 //! | [`call_limits`], [`metrics`], [`blobs`] | limits for Engine calls, figures, sources |
 //! | `remote` | clients of the blob store and of registries |
 //! | [`engine`] | Docker, or a fake |
-//! | [`config`], [`error`], [`keep`], `locks`, `scratch` | plain data and rules, small tools |
+//! | [`config`], [`error`], `files`, [`keep`], `locks`, `scratch` | plain data and rules, small tools |
 
 pub mod blobs;
 pub mod call_limits;
@@ -32,6 +32,7 @@ pub mod config;
 pub mod disk;
 pub mod engine;
 pub mod error;
+mod files;
 pub mod keep;
 mod locks;
 pub mod metrics;

@@ -13,6 +13,9 @@ use crate::error::WorkerError;
 use crate::remote::store::BlobStore;
 use crate::remote::{Download, RemoteError};
 
+/// The buffer between a blob and the Engine: one read.
+pub(crate) const PIPE_BYTES: usize = 64 * 1024;
+
 /// Reads blobs from their store.
 pub(crate) struct Blobs {
     pub(crate) store: BlobStore,

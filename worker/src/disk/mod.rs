@@ -6,6 +6,7 @@
 //! identity.json     the worker's id, and the Engine that the id is bound to
 //! start.json        how often the worker was started
 //! epoch.json        the highest epoch that the worker has obeyed (P22)
+//! kept.json         when caches and built images were last used; may be deleted at any time
 //! records.log       its attempts and parked containers (P9, P19)
 //! spool/X-N.log     one attempt's output (P14, P16)
 //! sources/HASH      downloaded sources; may be deleted at any time
@@ -21,7 +22,7 @@ pub(crate) mod records;
 pub(crate) mod space;
 pub(crate) mod spool;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -148,6 +149,15 @@ impl Disk {
     /// P22: stores an epoch before the worker obeys it.
     pub(crate) fn set_epoch(&self, epoch: Epoch) -> Result<(), WorkerError> {
         self.write("epoch.json", &HighestEpoch { epoch })
+    }
+
+    /// When caches and built images were last used. Without the file they only stay longer.
+    pub(crate) fn kept_uses(&self) -> BTreeMap<String, u64> {
+        self.read("kept.json").ok().flatten().unwrap_or_default()
+    }
+
+    pub(crate) fn set_kept_uses(&self, uses: &BTreeMap<String, u64>) -> Result<(), WorkerError> {
+        self.write("kept.json", uses)
     }
 
     /// P10: opens the last incarnation's records, and removes spools that no record names.

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use longshore_protocol::event::{AttemptId, AttemptRecord, Finished, Phase, Usage};
+use longshore_protocol::extras::{Outputs, Shape};
 use longshore_protocol::job::{Job, Network};
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::{Attempt, ExecutionId, ImageHash, Outcome, SnapshotId};
@@ -82,6 +83,9 @@ pub(crate) struct CommandResult {
     pub(crate) outcome: Outcome,
     pub(crate) exec_ms: u64,
     pub(crate) usage: Option<Usage>,
+    /// What it handed out. Its files are in the blob store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) outputs: Option<Box<Outputs>>,
 }
 
 /// A container that is kept so that a child can continue in it.
@@ -96,6 +100,9 @@ pub(crate) struct ParkedContainer {
     pub(crate) tenant: String,
     /// The network that it can reach.
     pub(crate) network: Network,
+    /// What it was created with.
+    #[serde(default, skip_serializing_if = "Shape::is_empty")]
+    pub(crate) shape: Shape,
     /// The work in it that no commit holds.
     pub(crate) chain: Chain,
     /// The snapshot with the same files, if it was committed.
@@ -323,6 +330,7 @@ pub(crate) mod tests {
             resources: Resources::default(),
             network: Network::None,
             pool: longshore_protocol::PoolName::default(),
+            extras: longshore_protocol::extras::Extras::default(),
         };
         let job = Job {
             run,
@@ -335,6 +343,7 @@ pub(crate) mod tests {
             spec,
             base: Base::Image { reference: "i".to_owned(), pinned: None },
             keep: Keep::Live,
+            keep_failed: false,
             dispatched_at_ms: 1,
         };
         Entry::Claimed { job: Box::new(job) }
@@ -354,6 +363,7 @@ pub(crate) mod tests {
             claim,
             tenant: "t".to_owned(),
             network: Network::None,
+            shape: Shape::default(),
             chain: Chain { ran_ms: 7, layer_bytes: Some(9) },
             committed: None,
             committing: false,
@@ -375,7 +385,7 @@ pub(crate) mod tests {
     /// A parent whose container is parked, and a child that takes the container and is cancelled.
     fn history() -> Vec<Entry> {
         let child = claimed("child").claim();
-        let ended = CommandResult { outcome: Outcome::Passed, exec_ms: 5, usage: None };
+        let ended = CommandResult { outcome: Outcome::Passed, exec_ms: 5, usage: None, outputs: None };
         vec![
             claimed("parent"),
             Entry::Running { claim: claimed("parent").claim(), image: Some(ImageHash::of(b"i")) },

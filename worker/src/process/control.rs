@@ -150,6 +150,13 @@ impl<E: Engine> Controller<'_, E> {
                     attempts.update_lease(AttemptKey::of(&claim), heard);
                 }
             }
+            Control::Secrets { claim, answer } => {
+                if let Some(answer) = self.context.keys.open(answer) {
+                    attempts.give_secrets(AttemptKey::of(&claim), answer);
+                } else {
+                    tracing::warn!(attempt = %self.context.fence(&claim), "cannot open secrets, and asks for them again");
+                }
+            }
             Control::Cancel { claim, by } => {
                 // Changes nothing if the attempt has finished, was settled or was never accepted.
                 let _ = attempts.stop(AttemptKey::of(&claim), StopReason::Cancelled(by));

@@ -1,11 +1,12 @@
 //! The process around the steps: [`worker`] starts and stops it. [`adopt`] continues what the last incarnation left,
 //! [`sweep`] removes the rest, [`control`] obeys the coordinator, [`probe`] watches the Engine, [`snapshot_watch`] its
-//! snapshots, [`disk_watch`] its disk, and [`http`] serves the health page.
+//! snapshots, [`disk_watch`] its disk, [`kept_watch`] its caches and built images, and [`http`] serves the health page.
 
 pub mod adopt;
 pub mod control;
 pub mod disk_watch;
 pub mod http;
+pub mod kept_watch;
 pub mod probe;
 pub mod snapshot_watch;
 pub mod sweep;

@@ -15,7 +15,7 @@ use tokio::net::TcpListener;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::{adopt, control, disk_watch, http, probe, snapshot_watch, sweep};
+use super::{adopt, control, disk_watch, http, kept_watch, probe, snapshot_watch, sweep};
 use crate::clock::BootTime;
 use crate::config::Config;
 use crate::disk::records::Records;
@@ -196,6 +196,7 @@ async fn start<E: Engine>(
     disk_watch::measure(context).await; // P27: before the first claim
     let (evictions, allowed) = watch::channel(Vec::new());
     tasks.spawn(disk_watch::run(Arc::clone(context), allowed));
+    tasks.spawn(kept_watch::run(Arc::clone(context)));
     context.attempts.request_leases(BootTime::now()); // P18: before `hello`, which lists them
     let hello = context.reporter.send(Event::Hello(hello(context))).await;
     adopt::resume(context, adopted).await;
@@ -252,6 +253,7 @@ fn hello<E: Engine>(context: &Context<E>) -> Hello {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         host,
         transfers: true,
+        key: Some(context.keys.public.clone()),
         records: context.attempts.records(),
     }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use longshore_protocol::BlobHash;
 use longshore_protocol::process::{blocking, wall_ms};
-use reqwest::{Method, RequestBuilder};
+use reqwest::{Method, RequestBuilder, StatusCode};
 
 use super::{Content, Download, RemoteError, Upload, http};
 use crate::config::BlobSource;
@@ -66,6 +66,7 @@ impl BlobStore {
         }
     }
 
+    /// Uploads a part of a snapshot, which the store may refuse when it is short of room.
     pub(crate) async fn put(&self, hash: &BlobHash, content: &Content) -> Result<(), RemoteError> {
         match self.place(Method::PUT, hash) {
             Place::Request(request) => {
@@ -74,6 +75,24 @@ impl BlobStore {
             Place::File { path, incoming } => {
                 let content = content.clone();
                 Ok(blocking(move || write(&incoming, &path, content)).await?)
+            }
+        }
+    }
+
+    /// Uploads the outputs of a step. Nobody could upload them again, so they are on the store's disk afterwards.
+    /// `false`: the store takes no blob of this size.
+    pub(crate) async fn put_outputs(&self, hash: &BlobHash, tar: &Section) -> Result<bool, RemoteError> {
+        let content = Content::File(tar.clone());
+        match self.place(Method::PUT, hash) {
+            Place::Request(request) => match http::send(*request, Some(&content)).await? {
+                answer if answer.status() == StatusCode::PAYLOAD_TOO_LARGE => Ok(false),
+                answer => http::check(answer).map(|_| true),
+            },
+            Place::File { path, incoming } => {
+                let sync = |path: &Path| File::open(path)?.sync_all();
+                let stored =
+                    move || write(&incoming, &path, content).and_then(|()| path.ancestors().take(2).try_for_each(sync));
+                Ok(blocking(stored).await.map(|()| true)?)
             }
         }
     }

@@ -66,6 +66,8 @@ fn messages<E: Engine>(context: &Context<E>) -> Vec<Outgoing> {
         disk_full,
         evictable: context.host_disk.offer(),
         transfers: true,
+        key: Some(context.keys.public.clone()),
+        needs_secrets: context.attempts.waiting_for_secrets(),
     }));
     let to = |shard| context.topology.heartbeats(shard).address();
     (0..Shard::COUNT).map(|shard| Outgoing::new(to(Shard(shard)), body.clone())).collect()

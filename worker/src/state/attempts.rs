@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::handle::{AttemptHandle, SpoolProgress, Stop, StopReason};
 use super::lease::Lease;
+use super::secrets::{SecretValues, Secrets};
 use crate::clock::BootTime;
 use crate::disk::Disk;
 use crate::disk::log::{Durable, RecordLog};
@@ -52,6 +53,7 @@ struct Row {
     stop: watch::Sender<Option<StopReason>>,
     progress: watch::Sender<SpoolProgress>,
     lease: watch::Sender<Lease>,
+    secrets: watch::Sender<Secrets>,
     forgotten: CancellationToken,
 }
 
@@ -96,7 +98,7 @@ impl Attempts {
         let claimed = match written {
             Ok(()) => {
                 let record = AttemptRecord { claim, phase: Phase::Preparing };
-                Ok(Some(self.insert(record, parent_of(&job.base), SpoolProgress::default())))
+                Ok(Some(self.insert(record, parent_of(&job.base), Secrets::of(job), SpoolProgress::default())))
             }
             Err(error) => {
                 // The entry may be on the disk all the same.
@@ -111,23 +113,30 @@ impl Attempts {
     /// P10: adopts an attempt that the last incarnation had not finished.
     pub(crate) fn adopt(&self, attempt: &Unfinished, progress: SpoolProgress) -> AttemptHandle {
         let waits_for = parent_of(&attempt.job.base).filter(|_| attempt.taken.is_none() && !attempt.running);
-        self.insert(attempt.record(), waits_for, progress)
+        self.insert(attempt.record(), waits_for, Secrets::of(&attempt.job), progress)
     }
 
     /// P10: adopts an attempt that finished and is not settled.
     pub(crate) fn adopt_finished(&self, finished: &Finished, progress: SpoolProgress) -> AttemptHandle {
         let phase = Phase::Finished(Box::new(finished.clone()));
         let record = AttemptRecord { claim: finished.claim.clone(), phase };
-        self.insert(record, None, progress)
+        self.insert(record, None, Secrets::Unneeded, progress)
     }
 
-    fn insert(&self, record: AttemptRecord, waits_for: Option<AttemptKey>, progress: SpoolProgress) -> AttemptHandle {
+    fn insert(
+        &self,
+        record: AttemptRecord,
+        waits_for: Option<AttemptKey>,
+        secrets: Secrets,
+        progress: SpoolProgress,
+    ) -> AttemptHandle {
         let (stop, stopped) = watch::channel(None);
         let share = self.space.share();
         // The spool of an earlier incarnation is on the disk, whether there is space for it or not.
         share.try_reserve(progress.held());
         let progress = watch::Sender::new(progress);
         let lease = watch::Sender::default();
+        let secrets = watch::Sender::new(secrets);
         let forgotten = CancellationToken::new();
         let key = AttemptKey::of(&record.claim);
         let handle = AttemptHandle {
@@ -139,9 +148,10 @@ impl Attempts {
             share,
             stop: Stop(stopped),
             lease: lease.clone(),
+            secrets: secrets.clone(),
             forgotten: forgotten.clone(),
         };
-        self.lock().attempts.insert(key, Row { record, waits_for, stop, progress, lease, forgotten });
+        self.lock().attempts.insert(key, Row { record, waits_for, stop, progress, lease, secrets, forgotten });
         handle
     }
 
@@ -227,6 +237,7 @@ impl Attempts {
         }
         row.record.phase = Phase::Finished(boxed);
         row.waits_for = None;
+        row.secrets.send_replace(Secrets::Unneeded);
         true
     }
 
@@ -285,6 +296,13 @@ impl Attempts {
         }
     }
 
+    /// P29: gives an attempt its secrets. The first answer stays: the log is masked with the values that the command got.
+    pub(crate) fn give_secrets(&self, key: AttemptKey, answer: Result<SecretValues, String>) {
+        if let Some(row) = self.lock().attempts.get(&key).filter(|row| row.secrets.borrow().is_wanted()) {
+            row.secrets.send_replace(Secrets::Answered(answer));
+        }
+    }
+
     /// P18: `hello` is about to tell the coordinator of all adopted attempts.
     pub(crate) fn request_leases(&self, now: BootTime) {
         for row in self.lock().attempts.values() {
@@ -328,6 +346,12 @@ impl Attempts {
     /// P15: the attempts whose commands wait until more of their output is stored.
     pub(crate) fn waiting_for_space(&self) -> Vec<AttemptId> {
         let waiting = |row: &&Row| row.progress.borrow().waiting;
+        self.lock().attempts.values().filter(waiting).map(|row| row.record.claim.clone()).collect()
+    }
+
+    /// P29: the attempts that lack their secrets.
+    pub(crate) fn waiting_for_secrets(&self) -> Vec<AttemptId> {
+        let waiting = |row: &&Row| row.secrets.borrow().is_wanted();
         self.lock().attempts.values().filter(waiting).map(|row| row.record.claim.clone()).collect()
     }
 

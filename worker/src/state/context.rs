@@ -15,9 +15,11 @@ use super::attempts::Attempts;
 use super::cleanup::Cleanups;
 use super::containers::ContainersInUse;
 use super::host_disk::HostDisk;
+use super::kept::KeptUses;
 use super::parked::ParkedContainers;
 use super::rate_limit::RateLimit;
 use super::reporter::{self, EventQueue, Reporter};
+use super::secrets::KeyPair;
 use super::snapshots::Snapshots;
 use crate::blobs::Blobs;
 use crate::call_limits::CallLimits;
@@ -34,6 +36,8 @@ pub(crate) struct Context<E> {
     pub(crate) config: Config,
     pub(crate) id: WorkerId,
     pub(crate) incarnation: Incarnation,
+    /// P29: secrets are sealed to this incarnation.
+    pub(crate) keys: KeyPair,
     /// The Engine's id as the fleet knows it. After an upgrade the Engine may report another one.
     pub(crate) engine_id: EngineId,
     /// What the Engine reported when the worker started.
@@ -58,6 +62,7 @@ pub(crate) struct Context<E> {
     pub(crate) reachable: watch::Sender<bool>,
     pub(crate) snapshots: Snapshots,
     pub(crate) host_disk: Arc<HostDisk>,
+    pub(crate) kept: KeptUses,
     /// The tasks that run attempts.
     pub(crate) attempt_tasks: Tasks,
     /// The tasks that send events and output. They end last, when everything is sent.
@@ -108,6 +113,7 @@ impl<E: Engine> Context<E> {
             attempts: Attempts::new(Arc::clone(&disk), log.clone(), space),
             parked: ParkedContainers::new(log.clone()),
             slots: Arc::new(Semaphore::new(config.slots as usize)),
+            keys: KeyPair::random(),
             containers: ContainersInUse::default(),
             cleanups: Cleanups::new(config.slots),
             call_limits: CallLimits::new(engine_info.cpus),
@@ -116,6 +122,7 @@ impl<E: Engine> Context<E> {
             reachable: watch::Sender::new(true),
             snapshots: Snapshots::default(),
             host_disk: Arc::default(),
+            kept: KeptUses::default(),
             attempt_tasks: Tasks::new(),
             sender_tasks: Tasks::new(),
             shutdown: Shutdown::default(),

@@ -10,6 +10,7 @@ use longshore_protocol::process::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::lease::Lease;
+use super::secrets::Secrets;
 use crate::disk::records::AttemptKey;
 use crate::disk::space::Share;
 
@@ -28,6 +29,8 @@ pub(crate) struct AttemptHandle {
     pub(crate) stop: Stop,
     /// P18
     pub(crate) lease: watch::Sender<Lease>,
+    /// P29
+    pub(crate) secrets: watch::Sender<Secrets>,
     /// Cancelled when its record is gone: nobody needs its output any more.
     pub(crate) forgotten: CancellationToken,
 }

@@ -17,7 +17,7 @@ use longshore_protocol::{Fence, SnapshotId, wire};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
-use super::consumers::Consumers;
+use super::consumers::{Consumers, FromConsumer};
 use super::run;
 use super::task::Found;
 use crate::clock::BootTime;
@@ -35,8 +35,9 @@ const AFTER_FAILURE: Duration = Duration::from_secs(3);
 /// Claims jobs until the worker stops.
 pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
     let stopping = context.shutdown.stopping.clone();
+    let mut last = FromConsumer::Pool2;
     while let Some(slot) = stopping.run_until_cancelled(free_slot(&context)).await {
-        if let Err(error) = consume(&context, slot).await {
+        if let Err(error) = consume(&context, slot, &mut last).await {
             match error {
                 BrokerError::Refused { .. } => return context.fail(error.into()),
                 BrokerError::Closed => return,
@@ -56,7 +57,11 @@ async fn free_slot<E: Engine>(context: &Context<E>) -> OwnedSemaphorePermit {
 }
 
 /// Consumes jobs while there is a free slot.
-async fn consume<E: Engine>(context: &Arc<Context<E>>, mut slot: OwnedSemaphorePermit) -> Result<(), BrokerError> {
+async fn consume<E: Engine>(
+    context: &Arc<Context<E>>,
+    mut slot: OwnedSemaphorePermit,
+    last: &mut FromConsumer,
+) -> Result<(), BrokerError> {
     let free = || context.slots.available_permits() + 1;
     let mut consumers = Consumers::open(context, free()).await?;
     let mut lost = context.reachable.subscribe();
@@ -67,7 +72,7 @@ async fn consume<E: Engine>(context: &Arc<Context<E>>, mut slot: OwnedSemaphoreP
             () = context.shutdown.stopping.cancelled() => None,
             _ = lost.wait_for(|reachable| !*reachable) => None,
             _ = full.wait_for(|full| *full) => None,
-            delivery = consumers.next() => match delivery? {
+            delivery = consumers.next(last) => match delivery? {
                 Some(delivery) => Some(delivery),
                 None => return Err(BrokerError::Closed),
             },

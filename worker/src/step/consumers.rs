@@ -1,4 +1,4 @@
-//! The consumers of the two queues from which a worker gets its jobs: its own and its pool's.
+//! The consumers of the queues from which a worker gets its jobs: its own, and the two of its pool (P28).
 
 use std::sync::Arc;
 
@@ -23,6 +23,8 @@ pub(super) struct Consumers {
     /// Read first: no other worker can take a job from the worker's own queue.
     own: Vec<Consumer>,
     pool: Vec<Consumer>,
+    /// P28. One for each shard is enough: preparing such a step takes much longer than its claim.
+    pool2: Vec<Consumer>,
     /// One more consumer of the pool's queue.
     opening: Option<BoxFuture<'static, Result<Consumer, BrokerError>>>,
 }
@@ -32,6 +34,7 @@ pub(super) struct Consumers {
 pub(super) enum FromConsumer {
     Own,
     Pool(usize),
+    Pool2,
 }
 
 impl Consumers {
@@ -40,19 +43,28 @@ impl Consumers {
         let shards = || (0..Shard::COUNT).map(Shard);
         let own: Vec<Queue> = shards().map(|shard| context.topology.worker_jobs(shard, &context.id)).collect();
         let pool: Vec<Queue> = (0..free.min(POOL_CONSUMERS_MAX)).map(|n| pool_queue(context, n)).collect();
+        let pool2: Vec<Queue> =
+            shards().map(|shard| context.topology.pool2_jobs(shard, &context.config.pool)).collect();
         let all = async |queues: &[Queue]| {
             try_join_all(queues.iter().map(|queue| context.broker.consume(queue, PREFETCH))).await
         };
-        let (own, pool) = tokio::try_join!(all(&own), all(&pool))?;
-        Ok(Self { own, pool, opening: None })
+        let (own, pool, pool2) = tokio::try_join!(all(&own), all(&pool), all(&pool2))?;
+        Ok(Self { own, pool, pool2, opening: None })
     }
 
-    /// The next delivery of any consumer, in their order. `None` after the broker was closed.
-    pub(super) async fn next(&mut self) -> Result<Option<(Delivery, FromConsumer)>, BrokerError> {
+    /// The next delivery of any consumer: the worker's own queue first, then that of the pool which did not deliver
+    /// `last`, so that neither starves. `None` after the broker was closed.
+    pub(super) async fn next(
+        &mut self,
+        last: &mut FromConsumer,
+    ) -> Result<Option<(Delivery, FromConsumer)>, BrokerError> {
         loop {
-            let Self { own, pool, opening } = self;
+            let Self { own, pool, pool2, opening } = self;
             let of_own = own.iter_mut().map(|consumer| (consumer, FromConsumer::Own));
             let of_pool = pool.iter_mut().enumerate().map(|(n, consumer)| (consumer, FromConsumer::Pool(n)));
+            let mut of_pool: Vec<_> = of_pool.collect();
+            let at = if matches!(last, FromConsumer::Pool2) { of_pool.len() } else { 0 };
+            of_pool.splice(at..at, pool2.iter_mut().map(|consumer| (consumer, FromConsumer::Pool2)));
             let next = of_own.chain(of_pool).map(|(consumer, source)| {
                 async move { consumer.next().await.map(|delivery| (delivery, source)) }.boxed()
             });
@@ -64,7 +76,12 @@ impl Consumers {
             };
             let consumer = tokio::select! {
                 biased;
-                (delivery, ..) = select_all(next) => return Ok(delivery),
+                (delivery, ..) = select_all(next) => {
+                    if let Some((_, source @ (FromConsumer::Pool(_) | FromConsumer::Pool2))) = &delivery {
+                        *last = *source;
+                    }
+                    return Ok(delivery);
+                }
                 consumer = opened => consumer,
             };
             self.opening = None;
@@ -87,16 +104,16 @@ impl Consumers {
         }
         match delivered {
             FromConsumer::Pool(n) if self.pool.len() > wanted => Some(self.pool.remove(n)),
-            FromConsumer::Pool(_) | FromConsumer::Own => None,
+            FromConsumer::Pool(_) | FromConsumer::Pool2 | FromConsumer::Own => None,
         }
     }
 
     /// Cancels all consumers, and waits until the broker has confirmed it.
     pub(super) async fn cancel(self) {
-        let Self { own, pool, opening } = self;
+        let Self { own, pool, pool2, opening } = self;
         // If it has received a job already, dropping it gives that back.
         drop(opening);
-        join_all(own.into_iter().chain(pool).map(Consumer::cancel)).await;
+        join_all(own.into_iter().chain(pool).chain(pool2).map(Consumer::cancel)).await;
     }
 }
 

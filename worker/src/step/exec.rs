@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::exclusive;
-use super::task::{End, Task};
+use super::task::{End, Task, unless_stopped};
 use crate::clock::{now_ms, since_ms};
 use crate::engine::{CommandSpec, ContainerName, Engine, EngineError, Exit, ExitStatus, Running};
 use crate::metrics::{PHASE_SECONDS, QUEUE_TO_START_SECONDS};
@@ -24,6 +24,11 @@ const AFTER_STOP_MAX: Duration = Duration::from_secs(10);
 /// How much time a stopping worker gives a step between TERM and KILL. Service managers kill the worker itself after 90
 /// s, orchestrators after 30.
 const SHUTDOWN_GRACE_MAX: Duration = Duration::from_secs(10);
+
+/// How long a step waits before it asks for a cache again. Doubles up to the maximum. The kernel keeps the lock, perhaps
+/// for another worker's step, and tells nobody when it is free.
+const BUSY_WAIT_FIRST: Duration = Duration::from_millis(20);
+const BUSY_WAIT_MAX: Duration = Duration::from_millis(500);
 
 type ExitReceiver = oneshot::Receiver<Result<Exit, EngineError>>;
 
@@ -42,11 +47,11 @@ pub(super) async fn exec<E: Engine>(context: &Context<E>, task: &mut Task) -> En
     if let Some(reason) = task.attempt.stop.reason() {
         return End::stopped(reason, InfraStage::Exec);
     }
-    let lease = match exclusive::wait_for_go(context, task).await {
-        Ok(lease) => lease,
+    let started = match start_when_free(context, task).await {
+        Ok(started) => started,
         Err(end) => return end,
     };
-    match start(context, task, &CommandSpec { lease, ..task.command() }).await {
+    match started {
         Ok(running) => follow(context, task, running, Duration::ZERO).await,
         Err(EngineError::CannotStart { reason, exit: Some(exit) }) => {
             // A shell would fail with this exit status: the user's failure, and the log says why.
@@ -58,6 +63,26 @@ pub(super) async fn exec<E: Engine>(context: &Context<E>, task: &mut Task) -> En
             task.note(&error.to_string()).await;
             End { may_still_run: true, ..End::infra(InfraStage::Exec, error.to_string()) }
         }
+    }
+}
+
+/// Starts the command once it has its `go` (P18) and its caches. Waiting does not count against its timeout.
+async fn start_when_free<E: Engine>(
+    context: &Context<E>,
+    task: &mut Task,
+) -> Result<Result<Running, EngineError>, End> {
+    let mut wait = BUSY_WAIT_FIRST;
+    loop {
+        let lease = exclusive::wait_for_go(context, task).await?;
+        match start(context, task, &CommandSpec { lease, ..task.command() }).await {
+            Err(EngineError::Busy { path }) if wait == BUSY_WAIT_FIRST => {
+                task.note(&format!("waiting for the cache {path}, which another step is using")).await;
+            }
+            Err(EngineError::Busy { .. }) => {}
+            started => return Ok(started),
+        }
+        unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Exec, tokio::time::sleep(wait)).await?;
+        wait = (wait * 2).min(BUSY_WAIT_MAX);
     }
 }
 
@@ -73,6 +98,7 @@ async fn start<E: Engine>(context: &Context<E>, task: &Task, command: &CommandSp
 
 /// Follows a command that was started `ran` ago, perhaps by an earlier incarnation (P10).
 pub(super) async fn follow<E: Engine>(context: &Context<E>, task: &mut Task, running: Running, ran: Duration) -> End {
+    task.started = true;
     let now = Instant::now();
     let began = now.checked_sub(ran).unwrap_or(now);
     let timeout = Duration::from_millis(task.job.spec.timeout_ms);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use longshore_protocol::event::{AttemptResult, Event, Finished};
+use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{Fence, InfraStage, Outcome, SnapshotId};
 
@@ -24,8 +25,13 @@ const ENGINE_RETURN_MAX: Duration = Duration::from_secs(10);
 
 /// Reports the end of an attempt, and parks, resets or removes its container.
 pub(super) async fn finish<E: Engine>(context: &Arc<Context<E>>, mut task: Task, mut end: End) {
+    let keep_failed = task.job.keep_failed;
+    if keep_failed && let Some(by) = cancelled_by(&task, &end) {
+        end = Box::pin(snapshot::keep_cancelled(context, &mut task, end, by)).await;
+    }
     let output = finish_spool(&mut task, &mut end).await;
-    let stop = task.attempt.stop.reason();
+    // With `keep_failed` a cancel was handled above, or is too late: the files could not be committed any more.
+    let stop = task.attempt.stop.reason().filter(|stop| !(keep_failed && matches!(stop, StopReason::Cancelled(_))));
     let abandoned = stop == Some(StopReason::Abandoned);
     if let Some(StopReason::Cancelled(by)) = &stop {
         // Whatever the outcome would have been.
@@ -73,6 +79,15 @@ pub(super) async fn finish<E: Engine>(context: &Arc<Context<E>>, mut task: Task,
     }
 }
 
+/// After adoption only the recorded outcome may know of the cancel.
+fn cancelled_by(task: &Task, end: &End) -> Option<CancelledBy> {
+    match (task.attempt.stop.reason(), &end.outcome) {
+        (Some(StopReason::Cancelled(by)), _) => Some(by),
+        (None, Outcome::Cancelled { by }) => Some(by.clone()),
+        _ => None,
+    }
+}
+
 /// Returns the final offsets of the output.
 async fn finish_spool(task: &mut Task, end: &mut End) -> Offsets {
     match task.spool.finish().await {
@@ -92,6 +107,7 @@ fn parked_container(task: &Task, committed: Option<SnapshotId>) -> ParkedContain
         container: task.container.clone(),
         tenant: task.job.tenant.clone(),
         network: task.job.spec.network,
+        shape: task.job.spec.extras.shape.clone(),
         chain: task.chain,
         committed,
         committing: false,
@@ -101,9 +117,9 @@ fn parked_container(task: &Task, committed: Option<SnapshotId>) -> ParkedContain
 
 fn finished(task: &Task, end: End, output: Offsets) -> Finished {
     let End { outcome, cached, snapshot, snapshot_bytes, park: parked, usage, .. } = end;
-    let image = task.image;
+    let (image, phases, outputs) = (task.image, task.phases, task.outputs.clone());
     let result =
-        AttemptResult { outcome, cached, output, snapshot, snapshot_bytes, parked, phases: task.phases, usage, image };
+        AttemptResult { outcome, cached, output, snapshot, snapshot_bytes, parked, phases, usage, image, outputs };
     Finished { claim: task.attempt.claim.clone(), result }
 }
 

@@ -4,18 +4,26 @@
 //! [`park`] gives a child its parent's container, [`evict`] commits and removes parked containers, [`remove`] removes
 //! any container, [`exclusive`] holds an exclusive step to its lease (P18), [`siblings`] lets the children of one
 //! parent reuse a container.
+//!
+//! Only steps with [`Extras`](longshore_protocol::extras::Extras) come to [`extras`], which checks them and waits for
+//! secrets, and to [`build`], [`inputs`], [`services`] and [`outputs`].
 
+mod build;
 pub mod claim;
 pub mod consumers;
 pub mod evict;
 pub mod exclusive;
 pub mod exec;
+mod extras;
 pub mod finish;
 mod image;
+mod inputs;
+mod outputs;
 pub mod park;
 pub mod prepare;
 pub mod remove;
 pub mod run;
+mod services;
 mod siblings;
 pub mod snapshot;
 pub mod task;

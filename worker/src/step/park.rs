@@ -99,6 +99,15 @@ async fn misfit<E: Engine>(
     if parked.network != job.spec.network {
         return Ok(Some("it has another network".to_owned()));
     }
+    if parked.shape != job.spec.extras.shape {
+        return Ok(Some("it has other `caches`, `shm`, `tmpfs` or `ulimits`".to_owned()));
+    }
+    if !job.spec.extras.shares_containers() {
+        return Ok(Some("it does not know the step's services".to_owned()));
+    }
+    if job.spec.extras.entrypoint {
+        return Ok(Some("only an image or a snapshot says what the entrypoint is".to_owned()));
+    }
     match context.retrying("fit", || context.engine.set_limits(&parked.container, &job.spec.resources)).await {
         Ok(()) => Ok(None),
         // The Engine failed, not the container, which stays parked for the next try.

@@ -1,26 +1,23 @@
 //! Prepares a step's container: creates it from an image or a snapshot, or takes the parked container of the parent
-//! (P19) or a spare one of a sibling, and puts the sources into it.
+//! (P19) or a spare one of a sibling, and puts the sources and inputs into it.
 
-use std::future::Future;
 use std::sync::OnceLock;
 
 use longshore_protocol::job::{Base, Keep, Source};
 use longshore_protocol::outcome::InfraCause;
-use longshore_protocol::{Fence, InfraStage, Outcome, SnapshotId};
+use longshore_protocol::{Fence, ImageHash, InfraStage, SnapshotId};
 use tokio::time::Instant;
 
 use super::park::{self, Taken};
-use super::task::{End, Task, record_phase};
-use super::{exclusive, image, siblings, snapshot};
+use super::task::{End, Task, record_phase, unless_stopped};
+use super::{build, exclusive, extras, image, inputs, services, siblings, snapshot};
+use crate::blobs::PIPE_BYTES;
 use crate::disk::records::AttemptKey;
-use crate::engine::{ContainerName, ContainerSpec, Created, Engine, EngineError, Image};
+use crate::engine::{ContainerName, ContainerSpec, Created, Engine, EngineError, Image, Kept};
 use crate::metrics::PARENTS;
 use crate::state::context::Context;
-use crate::state::handle::{Stop, StopReason};
+use crate::state::handle::Stop;
 use crate::state::parked::spare::Fork;
-
-/// The buffer between a source and the Engine: one read.
-const PIPE_BYTES: usize = 64 * 1024;
 
 /// What the step has now.
 pub(super) enum Prepared {
@@ -52,26 +49,30 @@ pub(super) async fn prepare<E: Engine>(context: &Context<E>, task: &mut Task) ->
 /// P10: puts the sources (again) into a container that the attempt had taken before the worker's restart.
 pub(super) async fn prepare_taken<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
     let began = Instant::now();
-    let prepared = inject_sources(context, task).await;
+    let prepared = match Box::pin(extras::prepare(context, task)).await {
+        Ok(()) => inject_files(context, task).await,
+        Err(end) => Err(end),
+    };
     end_phase(task, began, prepared).await
 }
 
 async fn end_phase<T>(task: &mut Task, began: Instant, prepared: Result<T, End>) -> Result<T, End> {
     task.phases.prepare_ms = record_phase(began, "prepare");
-    if let Err(End { outcome: Outcome::Infra { reason, .. }, .. }) = &prepared {
-        // Users look for the reason in the log.
-        task.note(&format!("the step could not be prepared: {reason}")).await;
+    if let Err(end) = &prepared {
+        task.note_unprepared(end).await;
     }
     prepared
 }
 
 async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<Prepared, End> {
-    let mut stop = task.attempt.stop.clone();
-    check_stop(&stop)?;
+    check_stop(&task.attempt.stop)?;
     exclusive::check_supported(context, &task.job).await?;
+    if !task.job.spec.extras.is_empty() {
+        Box::pin(prepare_extras(context, task)).await?;
+    }
     let files = match task.job.base.clone() {
         Base::Image { reference, pinned } => {
-            let Image { id, hash } = unless_stopped(&mut stop, image::find(context, &reference, pinned)).await??;
+            let Image { id, hash } = find_image(context, task, &reference, pinned).await?;
             task.image = Some(hash);
             if let Some(id) = find_cached(context, task).await? {
                 return Ok(Prepared::Cached(id));
@@ -96,18 +97,42 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
         }
     }
     note_excess_cpus(context, task).await;
-    inject_sources(context, task).await?;
+    inject_files(context, task).await?;
     Ok(Prepared::Container)
 }
 
-/// The snapshot of the step's cache key, if the Engine has it.
+async fn prepare_extras<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
+    for cache in &task.job.spec.extras.shape.caches {
+        context.kept.note_use(&Kept::cache(&task.job.tenant, &cache.key));
+    }
+    extras::prepare(context, task).await?;
+    services::find_images(context, task).await
+}
+
+async fn find_image<E: Engine>(
+    context: &Context<E>,
+    task: &mut Task,
+    reference: &str,
+    pinned: Option<ImageHash>,
+) -> Result<Image, End> {
+    if let Some(build) = task.job.spec.extras.build.clone() {
+        return Box::pin(build::ensure(context, task, &build)).await;
+    }
+    unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, image::find(context, reference, pinned)).await?
+}
+
+/// The snapshot of the step's cache key, if the Engine has it and it stands for all that the step gives.
 async fn find_cached<E: Engine>(context: &Context<E>, task: &Task) -> Result<Option<SnapshotId>, End> {
+    let extras = &task.job.spec.extras;
+    if extras.values || !extras.outputs.is_empty() {
+        return Ok(None);
+    }
     let Some(id) = task.cache_snapshot() else { return Ok(None) };
     Ok(snapshot_exists(context, &id).await?.then_some(id))
 }
 
 async fn snapshot_exists<E: Engine>(context: &Context<E>, id: &SnapshotId) -> Result<bool, End> {
-    context.retrying("snapshot_exists", || context.engine.snapshot_exists(id)).await.map_err(infra)
+    context.retrying("snapshot_exists", || context.engine.snapshot_exists(id)).await.map_err(End::unprepared)
 }
 
 /// Finds the parent's files: its parked container, else a spare container or a snapshot, under any name that it may have.
@@ -157,6 +182,17 @@ async fn find_parents_files<E: Engine>(
 
 async fn create_container<E: Engine>(context: &Context<E>, task: &mut Task, image: String) -> Result<(), End> {
     check_stop(&task.attempt.stop)?;
+    if task.job.spec.extras.entrypoint {
+        task.entrypoint = match context.retrying("entrypoint", || context.engine.entrypoint(&image)).await {
+            Ok(entrypoint) => entrypoint,
+            Err(error @ EngineError::NoImage { .. }) => return Err(image_lost(context, task, image, error).await),
+            Err(error) => return Err(End::unprepared(error)),
+        };
+        if task.command().argv.is_empty() {
+            return Err(End::error("the step has no command, and its image has neither an ENTRYPOINT nor a CMD"));
+        }
+    }
+    let extras = &task.job.spec.extras;
     let spec = ContainerSpec {
         name: task.container.clone(),
         image,
@@ -164,12 +200,14 @@ async fn create_container<E: Engine>(context: &Context<E>, task: &mut Task, imag
         resources: task.job.spec.resources,
         network: task.job.spec.network,
         tenant: task.job.tenant.clone(),
+        shape: extras.shape.clone(),
+        hosts: extras.services.iter().map(|service| service.name.clone()).collect(),
     };
     let Created { volumes } = match create(context, &spec).await {
         Ok(created) => created,
         Err(error @ EngineError::NoImage { .. }) => return Err(image_lost(context, task, spec.image, error).await),
         // The container may exist although no answer came.
-        Err(error) => return Err(End { may_still_run: true, ..infra(error) }),
+        Err(error) => return Err(End { may_still_run: true, ..End::unprepared(error) }),
     };
     // Only in the log of the step that starts from the image, and only if a child may miss these files.
     let has_children = task.job.keep != Keep::Nothing && matches!(task.job.base, Base::Image { .. });
@@ -223,16 +261,22 @@ async fn note_excess_cpus<E: Engine>(context: &Context<E>, task: &mut Task) {
 }
 
 /// If this is dropped half-way, the container has only half of the files, and is removed.
-async fn inject_sources<E: Engine>(context: &Context<E>, task: &Task) -> Result<(), End> {
-    let mut stop = task.attempt.stop.clone();
+async fn inject_files<E: Engine>(context: &Context<E>, task: &Task) -> Result<(), End> {
     let Task { container, job, .. } = task;
-    for source in &job.spec.sources {
-        let injected = unless_stopped(&mut stop, inject(context, container, job.spec.user.as_deref(), source)).await;
-        if let Err(end) = injected.and_then(|injected| injected) {
-            return Err(End { may_still_run: true, ..end });
+    let all = async {
+        for source in &job.spec.sources {
+            inject(context, container, job.spec.user.as_deref(), source).await?;
         }
+        for input in &job.spec.extras.inputs {
+            Box::pin(inputs::inject(context, task, input)).await?;
+        }
+        Ok(())
+    };
+    if job.spec.sources.is_empty() && job.spec.extras.inputs.is_empty() {
+        return Ok(());
     }
-    Ok(())
+    let injected = unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, all).await;
+    injected.and_then(|injected| injected).map_err(|end| End { may_still_run: true, ..end })
 }
 
 async fn inject<E: Engine>(
@@ -252,26 +296,9 @@ async fn inject<E: Engine>(
         // Both must succeed: a truncated tar may look whole to the Engine.
         tokio::try_join!(copied, context.engine.inject(container, user, &source.target, tar)).map(|_| ())
     };
-    context.retrying("inject", call).await.map_err(infra)
-}
-
-#[expect(clippy::needless_pass_by_value, reason = "what `map_err` wants")]
-fn infra(error: EngineError) -> End {
-    End::infra(InfraStage::Prepare, error.to_string())
+    context.retrying("inject", call).await.map_err(End::unprepared)
 }
 
 fn check_stop(stop: &Stop) -> Result<(), End> {
-    stop.reason().map_or(Ok(()), |reason| Err(stopped(reason)))
-}
-
-async fn unless_stopped<T>(stop: &mut Stop, work: impl Future<Output = T>) -> Result<T, End> {
-    tokio::select! {
-        biased;
-        reason = stop.requested() => Err(stopped(reason)),
-        done = work => Ok(done),
-    }
-}
-
-fn stopped(reason: StopReason) -> End {
-    End::stopped(reason, InfraStage::Prepare)
+    stop.reason().map_or(Ok(()), |reason| Err(End::stopped(reason, InfraStage::Prepare)))
 }

@@ -1,4 +1,4 @@
-//! One attempt from its claim to its end: prepare → exec → snapshot → finish.
+//! One attempt from its claim to its end: prepare → exec → outputs → snapshot → finish.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use tokio::time::Instant;
 use super::finish::{finish, report};
 use super::prepare::{self, Prepared};
 use super::task::{End, Found, FoundState, Task};
-use super::{exclusive, exec, snapshot};
+use super::{exclusive, exec, outputs, services, snapshot};
 use crate::disk::records::CommandResult;
 use crate::disk::spool::Position;
-use crate::engine::{ContainerName, Engine, EngineError};
+use crate::engine::{ContainerName, Engine, EngineError, Entrypoint};
 use crate::keep::Chain;
 use crate::output::writer::{OutputLimits, SpoolWriter};
 use crate::state::context::Context;
@@ -48,9 +48,15 @@ pub(crate) async fn run<E: Engine>(
                 chain,
                 // An adopted attempt has a supervisor. For a new one this waits until the Engine knows.
                 supervised: !matches!(state, FoundState::Nothing) || context.supervised().await,
+                started: matches!(state, FoundState::Result(_)),
                 in_doubt: matches!(state, FoundState::Result(_)),
                 cleaned: None,
                 spare: None,
+                secrets: Vec::new(),
+                values_path: None,
+                entrypoint: Entrypoint::default(),
+                failed_service: None,
+                outputs: None,
                 spool,
                 phases: Phases::default(),
                 delivered,
@@ -84,9 +90,13 @@ async fn open_spool<E: Engine>(
 }
 
 async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: FoundState) -> End {
+    let extras = &task.job.spec.extras;
+    let has_services = !extras.services.is_empty();
+    let hands_out = extras.values || !extras.outputs.is_empty() || has_services;
+    let must_collect = hands_out && !matches!(found, FoundState::Result(_));
     let end = match found {
         FoundState::Nothing => match prepare::prepare(context, task).await {
-            Ok(Prepared::Container) => exec::exec(context, task).await,
+            Ok(Prepared::Container) => exec_with_services(context, task).await,
             Ok(Prepared::Cached(id)) => {
                 return End { cached: true, snapshot: Some(id), ..End::of(Outcome::Passed) };
             }
@@ -97,7 +107,8 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
             Err(end) => return end,
         },
         FoundState::Command { ran, running } => exec::follow(context, task, running, ran).await,
-        FoundState::Result(CommandResult { outcome, exec_ms, usage }) => {
+        FoundState::Result(CommandResult { outcome, exec_ms, usage, outputs }) => {
+            task.outputs = outputs;
             task.set_run_time(Duration::from_millis(exec_ms));
             End { usage, ..End::of(outcome) }
         }
@@ -110,8 +121,25 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
             return End { may_still_run: task.job.spec.exclusive, ..end };
         }
     };
-    let end = unless_files_lost(context, task, end).await;
-    snapshot::snapshot(context, task, end).await
+    let mut end = unless_files_lost(context, task, end).await;
+    if must_collect {
+        end = Box::pin(outputs::collect(context, task, end)).await;
+    }
+    let end = snapshot::snapshot(context, task, end).await;
+    // Last: after a crash their logs are read again.
+    if has_services && !end.may_still_run {
+        services::remove(context, &task.container).await;
+    }
+    end
+}
+
+async fn exec_with_services<E: Engine>(context: &Context<E>, task: &mut Task) -> End {
+    if !task.job.spec.extras.services.is_empty()
+        && let Err(end) = Box::pin(services::start(context, task)).await
+    {
+        return end;
+    }
+    exec::exec(context, task).await
 }
 
 /// A command that ran without some of its files has neither passed nor failed: the fleet retries it.

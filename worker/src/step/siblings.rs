@@ -24,13 +24,22 @@ const RESET_WAIT: Duration = Duration::from_millis(150);
 /// How long a spare container waits. A queued sibling comes within milliseconds, and a later one loses little.
 const IDLE_MAX: Duration = Duration::from_secs(5);
 
-/// What siblings must have in common to use one container: parent, snapshot, tenant and network.
+/// What siblings must have in common to use one container: parent, snapshot, tenant, network and shape.
 pub(super) fn fork_of(job: &Job, parent: AttemptKey, snapshot: SnapshotId) -> Fork {
-    Fork { parent, snapshot, tenant: job.tenant.clone(), network: job.spec.network }
+    Fork {
+        parent,
+        snapshot,
+        tenant: job.tenant.clone(),
+        network: job.spec.network,
+        shape: job.spec.extras.shape.clone(),
+    }
 }
 
 /// Gives the step a spare container of its fork. `false` if there is none.
 pub(super) async fn take<E: Engine>(context: &Context<E>, task: &mut Task, fork: &Fork) -> std::io::Result<bool> {
+    if !task.job.spec.extras.shares_containers() || task.job.spec.extras.entrypoint {
+        return Ok(false);
+    }
     let Ok(Some(spare)) = timeout(RESET_WAIT, context.parked.spares.take(fork)).await else { return Ok(false) };
     if let Err(error) = fit(context, &spare.container, &task.job).await {
         tracing::info!(container = %spare.container, %error, "cannot use a spare container");
@@ -44,6 +53,7 @@ pub(super) async fn take<E: Engine>(context: &Context<E>, task: &mut Task, fork:
         container: spare.container.clone(),
         tenant: fork.tenant.clone(),
         network: fork.network,
+        shape: fork.shape.clone(),
         chain: spare.chain,
         committed: Some(fork.snapshot.clone()),
         committing: false,
@@ -76,7 +86,9 @@ pub(super) async fn set_baseline<E: Engine>(context: &Context<E>, task: &mut Tas
 
 /// Whether the step may leave its container to a sibling. It is then never committed, so no commit can be in doubt.
 fn gives_back<E: Engine>(context: &Context<E>, task: &Task) -> bool {
-    task.supervised && task.job.keep == Keep::Nothing && spares_max(context) > 0
+    let Job { keep, keep_failed, spec, .. } = &task.job;
+    let is_free = *keep == Keep::Nothing && !keep_failed && spec.extras.shares_containers();
+    task.supervised && is_free && spares_max(context) > 0
 }
 
 /// No more siblings start at once than there are slots.

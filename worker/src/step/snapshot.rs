@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use longshore_protocol::job::Keep;
-use longshore_protocol::outcome::{InfraCause, InfraReason};
-use longshore_protocol::{InfraStage, SnapshotId};
+use longshore_protocol::outcome::{CancelledBy, InfraCause, InfraReason};
+use longshore_protocol::{InfraStage, Outcome, SnapshotId};
 use tokio::time::Instant;
 
 use super::task::{End, Task, record_phase};
@@ -35,10 +35,12 @@ pub(super) async fn snapshot<E: Engine>(context: &Context<E>, task: &mut Task, e
     if end.may_still_run || stopped {
         return end;
     }
+    let reusable = task.supervised && !task.in_doubt && task.job.spec.extras.shares_containers();
     let facts = Facts {
         keep: &task.job.keep,
+        keep_failed: task.job.keep_failed,
         outcome: &end.outcome,
-        may_park: task.supervised && !task.in_doubt && context.config.parked_max() > 0,
+        may_park: reusable && context.config.parked_max() > 0,
         supervised: task.supervised,
         chain: task.chain,
         average: context.commit_average(),
@@ -56,14 +58,23 @@ pub(super) async fn snapshot<E: Engine>(context: &Context<E>, task: &mut Task, e
     End { park, ..end }
 }
 
+/// Commits the files of a cancelled command for a clean-up step, unless they are committed already.
+pub(super) async fn keep_cancelled<E: Engine>(context: &Context<E>, task: &mut Task, end: End, by: CancelledBy) -> End {
+    let has_files = task.started && !end.may_still_run && !matches!(end.outcome, Outcome::Infra { .. });
+    let end = End { outcome: Outcome::Cancelled { by }, park: false, ..end };
+    if has_files && end.snapshot.is_none() { commit_files(context, task, end, Cause::Asked).await } else { end }
+}
+
 async fn commit_files<E: Engine>(context: &Context<E>, task: &mut Task, end: End, cause: Cause) -> End {
-    let id = task.cache_snapshot().unwrap_or_else(|| SnapshotId::ephemeral(&task.fence));
+    // The files of a failed step never get a cache key.
+    let cached = task.cache_snapshot().filter(|_| end.outcome.is_passed());
+    let id = cached.unwrap_or_else(|| SnapshotId::ephemeral(&task.fence));
     let began = Instant::now();
     let committed = match clean_before_commit(context, task, &end).await {
         Ok(()) => commit(context, &task.container, &id, cause).await,
         Err(error) => Err(EngineError::DiskFull { reason: format!("the worker's own disk: {error}") }),
     };
-    task.phases.snapshot_ms = record_phase(began, "snapshot");
+    task.phases.snapshot_ms += record_phase(began, "snapshot");
     match committed {
         Ok(committed) => {
             task.chain.record_commit(committed.bytes);
@@ -103,7 +114,12 @@ async fn commit_failed(task: &mut Task, end: End, error: EngineError) -> End {
 async fn clean_before_commit<E: Engine>(context: &Context<E>, task: &mut Task, end: &End) -> std::io::Result<()> {
     // P16: the supervisor forgets the output and the exit when it cleans, so both are written to the disk first.
     task.spool.close().await?;
-    let ended = CommandResult { outcome: end.outcome.clone(), exec_ms: task.phases.exec_ms, usage: end.usage };
+    let ended = CommandResult {
+        outcome: end.outcome.clone(),
+        exec_ms: task.phases.exec_ms,
+        usage: end.usage,
+        outputs: task.outputs.clone(),
+    };
     context.attempts.ended(&task.attempt.claim, ended).await?;
     if !task.supervised {
         return Ok(());

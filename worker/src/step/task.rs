@@ -4,19 +4,23 @@ use std::time::Duration;
 
 use indexmap::IndexMap;
 use longshore_protocol::event::{Phases, Usage};
+use longshore_protocol::extras::{Outputs, VALUES_VARIABLE};
 use longshore_protocol::job::{Job, Keep};
 use longshore_protocol::outcome::{InfraCause, InfraReason};
 use longshore_protocol::{Fence, ImageHash, InfraStage, Outcome, SnapshotId};
+use longshore_supervisor::mask::Masker;
 use tokio::time::Instant;
 
 use crate::clock::since_ms;
 use crate::disk::records::{CommandResult, ParkedContainer};
 use crate::disk::spool::Position;
-use crate::engine::{Cleaned, CommandSpec, ContainerName, Running};
+use crate::engine::{
+    CacheMount, Cleaned, CommandSpec, ContainerName, EngineError, Entrypoint, Provided, Running, Secret,
+};
 use crate::keep::Chain;
 use crate::metrics::PHASE_SECONDS;
 use crate::output::writer::SpoolWriter;
-use crate::state::handle::{AttemptHandle, StopReason};
+use crate::state::handle::{AttemptHandle, Stop, StopReason};
 use crate::state::parked::spare::Spare;
 
 /// P17: how much longer a supervisor lets a command run than its timeout and its grace. The worker, if it lives, ends
@@ -36,12 +40,24 @@ pub(crate) struct Task {
     pub(crate) chain: Chain,
     /// Whether a supervisor runs its command.
     pub(crate) supervised: bool,
+    /// Whether its command was started.
+    pub(crate) started: bool,
     /// A commit of the container may still be running without an answer (P19).
     pub(crate) in_doubt: bool,
     /// The result of cleaning the container after the command, if that was done.
     pub(crate) cleaned: Option<Cleaned>,
     /// Set if the container can be reset for a sibling afterwards.
     pub(crate) spare: Option<Spare>,
+    /// Its secrets, once they have come (P29).
+    pub(crate) secrets: Vec<Secret>,
+    /// Where its command appends its values, if they are read.
+    pub(crate) values_path: Option<&'static str>,
+    /// What its command is passed to. Empty unless the step asks for its image's.
+    pub(crate) entrypoint: Entrypoint,
+    /// The service that did not get ready. The log has its last lines already.
+    pub(crate) failed_service: Option<String>,
+    /// What it has handed out. The files are in the blob store.
+    pub(crate) outputs: Option<Box<Outputs>>,
     pub(crate) spool: SpoolWriter,
     pub(crate) phases: Phases,
     pub(crate) delivered: Instant,
@@ -114,6 +130,17 @@ impl End {
         Self::of(Outcome::infra(stage, reason))
     }
 
+    /// An Engine call failed while the step was prepared.
+    #[expect(clippy::needless_pass_by_value, reason = "what `map_err` wants")]
+    pub(crate) fn unprepared(error: EngineError) -> Self {
+        Self::infra(InfraStage::Prepare, error.to_string())
+    }
+
+    /// The step itself is wrong. `reason` is for its author.
+    pub(crate) fn error(reason: impl Into<String>) -> Self {
+        Self::of(Outcome::Error { reason: reason.into() })
+    }
+
     /// The attempt was stopped.
     pub(crate) fn stopped(reason: StopReason, stage: InfraStage) -> Self {
         match reason {
@@ -128,14 +155,17 @@ impl Task {
     /// The command to start in its container.
     pub(crate) fn command(&self) -> CommandSpec {
         let spec = &self.job.spec;
+        let caches = spec.extras.shape.caches.iter();
+        let caches = caches.map(|cache| CacheMount { path: cache.path.clone(), exclusive: cache.exclusive }).collect();
         CommandSpec {
             attempt: self.fence.to_string(),
-            argv: spec.command.argv(),
-            env: environment(&self.job),
+            argv: self.entrypoint.argv(&spec.command.argv()),
+            env: environment(&self.job, self.values_path),
             workdir: spec.workdir.clone(),
             user: spec.user.clone(),
             limit: Duration::from_millis(spec.timeout_ms.saturating_add(spec.grace_ms)) + LIMIT_SLACK,
             lease: None,
+            provided: Provided { secrets: self.secrets.clone(), values: self.values_path.is_some(), caches },
         }
     }
 
@@ -157,20 +187,63 @@ impl Task {
         self.chain = parked.chain;
     }
 
+    /// Finds its secrets, in every form.
+    pub(crate) fn masker(&self) -> Masker {
+        Masker::new(self.secrets.iter().map(|secret| secret.value.as_str()))
+    }
+
+    /// Hides its secrets in what did not pass its supervisor.
+    pub(crate) fn mask(&self, bytes: &[u8]) -> Vec<u8> {
+        if self.secrets.is_empty() {
+            return bytes.to_vec();
+        }
+        let mut masker = self.masker();
+        [masker.push(bytes), masker.finish()].concat()
+    }
+
+    /// As [`mask`](Self::mask).
+    pub(crate) fn mask_text(&self, text: &str) -> String {
+        String::from_utf8_lossy(&self.mask(text.as_bytes())).into_owned()
+    }
+
     /// Writes a line of the worker's own to the step's log. If the disk fails here, finishing the spool fails too.
     pub(crate) async fn note(&mut self, text: &str) {
         let _ = self.spool.note(text).await;
     }
+
+    /// Users look in the log for why a step did not start.
+    pub(crate) async fn note_unprepared(&mut self, end: &End) {
+        match &end.outcome {
+            Outcome::Infra { reason, .. } => self.note(&format!("the step could not be prepared: {reason}")).await,
+            Outcome::Error { reason } => self.note(reason).await,
+            _ => {}
+        }
+    }
+}
+
+/// Drops `work` if the attempt is stopped first.
+pub(super) async fn unless_stopped<T>(
+    stop: &mut Stop,
+    stage: InfraStage,
+    work: impl Future<Output = T>,
+) -> Result<T, End> {
+    tokio::select! {
+        biased;
+        reason = stop.requested() => Err(End::stopped(reason, stage)),
+        done = work => Ok(done),
+    }
 }
 
 /// The variables of Longshore and the pipeline, on top of the image's. A later value replaces an earlier one.
-fn environment(job: &Job) -> Vec<(String, String)> {
+fn environment(job: &Job, values_path: Option<&str>) -> Vec<(String, String)> {
     let ours = [
         ("CI", "true".to_owned()),
         ("LONGSHORE_RUN", job.run.to_string()),
         ("LONGSHORE_STEP", job.step.to_string()),
         ("LONGSHORE_ATTEMPT", job.attempt.to_string()),
         ("LONGSHORE_POOL", job.spec.pool.to_string()),
+        // A script may write values that no step reads.
+        (VALUES_VARIABLE, values_path.unwrap_or("/dev/null").to_owned()),
     ];
     let mut all: IndexMap<String, String> = ours.map(|(name, value)| (name.to_owned(), value)).into_iter().collect();
     all.extend(job.spec.env.clone());

@@ -10,6 +10,7 @@ use longshore_protocol::broker::memory::MemoryBroker;
 use longshore_protocol::broker::{Broker as _, Consumer, Delivery, Outgoing};
 use longshore_protocol::control::{Control, ControlMessage};
 use longshore_protocol::event::{AttemptId, AttemptRecord, Event, EventMessage, Finished, Hello};
+use longshore_protocol::extras::Extras;
 use longshore_protocol::heartbeat::{Heartbeat, HeartbeatMessage};
 use longshore_protocol::job::{Base, Command, Job, Keep, Network, Resources, StepSpec};
 use longshore_protocol::output::{Offsets, OutputMessage, Stream};
@@ -67,7 +68,7 @@ impl Fleet {
         let topology = Topology::new("test", lease);
         broker.declare(&topology.of_coordinator(Shard(0))).await.unwrap();
         let pool = topology.pool_jobs(Shard(0), &PoolName::default());
-        broker.declare(&[pool]).await.unwrap();
+        broker.declare(&[pool, topology.pool2_jobs(Shard(0), &PoolName::default())]).await.unwrap();
         let events = broker.consume(&topology.events(Shard(0)), 1000).await.unwrap();
         let heartbeats = broker.consume(&topology.heartbeats(Shard(0)), 1000).await.unwrap();
         let output = broker.consume(&topology.output(Shard(0)), 1000).await.unwrap();
@@ -168,9 +169,11 @@ impl Fleet {
                 resources: Resources::default(),
                 network: Network::None,
                 pool: PoolName::default(),
+                extras: Extras::default(),
             },
             base: Base::Image { reference: "base".to_owned(), pinned: None },
             keep: Keep::Nothing,
+            keep_failed: false,
             dispatched_at_ms: 0,
         }
     }
@@ -188,7 +191,9 @@ impl Fleet {
     }
 
     pub(crate) async fn dispatch(&self, job: &Job) {
-        self.publish(&self.pool_queue(), wire::encode(job)).await;
+        let second = self.topology.pool2_jobs(Shard(0), &PoolName::default());
+        let queue = if job.spec.extras.is_empty() { self.pool_queue() } else { second };
+        self.publish(&queue, wire::encode(job)).await;
     }
 
     pub(crate) async fn publish(&self, queue: &Queue, body: Vec<u8>) {

@@ -153,9 +153,12 @@ async fn the_sweep_leaves_containers_of_other_workers() {
     fleet.engine.ensure_image("base").await.unwrap();
     for name in &names {
         let spec = ContainerSpec {
+            shape: longshore_protocol::extras::Shape::default(),
+            hosts: Vec::new(),
             name: name.clone(),
             image: "base:latest".to_owned(),
             command: CommandSpec {
+                provided: longshore_worker::engine::Provided::default(),
                 attempt: "another".to_owned(),
                 argv: vec!["true".to_owned()],
                 env: Vec::new(),

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)] // a panic is how a test fails
 
+mod extras;
 mod fleet;
 mod host;
 mod process;
@@ -12,19 +13,24 @@ mod services;
 mod tap;
 
 mod adoption;
+mod caches;
 mod claims;
 mod control;
 mod exclusive;
 mod host_disk;
 mod http;
 mod identity;
+mod images;
 mod keeping;
+mod outputs;
 mod parked_adoption;
 mod parking;
 mod real;
 mod real_transfers;
 mod remotes;
 mod reports;
+mod secrets;
+mod service_containers;
 mod siblings;
 mod steps;
 mod transfers;

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use longshore_protocol::SnapshotId;
+use longshore_protocol::extras::Shape;
 use longshore_protocol::job::Network;
 use tokio::sync::Notify;
 
@@ -26,6 +27,7 @@ pub(crate) struct Fork {
     pub(crate) snapshot: SnapshotId,
     pub(crate) tenant: String,
     pub(crate) network: Network,
+    pub(crate) shape: Shape,
 }
 
 /// A container that can be reset to the files of a fork's parent.

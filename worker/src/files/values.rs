@@ -1,0 +1,89 @@
+//! Reads the file to which a command appends its values.
+//!
+//! ```text
+//! version=1.2.3
+//! notes<<END
+//! two
+//! lines
+//! END
+//! ```
+
+use std::collections::BTreeMap;
+
+/// A later value replaces an earlier one. The error is for the step's author. It quotes nothing, because the file may
+/// contain a secret.
+pub(crate) fn parse(file: &[u8]) -> Result<BTreeMap<String, String>, String> {
+    let text = str::from_utf8(file).map_err(|_| "it is not UTF-8")?;
+    if text.contains('\0') {
+        return Err("it has a NUL character".to_owned());
+    }
+    let mut values = BTreeMap::new();
+    let mut lines = (1..).zip(text.lines());
+    while let Some((number, line)) = lines.next() {
+        // Some programs write a byte order mark each time that they append.
+        let line = line.trim_start_matches('\u{feff}');
+        if line.trim().is_empty() {
+            continue;
+        }
+        let (key, rest) = line.split_at(line.find(|c| !is_key_char(c)).unwrap_or(line.len()));
+        let value = match (rest.strip_prefix('='), rest.strip_prefix("<<")) {
+            (Some(value), _) if !key.is_empty() => value.to_owned(),
+            (_, Some(end)) if !key.is_empty() && !end.is_empty() => read_until(&mut lines, end)
+                .ok_or_else(|| format!("the value that begins in line {number} lacks its end mark"))?,
+            _ => {
+                return Err(format!(
+                    "line {number} is neither `key=value` nor `key<<END`; a key has letters, digits, `_` and `-`"
+                ));
+            }
+        };
+        values.insert(key.to_owned(), value);
+    }
+    Ok(values)
+}
+
+fn is_key_char(c: char) -> bool {
+    c.is_ascii_alphanumeric() || matches!(c, '_' | '-')
+}
+
+fn read_until<'a>(lines: impl Iterator<Item = (usize, &'a str)>, end: &str) -> Option<String> {
+    let mut value = Vec::new();
+    for (_, line) in lines {
+        if line == end {
+            return Some(value.join("\n"));
+        }
+        value.push(line);
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_are_read_with_any_line_end_and_with_byte_order_marks() {
+        let unix = "a=old\n\nurl=x?y=1<<2 \nnotes<<E=1\none\n\nb=2\nE=1\nnone<<E\nE\nempty=\n\u{feff}a=new";
+        let expected = [("a", "new"), ("url", "x?y=1<<2 "), ("notes", "one\n\nb=2"), ("none", ""), ("empty", "")];
+        let expected = BTreeMap::from(expected.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        for file in [unix.to_owned(), format!("\u{feff}{}\r\n", unix.replace('\n', "\r\n"))] {
+            assert_eq!(parse(file.as_bytes()).as_ref(), Ok(&expected), "{file:?}");
+        }
+        assert_eq!(parse(b""), Ok(BTreeMap::new()));
+    }
+
+    #[test]
+    fn an_error_names_the_line_and_quotes_nothing() {
+        for (file, why) in [
+            (&b"a=1\nhunter2\n"[..], "line 2 is neither"),
+            (b"=hunter2", "line 1 is neither"),
+            (b"a b=hunter2", "line 1 is neither"),
+            (b"a<<\nhunter2\n\n", "line 1 is neither"),
+            (b"\na<<hunter2\nhunter2 \n", "begins in line 2 lacks its end mark"),
+            (b"\xff\xfea\0=\0", "not UTF-8"),
+            (b"a=\0", "NUL"),
+        ] {
+            let error = parse(file).unwrap_err();
+            assert!(error.contains(why) && !error.contains("hunter2"), "{error}");
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! Removes caches and built images (P27): those that were not used for long, and the least recently used while the disk
+//! is above its mark. The coordinator is not asked: no run depends on them.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::Duration;
+
+use longshore_protocol::process::{blocking, wall_ms};
+use tokio::time::{sleep, timeout};
+
+use super::disk_watch;
+use crate::engine::Engine;
+use crate::state::context::Context;
+
+/// Two weeks: a weekly job keeps its cache even if it misses a run.
+const IDLE_MS_MAX: u64 = 14 * 24 * 60 * 60 * 1000;
+
+/// What was used in the last ten minutes stays even under pressure: its step may not have its container yet.
+const IDLE_MS_MIN: u64 = 10 * 60 * 1000;
+
+/// The time between two looks at the Engine, without pressure and under it.
+const ROUND: Duration = Duration::from_hours(1);
+const ROUND_MIN: Duration = Duration::from_mins(1);
+
+/// Saves the uses and removes what is old, until the worker has stopped.
+pub(super) async fn run<E: Engine>(context: Arc<Context<E>>) {
+    if !context.config.watches_disk {
+        return;
+    }
+    let all = async {
+        let disk = Arc::clone(&context.disk);
+        let saved = blocking(move || disk.kept_uses()).await;
+        let is_due = saved.values().any(|at| wall_ms().saturating_sub(*at) >= IDLE_MS_MAX);
+        context.kept.0.send_if_modified(|uses| {
+            for (name, at) in saved {
+                uses.entry(name).or_insert(at);
+            }
+            false
+        });
+        tokio::join!(save(&context), remove_old(&context, is_due))
+    };
+    context.shutdown.stopped.run_until_cancelled(Box::pin(all)).await;
+}
+
+async fn save<E: Engine>(context: &Context<E>) {
+    let mut uses = context.kept.0.subscribe();
+    while uses.changed().await.is_ok() {
+        let (disk, uses) = (Arc::clone(&context.disk), uses.borrow_and_update().clone());
+        if let Err(error) = blocking(move || disk.set_kept_uses(&uses)).await {
+            tracing::warn!(%error, "cannot save when caches were used");
+        }
+        context.shutdown.stopping.run_until_cancelled(sleep(ROUND_MIN)).await;
+    }
+}
+
+async fn remove_old<E: Engine>(context: &Context<E>, mut is_due: bool) {
+    let mut pressure = context.host_disk.pressure.subscribe();
+    loop {
+        if !std::mem::take(&mut is_due) {
+            let _ = timeout(ROUND, pressure.wait_for(|pressure| *pressure)).await;
+        }
+        remove_round(context).await;
+        sleep(ROUND_MIN).await;
+    }
+}
+
+async fn remove_round<E: Engine>(context: &Context<E>) {
+    let Ok(mut all) = context.engine.kept().await else { return };
+    context.kept.set_present(&all);
+    all.sort_by_cached_key(|kept| Reverse(context.kept.idle_ms(kept)));
+    for kept in all {
+        let idle_ms_max = if *context.host_disk.pressure.borrow() { IDLE_MS_MIN } else { IDLE_MS_MAX };
+        if context.kept.idle_ms(&kept) < idle_ms_max {
+            continue;
+        }
+        match context.engine.remove_kept(&kept).await {
+            Ok(true) => {
+                tracing::info!(name = kept.name(), "removed an unused cache or built image");
+                context.kept.forget(&kept);
+                disk_watch::measure(context).await;
+            }
+            // A container has it.
+            Ok(false) => context.kept.note_use(&kept),
+            Err(error) => tracing::warn!(name = kept.name(), %error, "cannot remove a cache or built image"),
+        }
+    }
+}

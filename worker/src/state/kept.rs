@@ -1,0 +1,42 @@
+//! When this worker last used the Engine's caches and built images. [`kept_watch`](crate::process::kept_watch) saves
+//! that, and removes the oldest.
+
+use std::collections::BTreeMap;
+
+use longshore_protocol::process::{wall_ms, watch};
+
+use crate::engine::Kept;
+
+/// The last uses by [`Kept::name`], ms since the Unix epoch.
+#[derive(Default)]
+pub(crate) struct KeptUses(pub(crate) watch::Sender<BTreeMap<String, u64>>);
+
+impl KeptUses {
+    /// Notes a use now. It need not exist.
+    pub(crate) fn note_use(&self, kept: &Kept) {
+        self.0.send_modify(|uses| {
+            uses.insert(kept.name().to_owned(), wall_ms());
+        });
+    }
+
+    /// It was removed.
+    pub(crate) fn forget(&self, kept: &Kept) {
+        self.0.send_if_modified(|uses| uses.remove(kept.name()).is_some());
+    }
+
+    /// The time since the last use, ms; 0 if none is known.
+    pub(crate) fn idle_ms(&self, kept: &Kept) -> u64 {
+        self.0.borrow().get(kept.name()).map_or(0, |at| wall_ms().saturating_sub(*at))
+    }
+
+    /// Keeps only what the Engine has. What this worker never used counts as used now: it may be another one's.
+    pub(crate) fn set_present(&self, present: &[Kept]) {
+        self.0.send_if_modified(|uses| {
+            let entry = |kept: &Kept| (kept.name().to_owned(), uses.get(kept.name()).copied().unwrap_or_else(wall_ms));
+            let now: BTreeMap<_, _> = present.iter().map(entry).collect();
+            let changed = now != *uses;
+            *uses = now;
+            changed
+        });
+    }
+}

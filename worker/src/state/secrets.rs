@@ -1,0 +1,54 @@
+//! The secrets of this worker's attempts (P29). They and their key are in memory only, so the next incarnation asks for
+//! them again.
+
+use std::collections::BTreeMap;
+
+use longshore_protocol::job::Job;
+use longshore_protocol::secret::{PrivateKey, PublicKey, SecretValue, SecretsAnswer};
+
+/// The values of secrets by their names.
+pub(crate) type SecretValues = BTreeMap<String, SecretValue>;
+
+/// What an attempt has of its secrets.
+#[derive(Clone, Debug, Default)]
+pub(crate) enum Secrets {
+    /// It needs none.
+    #[default]
+    Unneeded,
+    /// Heartbeats ask for them.
+    Wanted,
+    /// The values, or why there are none.
+    Answered(Result<SecretValues, String>),
+}
+
+impl Secrets {
+    /// Before the coordinator has answered.
+    pub(super) fn of(job: &Job) -> Self {
+        if job.spec.extras.secrets.is_empty() { Self::Unneeded } else { Self::Wanted }
+    }
+
+    pub(crate) fn is_wanted(&self) -> bool {
+        matches!(self, Self::Wanted)
+    }
+}
+
+/// The keys of one incarnation.
+pub(crate) struct KeyPair {
+    private: PrivateKey,
+    pub(crate) public: PublicKey,
+}
+
+impl KeyPair {
+    pub(super) fn random() -> Self {
+        let private = PrivateKey::random();
+        Self { public: private.public(), private }
+    }
+
+    /// `None` if the answer was sealed to another key.
+    pub(crate) fn open(&self, answer: SecretsAnswer) -> Option<Result<SecretValues, String>> {
+        match answer {
+            SecretsAnswer::Sealed(sealed) => self.private.open(&sealed).map(Ok),
+            SecretsAnswer::Missing(reason) => Some(Err(reason)),
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! The containers beside a step: their images, their start, their logs and their end.
+
+use std::time::Duration;
+
+use futures_util::future::{join_all, try_join_all};
+use longshore_protocol::InfraStage;
+use longshore_protocol::extras::Service;
+use tokio::time::{Instant, sleep};
+
+use super::build;
+use super::task::{End, Task, unless_stopped};
+use crate::clock::since_ms;
+use crate::engine::{ContainerName, Engine, EngineError, Probed, ServiceExit};
+use crate::state::context::Context;
+
+/// The pause between two probes doubles up to the maximum: each costs the Engine a process.
+const PROBE_PAUSE_FIRST: Duration = Duration::from_millis(25);
+const PROBE_PAUSE_MAX: Duration = Duration::from_millis(400);
+
+/// How much of the end of a service's log is kept. It passes through memory.
+const LOG_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// How much of the log of a service that failed is repeated in the step's.
+const LAST_LINES: usize = 20;
+const LAST_BYTES_MAX: usize = 16 * 1024;
+
+/// The masked log of a service.
+pub(super) struct Log {
+    pub(super) service: String,
+    pub(super) bytes: Vec<u8>,
+}
+
+/// Pulls or builds the images. Call before the step's container is created.
+pub(super) async fn find_images<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
+    let services = task.job.spec.extras.services.clone();
+    for build in services.iter().filter_map(|service| service.build.as_deref()) {
+        build::ensure(context, task, build).await?;
+    }
+    let pull = async |service: &Service| {
+        let pulled = context.retrying("ensure_image", || context.engine.ensure_image(&service.image)).await;
+        pulled.map_err(|error| not_started(service, error))
+    };
+    let pulls: Vec<_> = services.iter().filter(|service| service.build.is_none()).map(pull).collect();
+    unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, try_join_all(pulls)).await?.map(drop)
+}
+
+/// Starts all services, and waits until they are ready. The log of one that is not goes into the step's.
+pub(super) async fn start<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
+    let (began, services) = (Instant::now(), task.job.spec.extras.services.clone());
+    let ready = async {
+        // Never dropped half-way: the Engine could create a service after its step was removed.
+        let started = join_all(services.iter().map(|service| start_one(context, task, service))).await;
+        started.into_iter().collect::<Result<(), End>>()?;
+        let waits = try_join_all(services.iter().map(|service| wait_until_ready(context, &task.container, service)));
+        unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, waits).await
+    };
+    let ready = ready.await;
+    task.phases.prepare_ms += since_ms(began);
+    let end = match ready {
+        Ok(Ok(_)) => return Ok(()),
+        Ok(Err(NotReady::Service { name, what })) => {
+            let reason = task.mask_text(&format!("the service `{name}` {what}"));
+            task.note(&reason).await;
+            if let Some(log) = read_log(context, task, &name).await {
+                note_last_lines(task, &log).await;
+            }
+            task.failed_service = Some(name);
+            return Err(End::error(reason));
+        }
+        Ok(Err(NotReady::Engine(error))) => End::unprepared(error),
+        Err(end) => end,
+    };
+    task.note_unprepared(&end).await;
+    Err(end)
+}
+
+async fn start_one<E: Engine>(context: &Context<E>, task: &Task, service: &Service) -> Result<(), End> {
+    let image = service.build.as_ref().map_or_else(|| service.image.clone(), |build| build.reference(&task.job.tenant));
+    let service = Service { image, ..service.clone() };
+    let call = || async {
+        let _permit = context.call_limits.start.acquire().await;
+        context.engine.start_service(&task.container, &service).await
+    };
+    context.retrying("start_service", call).await.map_err(|error| not_started(&service, error))
+}
+
+fn not_started(service: &Service, error: EngineError) -> End {
+    match error {
+        EngineError::NoImage { .. } | EngineError::CannotStart { .. } => {
+            End::error(format!("the service `{}`: {error}", service.name))
+        }
+        error => End::unprepared(error),
+    }
+}
+
+enum NotReady {
+    Service { name: String, what: String },
+    Engine(EngineError),
+}
+
+async fn wait_until_ready<E: Engine>(
+    context: &Context<E>,
+    step: &ContainerName,
+    service: &Service,
+) -> Result<(), NotReady> {
+    let Service { name, probe: Some(probe), ready_timeout_ms, .. } = service else { return Ok(()) };
+    let failed = |what| Err(NotReady::Service { name: name.clone(), what });
+    let (began, limit, mut pause) = (Instant::now(), Duration::from_millis(*ready_timeout_ms), PROBE_PAUSE_FIRST);
+    loop {
+        let probed = context.retrying("probe_service", || context.engine.probe_service(step, name, probe)).await;
+        let Probed::NotReady(answer) = probed.map_err(NotReady::Engine)? else { return Ok(()) };
+        if let Some(exit) = exit_of(context, step, name).await.map_err(NotReady::Engine)? {
+            return failed(format!("{} before it was ready", describe(exit)));
+        }
+        if began.elapsed() >= limit {
+            return failed(format!("was not ready after {limit:?}: {}", answer.trim()));
+        }
+        sleep(pause).await;
+        pause = (pause * 2).min(PROBE_PAUSE_MAX);
+    }
+}
+
+/// Reads all logs, and says in the step's log which services have ended. That changes no outcome.
+pub(super) async fn collect_logs<E: Engine>(context: &Context<E>, task: &mut Task) -> Vec<Log> {
+    let mut logs = Vec::new();
+    for Service { name, .. } in task.job.spec.extras.services.clone() {
+        let exit = exit_of(context, &task.container, &name).await.ok().flatten();
+        let log = read_log(context, task, &name).await;
+        if let Some(exit) = exit.filter(|_| task.failed_service.as_ref() != Some(&name)) {
+            task.note(&format!("the service `{name}` {} before the step's end", describe(exit))).await;
+            if let Some(log) = &log {
+                note_last_lines(task, log).await;
+            }
+        }
+        logs.extend(log);
+    }
+    logs
+}
+
+async fn exit_of<E: Engine>(
+    context: &Context<E>,
+    step: &ContainerName,
+    name: &str,
+) -> Result<Option<ServiceExit>, EngineError> {
+    context.retrying("service_exit", || context.engine.service_exit(step, name)).await
+}
+
+fn describe(ServiceExit { code, oom_killed }: ServiceExit) -> String {
+    if oom_killed { "ran out of memory".to_owned() } else { format!("exited with {code}") }
+}
+
+async fn read_log<E: Engine>(context: &Context<E>, task: &mut Task, name: &str) -> Option<Log> {
+    match context.retrying("service_log", || context.engine.service_log(&task.container, name, LOG_BYTES_MAX)).await {
+        Ok(bytes) => {
+            // A log that was cut may begin with the rest of a secret, which no mask finds.
+            let whole_lines = match memchr::memchr(b'\n', &bytes) {
+                _ if bytes.len() < LOG_BYTES_MAX => &bytes[..],
+                Some(at) => &bytes[at + 1..],
+                None => &[],
+            };
+            Some(Log { service: name.to_owned(), bytes: task.mask(whole_lines) })
+        }
+        // It was never started.
+        Err(EngineError::Gone { .. }) => None,
+        Err(error) => {
+            task.note(&format!("the log of the service `{name}` cannot be read: {error}")).await;
+            None
+        }
+    }
+}
+
+async fn note_last_lines(task: &mut Task, log: &Log) {
+    let end = String::from_utf8_lossy(&log.bytes[log.bytes.len().saturating_sub(LAST_BYTES_MAX)..]);
+    for line in end.lines().skip(end.lines().count().saturating_sub(LAST_LINES)) {
+        task.note(&format!("{} | {line}", log.service)).await;
+    }
+}
+
+/// P11: removes the services before the step's end is reported. If that fails, they go with the step's container.
+pub(super) async fn remove<E: Engine>(context: &Context<E>, container: &ContainerName) {
+    if let Err(error) = context.retrying("remove_services", || context.engine.remove_services(container)).await {
+        tracing::warn!(%container, %error, "cannot remove the services of a step yet");
+    }
+}
