@@ -9,7 +9,7 @@ use crate::cli::{Output, ShowArgs};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::render::format::{bytes, counted, duration, local_time};
-use crate::render::steps::{failed_steps, failure, printable, rebuild_reason, steps_table, worker_name};
+use crate::render::steps::{failed_steps, failure, has_log, printable, rebuild_reason, steps_table, worker_name};
 use crate::render::style::{Colour, Style};
 use crate::render::table::{Align, Table};
 use crate::render::{json, screen};
@@ -41,8 +41,8 @@ pub(super) async fn run(args: &ShowArgs, output: Output) -> Result<u8, Failure> 
 
 /// Promise 5: prints the end of each failed step's log.
 async fn print_failures(client: &Client, run: &RunView, style: Style) -> Result<(), Failure> {
-    for (StepView { step, attempts, .. }, outcome) in failed_steps(run) {
-        let tail = if attempts.is_empty() { Some(Vec::new()) } else { log_tail(client, run.summary.run, step).await };
+    for (view @ StepView { step, .. }, outcome) in failed_steps(run) {
+        let tail = if has_log(view) { log_tail(client, run.summary.run, step).await } else { Some(Vec::new()) };
         let tail = tail.unwrap_or_else(|| vec![NOT_READABLE.to_owned()]);
         screen::print(failure(step, outcome, &tail, style).as_bytes())?;
     }
@@ -103,8 +103,10 @@ fn attempt_line(attempt: &AttemptView) -> String {
 fn outputs_table(run: &RunView) -> String {
     let mut rows = Vec::new();
     for (step, outputs) in run.steps.iter().filter_map(|step| Some((&step.step, step.outputs.as_ref()?))) {
-        let files =
-            outputs.files.iter().map(|files| format!("{}, {}", counted(files.files, "file"), bytes(files.bytes)));
+        let files = outputs
+            .files
+            .iter()
+            .map(|files| format!("{}, {} packed", counted(files.files, "file"), bytes(files.bytes)));
         let values = outputs.values.iter().map(|(key, value)| printable(&format!("{key}={}", beginning(value))));
         rows.extend(files.chain(values).map(|text| [step.to_string(), text]));
     }

@@ -3,6 +3,7 @@
 //! The run's events and its output arrive on two streams, which may overtake each other. This file puts them in order:
 //! a step settles after its last line and before the first line of a step that waited for it.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -13,7 +14,9 @@ use longshore_protocol::{Attempt, StepName};
 use super::format::{counted, duration, shell_quoted};
 use super::live::Live;
 use super::step_output::StepOutput;
-use super::steps::{failed_steps, failure, rebuilt_line, retried_line, settled_line, steps_table};
+use super::steps::{
+    computed_instances, failed_steps, failure, has_log, rebuilt_line, retried_line, settled_line, steps_table,
+};
 use super::style::{Colour, Style};
 use crate::client::feed::Update;
 use crate::client::logs::{LogItem, LogLines};
@@ -223,15 +226,19 @@ impl Progress {
         }
     }
 
-    /// Prints a line for each settled step whose output is complete.
+    /// Prints a line for each settled step whose output is complete; for a computed matrix after its instances.
     fn push_settled(&mut self, out: &mut Vec<u8>) {
         let Some(run) = &self.run else { return };
+        let mut held = BTreeSet::new();
         self.settled.retain(|(name, since)| {
             let Some(step) = run.steps.iter().find(|step| step.step == *name) else { return false };
             let Some(outcome) = &step.outcome else { return false };
-            let is_complete = self.log_ended || has_all_output(step, &self.output, *since);
+            let is_behind = !held.is_empty() && computed_instances(step, run).any(|it| held.contains(&it.step));
+            let is_complete = self.log_ended || (!is_behind && has_all_output(step, &self.output, *since));
             if is_complete {
                 push_line(out, &settled_line(step, outcome, self.style));
+            } else {
+                held.insert(&step.step);
             }
             !is_complete
         });
@@ -241,7 +248,7 @@ impl Progress {
         let text = failed_steps(run).map(|(view, outcome)| {
             let step = &view.step;
             let text = failure(step, outcome, self.output.tail(step), self.style);
-            if view.attempts.is_empty() {
+            if !has_log(view) {
                 return text;
             }
             let command = format!("longshore logs {} {}", run.summary.run, shell_quoted(step.as_str()));

@@ -118,6 +118,22 @@ fn a_step_prints_after_the_step_that_it_waited_for_has_settled() {
     assert_eq!(printed(&mut progress, all), "greet | hello\n✓ greet  0.4 s\nread | words\n");
 }
 
+#[test]
+fn a_computed_matrix_settles_after_the_instances_that_joined_the_run() {
+    let mut progress = Progress::new(Style::PLAIN, None);
+    printed(&mut progress, vec![view(vec![step("each")])]);
+    let all = StepView { phase: StepPhase::Settled, outcome: Some(Outcome::Passed), ..step("each") };
+    assert_eq!(printed(&mut progress, vec![changed(settled("each[n=1]", Outcome::Passed, 3)), changed(all)]), "");
+    assert_eq!(printed(&mut progress, vec![line("each[n=1]", "hi")]), "each[n=1] | hi\n✓ each[n=1]  0.4 s\n✓ each\n");
+}
+
+#[test]
+fn the_reason_of_an_error_is_shown_and_cannot_control_the_terminal() {
+    let error = Outcome::Error { reason: "no \x1b[2Jlist".to_owned() };
+    let text = printed(&mut Progress::new(Style::PLAIN, None), vec![view(vec![settled("a", error, 0)])]);
+    assert!(text.ends_with("✗ a  error: no list  0.4 s\n"), "{text}");
+}
+
 /// The beginning of a line of `greet`.
 fn partial(text: &str) -> Update {
     let (step, attempt, data) = ("greet".into(), Attempt::FIRST, LineData(text.into()));

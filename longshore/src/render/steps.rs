@@ -71,6 +71,7 @@ pub(super) fn retried_line(step: &StepView, style: Style) -> String {
     let attempt = step.attempts.len();
     let previous = attempt - 1;
     let reason = match &step.attempts[previous - 1].outcome {
+        Some(Outcome::Passed) => "a step that it waits for is retried".to_owned(),
         Some(outcome) => printable(&outcome.to_string()),
         None if step.attempts[previous - 1].origin.is_some() => {
             "the equal step that it followed gave no result".to_owned()
@@ -98,12 +99,15 @@ pub(crate) fn is_failure(outcome: &Outcome) -> bool {
     outcome.is_users_failure() || outcome.is_infra()
 }
 
-/// The first steps that failed. Not the one that stands for a computed matrix, if that only repeats an instance's end.
+/// The first steps that failed.
 pub(crate) fn failed_steps(run: &RunView) -> impl Iterator<Item = (&StepView, &Outcome)> {
     let settled = run.steps.iter().filter_map(|step| Some((step, step.outcome.as_ref()?)));
-    settled
-        .filter(|(step, outcome)| is_failure(outcome) && computed_instances(step, run).next().is_none())
-        .take(TAILS_MAX)
+    settled.filter(|(_, outcome)| is_failure(outcome)).take(TAILS_MAX)
+}
+
+/// Whether a step has a log: the coordinator ends some before any worker sees them.
+pub(crate) fn has_log(step: &StepView) -> bool {
+    step.attempts.iter().any(|attempt| attempt.worker.is_some() || attempt.origin.is_some())
 }
 
 /// The instances that a step stands for, if its matrix is computed. It may have values from its parent's matrix.

@@ -97,7 +97,7 @@ mod tests {
         let ignore = DockerIgnore::parse(text, "./ci/Dockerfile").unwrap();
         NAMES
             .into_iter()
-            .filter(|name| ignore.excludes(name.as_ref(), name.ends_with('/')))
+            .filter(|name| ignore.excludes(name.trim_end_matches('/').as_ref(), name.ends_with('/')))
             .collect::<Vec<_>>()
             .join(" ")
     }
