@@ -2,10 +2,11 @@
 //! is above its mark. The coordinator is not asked: no run depends on them.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use longshore_protocol::process::{blocking, wall_ms};
+use longshore_protocol::process::{blocking, wall_ms, watch};
 use tokio::time::{sleep, timeout};
 
 use super::disk_watch;
@@ -27,24 +28,30 @@ pub(super) async fn run<E: Engine>(context: Arc<Context<E>>) {
     if !context.config.watches_disk {
         return;
     }
-    let all = async {
-        let disk = Arc::clone(&context.disk);
-        let saved = blocking(move || disk.kept_uses()).await;
-        let is_due = saved.values().any(|at| wall_ms().saturating_sub(*at) >= IDLE_MS_MAX);
-        context.kept.0.send_if_modified(|uses| {
-            for (name, at) in saved {
-                uses.entry(name).or_insert(at);
-            }
-            false
-        });
-        tokio::join!(save(&context), remove_old(&context, is_due))
-    };
-    context.shutdown.stopped.run_until_cancelled(Box::pin(all)).await;
+    let uses = context.kept.0.subscribe();
+    let disk = Arc::clone(&context.disk);
+    let saved = blocking(move || disk.kept_uses()).await;
+    let is_due = saved.values().any(|at| wall_ms().saturating_sub(*at) >= IDLE_MS_MAX);
+    context.kept.0.send_if_modified(|uses| {
+        let is_news = !uses.is_empty();
+        for (name, at) in saved {
+            uses.entry(name).or_insert(at);
+        }
+        is_news
+    });
+    let removing = context.shutdown.stopped.run_until_cancelled(Box::pin(remove_old(&context, is_due)));
+    tokio::join!(save(&context, uses), removing);
 }
 
-async fn save<E: Engine>(context: &Context<E>) {
-    let mut uses = context.kept.0.subscribe();
-    while uses.changed().await.is_ok() {
+/// Never dropped during a write, which would keep the state directory locked after the worker's end.
+async fn save<E: Engine>(context: &Context<E>, mut uses: watch::Receiver<BTreeMap<String, u64>>) {
+    loop {
+        tokio::select! {
+            biased;
+            // Cannot fail: `context` holds the sender.
+            _ = uses.changed() => {}
+            () = context.shutdown.stopped.cancelled() => return,
+        }
         let (disk, uses) = (Arc::clone(&context.disk), uses.borrow_and_update().clone());
         if let Err(error) = blocking(move || disk.set_kept_uses(&uses)).await {
             tracing::warn!(%error, "cannot save when caches were used");
