@@ -81,6 +81,7 @@ pub(crate) async fn view(fleet: &Fleet, run: RunId) -> Result<RunView> {
 /// A parsed pipeline as the body of a request: the coordinator does the rest.
 pub(crate) struct Request {
     run: RunId,
+    path: &'static str,
     body: Vec<u8>,
 }
 
@@ -88,14 +89,14 @@ pub(crate) struct Request {
 pub(crate) fn prepare(pipeline: &str) -> Result<Request> {
     let plan = longshore_coordinator::pipeline::parse("bench.yaml", pipeline)
         .map_err(|diagnostics| Failure::new(format!("{diagnostics}\n{diagnostics:?}")))?;
-    let run = RunId::new();
-    Ok(Request { run, body: serde_json::to_vec(&json!({ "run": run, "pipeline": plan }))? })
+    let (run, path) = (RunId::new(), if plan.is_extended() { "/v2/runs" } else { "/v1/runs" });
+    Ok(Request { run, path, body: serde_json::to_vec(&json!({ "run": run, "pipeline": plan }))? })
 }
 
 impl Request {
     /// Submits the run.
     pub(crate) async fn send(self, fleet: &Fleet) -> Result<RunId> {
-        let request = http()?.post(fleet.url("/v1/runs")).header("content-type", "application/json").body(self.body);
+        let request = http()?.post(fleet.url(self.path)).header("content-type", "application/json").body(self.body);
         let answer = request.send().await?;
         let (status, text) = (answer.status(), answer.text().await?);
         if status.is_success() { Ok(self.run) } else { Err(Failure::new(format!("submit: {status}: {text}"))) }

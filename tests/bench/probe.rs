@@ -57,6 +57,7 @@ impl Probe {
         };
         let mut probe = Self { broker, topology, worker, incarnation, control, numbered: 0, run, claim };
         let hello = Hello {
+            key: None,
             transfers: false,
             engine: EngineId::from("none"),
             pool,
@@ -110,6 +111,8 @@ impl Probe {
 
     async fn beat(&self, stamp_ms: u64) -> Result<()> {
         let heartbeat = Heartbeat {
+            key: None,
+            needs_secrets: Vec::new(),
             disk_full: false,
             evictable: Vec::new(),
             transfers: false,

@@ -12,6 +12,7 @@ mod moves;
 mod noisy;
 pub(crate) mod noop;
 mod output;
+mod outputs;
 mod rerun;
 pub(crate) mod scale;
 mod start;
@@ -31,6 +32,7 @@ pub(crate) enum Name {
     Fan64,
     Move300,
     Move1,
+    Outputs,
     Rerun,
     Commits,
     Noop,
@@ -46,7 +48,7 @@ pub(crate) enum Name {
 
 impl Name {
     /// All rows, in the table's order.
-    pub(crate) const ALL: [Self; 18] = [
+    pub(crate) const ALL: [Self; 19] = [
         Self::Chain10,
         Self::Chain10Keys,
         Self::Handover,
@@ -54,6 +56,7 @@ impl Name {
         Self::Fan64,
         Self::Move300,
         Self::Move1,
+        Self::Outputs,
         Self::Rerun,
         Self::Commits,
         Self::Noop,
@@ -76,6 +79,7 @@ impl Name {
             Self::Fan64 => "fan64",
             Self::Move300 => "move300",
             Self::Move1 => "move1",
+            Self::Outputs => "outputs",
             Self::Rerun => "rerun",
             Self::Commits => "commits",
             Self::Noop => "noop",
@@ -104,6 +108,7 @@ impl Name {
             Self::Fan64 => fan::Fan::FIGURES,
             Self::Move300 => moves::Move::<300>::FIGURES,
             Self::Move1 => moves::Move::<1>::FIGURES,
+            Self::Outputs => outputs::Outputs::FIGURES,
             Self::Rerun => rerun::Rerun::FIGURES,
             Self::Commits => commits::Commits::FIGURES,
             Self::Noop => noop::Noop::FIGURES,
@@ -127,6 +132,7 @@ impl Name {
             Self::Fan64 => measure::<fan::Fan>(testbed, runs).await,
             Self::Move300 => measure::<moves::Move<300>>(testbed, runs).await,
             Self::Move1 => measure::<moves::Move<1>>(testbed, runs).await,
+            Self::Outputs => measure::<outputs::Outputs>(testbed, runs).await,
             Self::Rerun => measure::<rerun::Rerun>(testbed, runs).await,
             Self::Commits => measure::<commits::Commits>(testbed, runs).await,
             Self::Noop => measure::<noop::Noop>(testbed, runs).await,

@@ -2,10 +2,13 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use longshore_protocol::extras::Shape;
 use longshore_protocol::job::{Network, Resources};
 use longshore_protocol::{Attempt, ExecutionId, Fence, RunId, WorkerId};
 use longshore_worker::engine::docker::DockerEngine;
-use longshore_worker::engine::{CommandSpec, ContainerName, ContainerSpec, Engine as _, ExecMode, WorkerSetup};
+use longshore_worker::engine::{
+    CommandSpec, ContainerName, ContainerSpec, Engine as _, ExecMode, Provided, WorkerSetup,
+};
 use uuid::Uuid;
 
 use super::handover::stamp;
@@ -40,6 +43,7 @@ impl Start {
             user: None,
             limit: LIMIT,
             lease: None,
+            provided: Provided::default(),
         }
     }
 
@@ -86,6 +90,8 @@ impl Row for Start {
             command: Self::command(),
             resources: Resources::default(),
             network: Network::None,
+            shape: Shape::default(),
+            hosts: Vec::new(),
             tenant: "default".to_owned(),
         };
         engine.create(&spec).await?;
