@@ -18,7 +18,7 @@ test: ## all tests, with their own RabbitMQ, Postgres and Docker Engines
 test-chaos: ## faults on a real fleet; ROWS=kill-worker,... selects some (`scripts/chaos.sh --list`)
 	@scripts/chaos.sh $(ROWS)
 
-test-fleet: ## snapshots, cache and cleanup on three hosts; ROWS=short or ROWS=fan-out,... (`scripts/test-fleet.sh --list`)
+test-fleet: ## snapshots, cache, cleanup, secrets and examples/ci.yaml on three hosts; ROWS=short or ROWS=fan-out,... (`scripts/test-fleet.sh --list`)
 	@scripts/test-fleet.sh $(ROWS)
 
 test-sim: ## 100,000 random schedules of faults in the simulator; SEED=n shows one

@@ -4,8 +4,8 @@
 #   setup.sh demo    an engine, a broker, and what builds a base image
 #   setup.sh test    that, an image registry, prometheus, postgres, pgbouncer, and helm
 #   setup.sh chaos   what demo needs, and postgres
-#   setup.sh fleet   what demo needs, an image registry, moto as an S3 server, and what examples/ci.yaml needs: postgres,
-#                    crane and some Python packages
+#   setup.sh fleet   what demo needs, an image registry, moto as an S3 server, and what examples/ci.yaml needs:
+#                    postgres, crane and some Python packages
 #   setup.sh bench   what demo needs, an image registry, Python with venv, and perf
 #   setup.sh lint    rustfmt, clippy, shellcheck, cargo-deny
 set -euo pipefail

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Checks on a real fleet that snapshots travel, equal steps run once and disks stay free. Starts RabbitMQ, three Docker
-# Engines, an image registry and an S3 server for this run. Prints a line for each row.
+# Checks on a real fleet that snapshots travel, equal steps run once, disks stay free, no secret is stored and the large
+# examples run. Starts RabbitMQ, three Docker Engines, an image registry and an S3 server for this run. Prints a line
+# for each row.
 #
 #   test-fleet.sh [ROW,...]
 #   test-fleet.sh short        the rows that CI runs

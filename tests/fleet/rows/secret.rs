@@ -123,7 +123,7 @@ impl Hunt {
 
         for lines in [fleet.coordinator().output(), fleet.worker("one").output(), fleet.worker("two").output()] {
             self.place("log lines and spans", &["DEBUG"], |search| {
-                search.read("a process", lines.join("\n").as_bytes())
+                search.read("a process", lines.join("\n").as_bytes());
             });
         }
         let metrics = ["one", "two"].map(|host| format!("http://{}/metrics", fleet.worker_metrics(host)));
