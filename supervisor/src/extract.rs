@@ -3,7 +3,7 @@
 //! They go through a connection of their own, so that this can simply block: no command runs meanwhile.
 
 use std::fs::{self, File, Metadata};
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, Read, Write};
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -44,13 +44,11 @@ fn pack(packer: &mut Packer<impl Write>, pattern: &Pattern, base: &Path) -> Resu
             found => found.map_err(unreadable)?,
         };
         if pattern.selects(below)
-            && let Some((kind, file)) = open(&path, &metadata).map_err(unreadable)?
+            && let Some((kind, mut file)) = open(&path, &metadata).map_err(unreadable)?
         {
             let (name, mode) = (pattern.base().join(below), metadata.permissions().mode());
-            match file {
-                Some(file) => packer.add(&name, &kind, mode, metadata.len(), file)?,
-                None => packer.add(&name, &kind, mode, 0, io::empty())?,
-            }
+            let content: &mut dyn Read = if let Some(file) = &mut file { file } else { &mut io::empty() };
+            packer.add(&name, &kind, mode, metadata.len(), content)?;
         }
         if metadata.is_dir() && pattern.enters(below) {
             let entries = fs::read_dir(&path).map_err(unreadable)?.map(|entry| Ok(entry?.path()));

@@ -35,13 +35,14 @@ impl fmt::Debug for Masker {
 impl Masker {
     /// Masks these values: as they are, line by line, in base64 and in the form of URLs.
     pub fn new<'a>(secrets: impl IntoIterator<Item = &'a str>) -> Self {
-        let mut all: Vec<String> = secrets.into_iter().flat_map(forms_of).collect();
-        all.sort_unstable();
-        all.dedup();
         let mut forms = vec![Vec::new(); 256];
-        for form in all.into_iter().map(String::into_bytes) {
-            if let Some(&first) = form.first() {
-                forms[usize::from(first)].push(form);
+        for secret in secrets {
+            for form in forms_of(secret).into_iter().map(String::into_bytes) {
+                let Some(&first) = form.first() else { continue };
+                let known = &mut forms[usize::from(first)];
+                if !known.contains(&form) {
+                    known.push(form);
+                }
             }
         }
         Self { forms, held: Vec::new(), covered: 0 }
@@ -100,15 +101,19 @@ fn forms_of(secret: &str) -> Vec<String> {
 fn base64_forms(secret: &[u8]) -> Vec<String> {
     let mut forms = Vec::new();
     for alone in [STANDARD.encode(secret), STANDARD.encode([secret, b"\n"].concat())] {
-        let lines = BASE64_COLUMNS.into_iter().flat_map(|columns| alone.as_bytes().chunks(columns));
-        forms.extend(lines.map(|line| String::from_utf8_lossy(line).into_owned()));
+        for columns in BASE64_COLUMNS {
+            for line in alone.as_bytes().chunks(columns) {
+                forms.push(String::from_utf8_lossy(line).into_owned());
+            }
+        }
         forms.push(alone);
     }
     for before in 0..3_usize {
         let encoded = STANDARD_NO_PAD.encode([&[0; 2][..before], secret].concat());
         // Only the characters that depend on nothing but the secret.
         let own = encoded.get((before * 8).div_ceil(6)..(before + secret.len()) * 8 / 6).unwrap_or_default();
-        forms.extend([own.to_owned(), own.replace('+', "-").replace('/', "_")]);
+        forms.push(own.to_owned());
+        forms.push(own.replace('+', "-").replace('/', "_"));
     }
     forms
 }
@@ -118,13 +123,22 @@ fn url_forms(secret: &str) -> Vec<String> {
     let mut forms = Vec::new();
     for kept in ["-_.~", "-_.~/", "-_.~!*'()", "-_.*"] {
         for lower in [false, true] {
-            let encode = |byte: u8| match byte {
-                _ if byte.is_ascii_alphanumeric() || kept.as_bytes().contains(&byte) => char::from(byte).to_string(),
-                _ if lower => format!("%{byte:02x}"),
-                _ => format!("%{byte:02X}"),
-            };
-            let encoded: String = secret.bytes().map(encode).collect();
-            forms.extend([encoded.replace("%20", "+"), encoded]);
+            let digits = if lower { b"0123456789abcdef" } else { b"0123456789ABCDEF" };
+            for has_plus in [false, true] {
+                let mut encoded = Vec::new();
+                for byte in secret.bytes() {
+                    match byte {
+                        b' ' if has_plus => encoded.push(b'+'),
+                        _ if byte.is_ascii_alphanumeric() || kept.as_bytes().contains(&byte) => encoded.push(byte),
+                        _ => encoded.extend_from_slice(&[
+                            b'%',
+                            digits[usize::from(byte >> 4)],
+                            digits[usize::from(byte & 15)],
+                        ]),
+                    }
+                }
+                forms.push(String::from_utf8_lossy(&encoded).into_owned());
+            }
         }
     }
     forms

@@ -1,12 +1,13 @@
 //! What a command gets for as long as it runs: its secrets' files, the file for its values, and its caches.
 
+use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, fchown, symlink};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, fchown};
+use std::path::Path;
 
 use longshore_supervisor::wire::{CacheMount, CannotStart, Fault, PRIVATE_DIR, StartCommand, VALUES_PATH};
-use rustix::fs::{FlockOperation, flock};
+use rustix::fs::{AtFlags, FlockOperation, flock, symlinkat, unlinkat};
 use rustix::io::Errno;
 
 use crate::directory::{Directory, Owner};
@@ -15,8 +16,8 @@ use crate::directory::{Directory, Owner};
 #[derive(Default)]
 pub(crate) struct Provided {
     locks: Vec<File>,
-    /// Secrets' files, and the links to them.
-    remove: Vec<PathBuf>,
+    /// Secrets' files, and the links to them. Their directories are open, because the command may move them.
+    remove: Vec<(Directory, OsString)>,
 }
 
 impl Provided {
@@ -46,24 +47,26 @@ impl Provided {
 
     /// The file is in memory, where no commit finds it. Only the link is among the container's files.
     fn add_secret(&mut self, n: usize, value: &str, link: &Path, owner: Owner) -> io::Result<()> {
-        let path = Path::new(PRIVATE_DIR).join(format!("secret-{n}"));
-        self.remove.push(path.clone());
-        create(&path, owner)?.write_all(value.as_bytes())?;
-        let parent = link.parent().unwrap_or(Path::new("/"));
-        Directory::root()?.enter(parent, Some(owner), |_| false).map_err(io::Error::other)?;
-        symlink(&path, link)?;
-        self.remove.push(link.to_owned());
+        let (root, name) = (Directory::root()?, format!("secret-{n}"));
+        let enter = |path: &Path| root.enter(path, Some(owner), |_| false).map_err(io::Error::other);
+        let path = Path::new(PRIVATE_DIR).join(&name);
+        let mut file = create(&path, owner)?;
+        self.remove.push((enter(Path::new(PRIVATE_DIR))?, name.into()));
+        file.write_all(value.as_bytes())?;
+
+        let name = link.file_name().ok_or(io::ErrorKind::InvalidFilename)?;
+        let parent = enter(link.parent().unwrap_or(Path::new("/")))?;
+        symlinkat(&path, &parent.opened, name)?;
+        self.remove.push((parent, name.to_owned()));
         Ok(())
     }
 }
 
 impl Drop for Provided {
     fn drop(&mut self) {
-        // The command may have put something of its own in a link's place.
-        let is_ours =
-            |path: &&PathBuf| fs::read_link(path).unwrap_or_else(|_| (*path).clone()).starts_with(PRIVATE_DIR);
-        for path in self.remove.iter().filter(is_ours) {
-            let _ = fs::remove_file(path); // what stays goes when the container is cleaned or removed
+        // Also a file in a link's place: `sed -i` and many other programs put a changed copy there.
+        for (directory, name) in &self.remove {
+            let _ = unlinkat(&directory.opened, name, AtFlags::empty()); // the command may have removed it
         }
     }
 }

@@ -161,6 +161,7 @@ suite!(
     outputs::p10_files_are_extracted_after_a_restart,
     kept::an_exclusive_cache_has_one_command_at_a_time,
     secrets::a_secret_is_given_masked_and_left_nowhere,
+    secrets::a_changed_copy_of_a_secrets_file_is_removed,
     beside::a_service_is_probed_read_and_removed,
     beside::a_service_that_ends_is_never_ready,
     beside::services_of_a_dead_worker_go_with_their_container,

@@ -1,6 +1,6 @@
 //! Writes the tar of a step's outputs.
 
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
@@ -32,7 +32,7 @@ pub struct Packer<W: Write> {
     tar: Builder<W>,
     bytes_left: u64,
     /// The names so far, because patterns may overlap. Not those of the last pattern: nothing can repeat them.
-    seen: BTreeSet<PathBuf>,
+    seen: HashSet<PathBuf>,
     is_last: bool,
     files: u64,
     missing: Vec<String>,
@@ -48,7 +48,7 @@ impl<W: Write> Packer<W> {
         bytes_max: u64,
         mut pack: impl FnMut(&mut Self, &super::Pattern) -> Result<(), PackError>,
     ) -> io::Result<Extracted> {
-        let (seen, missing) = (BTreeSet::new(), Vec::new());
+        let (seen, missing) = (HashSet::new(), Vec::new());
         let mut packer = Self {
             tar: Builder::new(out),
             bytes_left: bytes_max,

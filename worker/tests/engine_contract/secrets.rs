@@ -3,6 +3,7 @@
 use longshore_worker::engine::{Cleaned, Engine, EngineError, Secret};
 
 use crate::bench::Bench;
+use crate::outputs::extract;
 
 pub const VALUE: &str = "correct-horse-battery";
 
@@ -27,6 +28,14 @@ pub async fn a_secret_is_given_masked_and_left_nowhere<E: Engine>(bench: Bench<E
     assert_eq!(bench.run(&bench.spec_on(snapshot.as_str(), look)).await.text(), "[]\n");
     assert_eq!(bench.engine.clean(&spec.name).await.unwrap(), Cleaned::Ready);
     assert_eq!(bench.run_in(&spec.name, look).await.text(), "[]\n");
+    bench.clean().await;
+}
+
+pub async fn a_changed_copy_of_a_secrets_file_is_removed<E: Engine>(bench: Bench<E>) {
+    let mut spec = bench.spec("rm /run/secrets/key; echo $TOKEN > /run/secrets/key; echo > /run/secrets/other");
+    spec.command.provided.secrets = secrets();
+    assert_eq!(bench.run(&spec).await.code(), 0);
+    assert_eq!(extract(&bench.engine, &spec.name, &["/run/secrets/*"]).await.1, ["run/secrets/other="]);
     bench.clean().await;
 }
 
