@@ -18,11 +18,52 @@ const BASE64_COLUMNS: [usize; 2] = [76, 64];
 #[derive(Clone)]
 pub struct Masker {
     /// Every form of every secret, by its first byte.
-    forms: Vec<Vec<Vec<u8>>>,
+    forms: Vec<Vec<Form>>,
     /// The end of the stream, as far as a secret may begin in it.
     held: Vec<u8>,
     /// How many of those bytes belong to a secret that is masked already.
     covered: usize,
+}
+
+/// One way to write a secret.
+#[derive(Clone, PartialEq)]
+struct Form {
+    bytes: Vec<u8>,
+    /// Whether an encoder may have broken it into lines anywhere.
+    wraps: bool,
+}
+
+/// Whether a text begins with a [`Form`].
+#[derive(PartialEq)]
+enum Match {
+    No,
+    /// That depends on what follows.
+    Undecided,
+    /// With so many of its bytes.
+    Yes(usize),
+}
+
+impl Form {
+    fn at(&self, text: &[u8]) -> Match {
+        let mut at = 0;
+        for (matched, byte) in self.bytes.iter().enumerate() {
+            // Not sooner: any line that ends with the form's first letter would be kept back.
+            if self.wraps && matched >= PART_BYTES_MIN {
+                at += usize::from(text.get(at) == Some(&b'\r'));
+                at += usize::from(text.get(at) == Some(&b'\n'));
+            }
+            match text.get(at) {
+                None => return Match::Undecided,
+                Some(found) if found == byte => at += 1,
+                Some(_) => return Match::No,
+            }
+        }
+        Match::Yes(at)
+    }
+
+    fn length_at(&self, text: &[u8]) -> Option<usize> {
+        if let Match::Yes(length) = self.at(text) { Some(length) } else { None }
+    }
 }
 
 impl fmt::Debug for Masker {
@@ -37,8 +78,8 @@ impl Masker {
     pub fn new<'a>(secrets: impl IntoIterator<Item = &'a str>) -> Self {
         let mut forms = vec![Vec::new(); 256];
         for secret in secrets {
-            for form in forms_of(secret).into_iter().map(String::into_bytes) {
-                let Some(&first) = form.first() else { continue };
+            for form in forms_of(secret) {
+                let Some(&first) = form.bytes.first() else { continue };
                 let known = &mut forms[usize::from(first)];
                 if !known.contains(&form) {
                     known.push(form);
@@ -61,7 +102,8 @@ impl Masker {
 
     /// Whether a text contains a secret in any of its forms.
     pub fn finds(&self, text: &[u8]) -> bool {
-        (0..text.len()).any(|at| self.forms[usize::from(text[at])].iter().any(|form| text[at..].starts_with(form)))
+        (0..text.len())
+            .any(|at| self.forms[usize::from(text[at])].iter().any(|form| form.length_at(&text[at..]).is_some()))
     }
 
     fn release(&mut self, at_end: bool) -> Vec<u8> {
@@ -69,10 +111,10 @@ impl Masker {
         let mut at = 0;
         while let Some(&byte) = self.held.get(at) {
             let (rest, forms) = (&self.held[at..], &self.forms[usize::from(byte)]);
-            if !at_end && forms.iter().any(|form| form.len() > rest.len() && form.starts_with(rest)) {
+            if !at_end && forms.iter().any(|form| form.at(rest) == Match::Undecided) {
                 break;
             }
-            let longest = forms.iter().filter(|form| rest.starts_with(form)).map(Vec::len).max();
+            let longest = forms.iter().filter_map(|form| form.length_at(rest)).max();
             match longest {
                 _ if self.covered > 0 => {}
                 Some(_) => shown.extend_from_slice(MASK),
@@ -87,18 +129,24 @@ impl Masker {
     }
 }
 
-fn forms_of(secret: &str) -> Vec<String> {
+fn forms_of(secret: &str) -> Vec<Form> {
+    // Without its last line end, which the log needs, and which a shell drops.
+    let trimmed = Some(secret.trim_end()).filter(|whole| !whole.is_empty()).unwrap_or(secret);
     let mut parts: Vec<String> = secret.lines().map(|line| line.trim().to_owned()).collect();
-    parts.extend(base64_forms(secret.as_bytes()));
-    parts.extend(url_forms(secret.trim_end()));
-    parts.retain(|part| part.len() >= PART_BYTES_MIN);
-    // Without its last line end, which the log needs.
-    parts.push(Some(secret.trim_end()).filter(|whole| !whole.is_empty()).unwrap_or(secret).to_owned());
-    parts
+    let mut within = Vec::new();
+    for text in [secret, trimmed] {
+        parts.extend(base64_alone(text.as_bytes()));
+        within.extend(base64_within(text.as_bytes()));
+    }
+    parts.extend(url_forms(trimmed));
+    let form = |wraps| move |text: String| Form { bytes: text.into_bytes(), wraps };
+    let mut forms: Vec<Form> = parts.into_iter().map(form(false)).chain(within.into_iter().map(form(true))).collect();
+    forms.retain(|form| form.bytes.len() >= PART_BYTES_MIN);
+    forms.push(Form { bytes: trimmed.into(), wraps: false });
+    forms
 }
 
-/// The secret alone, and within a longer text such as `user:SECRET`, where it can begin at three places of a group.
-fn base64_forms(secret: &[u8]) -> Vec<String> {
+fn base64_alone(secret: &[u8]) -> Vec<String> {
     let mut forms = Vec::new();
     for alone in [STANDARD.encode(secret), STANDARD.encode([secret, b"\n"].concat())] {
         for columns in BASE64_COLUMNS {
@@ -108,12 +156,21 @@ fn base64_forms(secret: &[u8]) -> Vec<String> {
         }
         forms.push(alone);
     }
+    forms
+}
+
+/// Within a longer text such as `user:SECRET`, where it can begin at three places of a group.
+fn base64_within(secret: &[u8]) -> Vec<String> {
+    let mut forms = Vec::new();
     for before in 0..3_usize {
         let encoded = STANDARD_NO_PAD.encode([&[0; 2][..before], secret].concat());
         // Only the characters that depend on nothing but the secret.
         let own = encoded.get((before * 8).div_ceil(6)..(before + secret.len()) * 8 / 6).unwrap_or_default();
-        forms.push(own.to_owned());
-        forms.push(own.replace('+', "-").replace('/', "_"));
+        // A line may end within its first few.
+        for rest in (0..PART_BYTES_MIN).filter_map(|skipped| own.get(skipped..)) {
+            forms.push(rest.to_owned());
+            forms.push(rest.replace('+', "-").replace('/', "_"));
+        }
     }
     forms
 }
@@ -191,7 +248,19 @@ mod tests {
 
         let long: String = ('a'..='z').cycle().take(100).collect();
         let encoded = STANDARD.encode(&long);
-        assert_eq!(masked(&[&long], &format!("{}\n{}\n", &encoded[..76], &encoded[76..])), "***\n***\n");
+        assert_eq!(masked(&[&long], &format!("{}\n{}\n", &encoded[..76], &encoded[76..])), "***\n");
+    }
+
+    #[test]
+    fn base64_is_masked_wherever_its_lines_end() {
+        let token: String = ('a'..='z').chain('A'..='Z').cycle().take(94).collect();
+        for before in 0..60 {
+            let encoded = STANDARD.encode(format!("{}{token}", ":".repeat(before)));
+            let lines: Vec<_> = encoded.as_bytes().chunks(76).map(String::from_utf8_lossy).collect();
+            let mut masker = Masker::new([&*format!("{token}\n")]);
+            let shown = [masker.push(lines.join("\r\n").as_bytes()), masker.finish()].concat();
+            assert!(shown.len() <= before * 4 / 3 + 16, "{}", String::from_utf8_lossy(&shown));
+        }
     }
 
     #[test]
