@@ -81,8 +81,10 @@ async fn give_parents_of_mounts(parts: &Parts, spec: &ContainerSpec, user: &str)
 }
 
 pub(super) async fn destroy(parts: &Parts, container: &ContainerName) -> Result<(), EngineError> {
-    parts.services.remove(container).await?;
+    // A kept namespace is cleaned, so its services go first. But the command must end even if the Engine does not answer.
+    let services = parts.services.remove(container).await;
     let in_order = end(parts, container).await;
+    services?;
     containers::remove(&parts.api, container.as_str()).await?;
     parts.supervisors.forget(container.as_str()).await;
     parts.services.forget(container);
