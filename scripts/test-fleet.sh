@@ -58,6 +58,8 @@ case ${1:-} in
 esac
 
 "$root/scripts/setup.sh" fleet
+# The rows have no network to download it from.
+case ,${1:-all}, in ,all, | *,docker,*) "$root/scripts/newer-dockerd.sh" >/dev/null ;; esac
 mkdir -p "$fleet"
 only_one "$fleet/lock" "make test-fleet"
 suite=$(build)

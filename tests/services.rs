@@ -26,6 +26,11 @@ pub fn dir() -> PathBuf {
 
 /// Runs `scripts/services.sh` with these arguments.
 pub fn script(args: &[&str]) {
+    script_with_path(args, &std::env::var("PATH").unwrap_or_default());
+}
+
+/// The same with the programs of this `PATH`.
+pub fn script_with_path(args: &[&str], path: &str) {
     let script = root().join("scripts/services.sh");
     // With these variables set, it would use the services that run instead of starting some.
     let services = std::env::vars().filter(|(name, _)| name.starts_with("LONGSHORE_TEST_")).map(|(name, _)| name);
@@ -33,7 +38,7 @@ pub fn script(args: &[&str]) {
     services.for_each(|name| {
         command.env_remove(name);
     });
-    let status = command.args(args).status().unwrap_or_else(|e| panic!("{}: {e}", script.display()));
+    let status = command.args(args).env("PATH", path).status().unwrap_or_else(|e| panic!("{}: {e}", script.display()));
     assert!(status.success(), "{} {args:?}: {status}; see its output above", script.display());
 }
 

@@ -19,7 +19,7 @@ use std::time::Instant;
 
 use longshore_tests::rows::panic_message;
 
-use crate::rows::{NOT_CHECKED, ROWS, Row};
+use crate::rows::{ROWS, Row};
 
 fn main() -> ExitCode {
     let Ok(selected) = std::env::var("LONGSHORE_FLEET_ROWS") else {
@@ -42,27 +42,20 @@ fn main() -> ExitCode {
 fn run(rows: &[&Row]) -> ExitCode {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let began = Instant::now();
-    let (mut failed, mut unchecked) = (Vec::new(), 0);
+    let mut failed = Vec::new();
     for row in rows {
         println!("{:<20} {}", row.name, row.what);
         let began = Instant::now();
         engines::reset_all();
         // In a task of its own: a panic is the result of this row only.
         let result = runtime.block_on(runtime.spawn((row.run)()));
-        let verdict = match &result {
-            Ok(evidence) if evidence.starts_with(NOT_CHECKED) => {
-                unchecked += 1;
-                "-"
-            }
-            Ok(_) => "ok",
-            Err(_) => "FAILED",
-        };
+        let verdict = if result.is_ok() { "ok" } else { "FAILED" };
         failed.extend(result.is_err().then_some(row.name));
         let text = result.unwrap_or_else(panic_message);
         println!("  {verdict:<6} {:>4} s      {}", began.elapsed().as_secs(), text.lines().next().unwrap_or_default());
     }
-    let (passed, seconds) = (rows.len() - failed.len() - unchecked, began.elapsed().as_secs());
-    println!("\n{passed} passed, {} failed, {unchecked} not checked, in {seconds} s", failed.len());
+    let (passed, seconds) = (rows.len() - failed.len(), began.elapsed().as_secs());
+    println!("\n{passed} passed, {} failed, in {seconds} s", failed.len());
     if failed.is_empty() {
         return ExitCode::SUCCESS;
     }

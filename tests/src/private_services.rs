@@ -37,6 +37,17 @@ impl PrivateServices {
         services::script(&["up", &self.path, "--only", names, "--while", &pid]);
     }
 
+    /// The same with Engines of version 23 or newer.
+    pub fn start_with_newer_engines(&self, names: &str) {
+        let found =
+            std::process::Command::new(services::root().join("scripts/newer-dockerd.sh")).output().expect("a script");
+        assert!(found.status.success(), "{}", String::from_utf8_lossy(&found.stderr));
+        let path =
+            format!("{}:{}", String::from_utf8_lossy(&found.stdout).trim(), std::env::var("PATH").unwrap_or_default());
+        let pid = std::process::id().to_string();
+        services::script_with_path(&["up", &self.path, "--only", names, "--while", &pid], &path);
+    }
+
     /// Kills one of them (SIGKILL).
     pub fn kill(&self, name: &str) {
         services::script(&["kill", &self.path, name]);

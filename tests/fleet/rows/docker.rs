@@ -1,26 +1,24 @@
 //! `examples/docker.yaml`: a Docker Engine as a privileged service.
 
 use longshore_coordinator::core::view::RunOutcome;
-use longshore_tests::engine::{docker, images, try_docker};
+use longshore_tests::engine::{docker, images};
 use longshore_tests::examples::{example, make_image, provide_busybox};
-use longshore_tests::fan_out::BUSYBOX;
+use longshore_tests::private_services::{PrivateServices, import_base_images};
 
-use super::NOT_CHECKED;
-use crate::engines;
-use crate::scenario::Scenario;
+use crate::scenario::{HOSTS, Scenario, hosts_beside};
 
 pub(super) async fn in_a_step() -> String {
-    let engines = &engines::shared()[..2];
-    // A machine that itself lacks a capability, as some sandboxes do, starts no privileged container.
-    let tried = try_docker(&engines[0], &["run", "--rm", "--privileged", "--network", "none", BUSYBOX, "true"]);
-    if !tried.status.success() {
-        return format!("{NOT_CHECKED}: `docker run --privileged`: {}", String::from_utf8_lossy(&tried.stderr));
-    }
+    // Older Engines start no privileged container on a machine that itself lacks a capability.
+    let services = PrivateServices::new("fleet-docker");
+    services.start_with_newer_engines("docker-1,docker-2");
+    let engines = &[1, 2].map(|number| services.env(&format!("LONGSHORE_TEST_DOCKER_{number}")));
     for engine in engines {
+        import_base_images(engine);
         provide_busybox(engine);
         make_image(engine, "docker");
     }
-    let scenario = Scenario::with_pools(&["default"; 2], &["--allow-privileged"]).await;
+    let hosts = hosts_beside(engines, &["default"; 2], &["--allow-privileged"]);
+    let scenario = Scenario::start(hosts.prepare(), &HOSTS[..2]).await;
     let (run, submit) = scenario.fleet.submit_file(&example("docker"));
     assert_eq!(submit.exits().await.0, 0);
     scenario.fleet.run(run).settles(RunOutcome::Passed).await;

@@ -14,9 +14,6 @@ mod travel;
 
 use futures_util::future::BoxFuture;
 
-/// Begins the evidence of a row that this machine cannot run.
-pub(crate) const NOT_CHECKED: &str = "NOT CHECKED";
-
 pub(crate) struct Row {
     pub(crate) name: &'static str,
     pub(crate) what: &'static str,
