@@ -33,6 +33,13 @@ enum Place {
     Request(Box<RequestBuilder>),
 }
 
+/// What the store made of the outputs of a step.
+pub(crate) enum Stored {
+    Whole,
+    /// It takes no blob of this size.
+    TooLarge,
+}
+
 impl BlobStore {
     pub(crate) fn new(source: BlobSource) -> Result<Self, WorkerError> {
         // The coordinator never redirects. Following one would send the token to another server.
@@ -80,19 +87,18 @@ impl BlobStore {
     }
 
     /// Uploads the outputs of a step. Nobody could upload them again, so they are on the store's disk afterwards.
-    /// `false`: the store takes no blob of this size.
-    pub(crate) async fn put_outputs(&self, hash: &BlobHash, tar: &Section) -> Result<bool, RemoteError> {
+    pub(crate) async fn put_outputs(&self, hash: &BlobHash, tar: &Section) -> Result<Stored, RemoteError> {
         let content = Content::File(tar.clone());
         match self.place(Method::PUT, hash) {
             Place::Request(request) => match http::send(*request, Some(&content)).await? {
-                answer if answer.status() == StatusCode::PAYLOAD_TOO_LARGE => Ok(false),
-                answer => http::check(answer).map(|_| true),
+                answer if answer.status() == StatusCode::PAYLOAD_TOO_LARGE => Ok(Stored::TooLarge),
+                answer => http::check(answer).map(|_| Stored::Whole),
             },
             Place::File { path, incoming } => {
                 let sync = |path: &Path| File::open(path)?.sync_all();
                 let stored =
                     move || write(&incoming, &path, content).and_then(|()| path.ancestors().take(2).try_for_each(sync));
-                Ok(blocking(stored).await.map(|()| true)?)
+                Ok(blocking(stored).await.map(|()| Stored::Whole)?)
             }
         }
     }

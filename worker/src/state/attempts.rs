@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::handle::{AttemptHandle, SpoolProgress, Stop, StopReason};
 use super::lease::Lease;
 use super::secrets::{SecretValues, Secrets};
+use super::unsettled::UnsettledValues;
 use crate::clock::BootTime;
 use crate::disk::Disk;
 use crate::disk::log::{Durable, RecordLog};
@@ -35,6 +36,7 @@ pub(crate) struct Attempts {
     log: RecordLog,
     space: Arc<SpoolSpace>,
     table: Mutex<Table>,
+    pub(crate) values: UnsettledValues,
 }
 
 #[derive(Default)]
@@ -80,7 +82,7 @@ impl Table {
 /// How attempts enter and leave the table.
 impl Attempts {
     pub(crate) fn new(disk: Arc<Disk>, log: RecordLog, space: Arc<SpoolSpace>) -> Self {
-        Self { disk, log, space, table: Mutex::default() }
+        Self { disk, log, space, table: Mutex::default(), values: UnsettledValues::default() }
     }
 
     /// Claims an attempt: its record is on disk when this returns (P4). `None` if the attempt is in the table or was
@@ -151,6 +153,7 @@ impl Attempts {
             secrets: secrets.clone(),
             forgotten: forgotten.clone(),
         };
+        self.values.add(&record.phase);
         self.lock().attempts.insert(key, Row { record, waits_for, stop, progress, lease, secrets, forgotten });
         handle
     }
@@ -163,6 +166,7 @@ impl Attempts {
             table.remember_forgotten(key);
             row
         };
+        self.values.remove(&row.record.phase);
         row.forgotten.cancel();
         let held = row.progress.borrow().held();
         metrics::gauge!(SPOOL_BYTES).decrement(held as f64);
@@ -236,6 +240,7 @@ impl Attempts {
             return false;
         }
         row.record.phase = Phase::Finished(boxed);
+        self.values.add(&row.record.phase);
         row.waits_for = None;
         row.secrets.send_replace(Secrets::Unneeded);
         true

@@ -149,7 +149,8 @@ impl<E: Engine> Context<E> {
 
     /// Free slots; none while the Engine does not answer, its disk is nearly full or the worker is stopping.
     pub(crate) fn slots_free(&self) -> u32 {
-        if !*self.reachable.borrow() || *self.host_disk.full.borrow() || self.shutdown.stopping.is_cancelled() {
+        let is_full = *self.host_disk.full.borrow() || self.attempts.values.are_too_many();
+        if !*self.reachable.borrow() || is_full || self.shutdown.stopping.is_cancelled() {
             return 0;
         }
         let running = u32::try_from(self.attempts.unfinished()).unwrap_or(u32::MAX);

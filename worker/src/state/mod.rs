@@ -15,3 +15,4 @@ pub mod reporter;
 pub mod retry;
 pub mod secrets;
 pub mod snapshots;
+pub mod unsettled;

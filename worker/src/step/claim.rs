@@ -47,10 +47,11 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
     }
 }
 
-/// Waits for a free slot, and an Engine that answers and has room on its disk (P27).
+/// Waits for a free slot, room in the heartbeats (P9), and an Engine that answers and has room on its disk (P27).
 async fn free_slot<E: Engine>(context: &Context<E>) -> OwnedSemaphorePermit {
     context.engine_back().await;
     let slot = Arc::clone(&context.slots).acquire_owned().await;
+    context.attempts.values.few_enough().await;
     // Last: the step that had the slot may have filled the disk. Cannot fail: the context holds the sender.
     let _ = context.host_disk.full.subscribe().wait_for(|full| !*full).await;
     slot.expect("INVARIANT: the slots are never closed")
@@ -72,6 +73,7 @@ async fn consume<E: Engine>(
             () = context.shutdown.stopping.cancelled() => None,
             _ = lost.wait_for(|reachable| !*reachable) => None,
             _ = full.wait_for(|full| *full) => None,
+            () = context.attempts.values.too_many() => None,
             delivery = consumers.next(last) => match delivery? {
                 Some(delivery) => Some(delivery),
                 None => return Err(BrokerError::Closed),

@@ -49,7 +49,7 @@ pub(super) async fn exec<E: Engine>(context: &Context<E>, task: &mut Task) -> En
     }
     let started = match start_when_free(context, task).await {
         Ok(started) => started,
-        Err(end) => return end,
+        Err(end) => return noted(task, end).await,
     };
     match started {
         Ok(running) => follow(context, task, running, Duration::ZERO).await,
@@ -57,6 +57,10 @@ pub(super) async fn exec<E: Engine>(context: &Context<E>, task: &mut Task) -> En
             // A shell would fail with this exit status: the user's failure, and the log says why.
             task.note(&format!("the command cannot be started: {reason}")).await;
             End::of(Outcome::Failed { exit })
+        }
+        Err(EngineError::CannotStart { reason, exit: None }) if !task.job.spec.extras.shape.is_empty() => {
+            let end = End::wrong_shape(&task.mask_text(&reason));
+            noted(task, end).await
         }
         Err(error) => {
             context.note_engine_error(&error);
@@ -66,20 +70,34 @@ pub(super) async fn exec<E: Engine>(context: &Context<E>, task: &mut Task) -> En
     }
 }
 
-/// Starts the command once it has its `go` (P18) and its caches. Waiting does not count against its timeout.
+/// Writes the step's own error to its log.
+async fn noted(task: &mut Task, end: End) -> End {
+    if let Outcome::Error { reason } = &end.outcome {
+        task.note(reason).await;
+    }
+    end
+}
+
+/// Starts the command once it has its `go` (P18) and its caches. It waits for those as long as its timeout, and then
+/// still has the whole timeout to run.
 async fn start_when_free<E: Engine>(
     context: &Context<E>,
     task: &mut Task,
 ) -> Result<Result<Running, EngineError>, End> {
-    let mut wait = BUSY_WAIT_FIRST;
+    let limit = Duration::from_millis(task.job.spec.timeout_ms);
+    let (mut wait, mut busy_since) = (BUSY_WAIT_FIRST, None);
     loop {
         let lease = exclusive::wait_for_go(context, task).await?;
-        match start(context, task, &CommandSpec { lease, ..task.command() }).await {
-            Err(EngineError::Busy { path }) if wait == BUSY_WAIT_FIRST => {
-                task.note(&format!("waiting for the cache {path}, which another step is using")).await;
-            }
-            Err(EngineError::Busy { .. }) => {}
+        let path = match start(context, task, &CommandSpec { lease, ..task.command() }).await {
+            Err(EngineError::Busy { path }) => path,
             started => return Ok(started),
+        };
+        if busy_since.is_none() {
+            task.note(&format!("waiting for the cache {path}, which another step is using")).await;
+        }
+        if busy_since.get_or_insert_with(Instant::now).elapsed() >= limit {
+            let reason = format!("the cache {path} was still in use after {limit:?}, the step's `timeout`");
+            return Err(End::error(reason));
         }
         unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Exec, tokio::time::sleep(wait)).await?;
         wait = (wait * 2).min(BUSY_WAIT_MAX);

@@ -44,15 +44,20 @@ fn needs_supervisor(extras: &Extras) -> Option<&'static str> {
 
 /// P29: waits for the coordinator's answer, unless the task has it. Heartbeats ask for it meanwhile, so a lost one comes again.
 pub(super) async fn receive_secrets(task: &mut Task, stage: InfraStage) -> Result<(), End> {
-    if task.secrets.len() == task.job.spec.extras.secrets.len() {
+    // They are received all at once.
+    let (needs_none, has_them) = (task.job.spec.extras.secrets.is_empty(), !task.secrets.is_empty());
+    if needs_none || has_them {
         return Ok(());
     }
     let mut secrets = task.attempt.secrets.subscribe();
-    let answered = async { secrets.wait_for(|secrets| !secrets.is_wanted()).await.ok().map(|secrets| secrets.clone()) };
-    let Some(Secrets::Answered(answer)) = unless_stopped(&mut task.attempt.stop.clone(), stage, answered).await? else {
-        return Ok(());
+    let answered = async { secrets.wait_for(|secrets| !secrets.is_wanted()).await.map(|secrets| secrets.clone()) };
+    let values = match unless_stopped(&mut task.attempt.stop.clone(), stage, answered).await? {
+        Ok(Secrets::Answered(answer)) => answer.map_err(End::error)?,
+        // Neither happens while the task runs: it holds a sender, and its attempt has not finished.
+        Ok(Secrets::Unneeded | Secrets::Wanted) | Err(_) => {
+            return Err(End::infra(stage, "the worker no longer waits for the step's secrets"));
+        }
     };
-    let values = answer.map_err(End::error)?;
     let secret = |SecretUse { name, file }: &SecretUse| {
         let value = values.get(name).ok_or_else(|| End::error(format!("there is no secret `{name}`")))?;
         Ok(Secret { name: name.clone(), value: value.0.clone(), file: file.clone() })

@@ -18,6 +18,7 @@ use crate::engine::{Engine, EngineError, Extract, Extracted};
 use crate::files::archive::Archive;
 use crate::files::values;
 use crate::remote::RemoteError;
+use crate::remote::store::Stored;
 use crate::scratch::CHUNK_BYTES;
 use crate::state::context::Context;
 use crate::state::handle::{Stop, StopReason};
@@ -28,94 +29,147 @@ const UPLOAD_PATIENCE: Duration = Duration::from_mins(5);
 const UPLOAD_WAIT_FIRST: Duration = Duration::from_millis(200);
 const UPLOAD_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// How long a stopping worker still packs, and then uploads, before it hands back a step whose command has ended.
+/// How long a stopping worker still reads, then packs, and then uploads, before it hands back a step whose command has
+/// ended.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(3);
 
-/// Sets [`Task::outputs`]. A problem with them is the outcome of a step that passed; one that failed keeps its own.
+const NOT_KEPT: &str = "the outputs of the step could not be kept";
+
+/// Why something is not handed out.
+enum Problem {
+    /// The step did something wrong.
+    Own(String),
+    /// The Engine, the disk or the store failed.
+    Infra(String),
+}
+
+impl Problem {
+    fn infra(error: impl std::error::Error) -> Self {
+        Self::Infra(error.to_string())
+    }
+
+    fn is_own(&self) -> bool {
+        matches!(self, Self::Own(_))
+    }
+}
+
+/// Sets [`Task::outputs`]. A problem with them is the outcome of a step that passed; one that failed keeps its own. A
+/// stop ends both alike.
 pub(super) async fn collect<E: Engine>(context: &Context<E>, task: &mut Task, end: End) -> End {
     let has_result = end.outcome.is_passed() || end.outcome.is_users_failure();
     if !has_result || end.may_still_run {
         return end;
     }
-    let (began, mut errors) = (Instant::now(), Vec::new());
-    let collected = collect_all(context, task, &mut errors).await;
+    let began = Instant::now();
+    let collected = collect_all(context, task).await;
     task.phases.snapshot_ms += since_ms(began);
-    // They name files, and the command chose those names.
-    let errors: Vec<_> = errors.iter().map(|error| task.mask_text(error)).collect();
-    for error in &errors {
-        task.note(error).await;
-    }
-    if let Err(End { outcome: Outcome::Infra { reason, .. }, .. }) = &collected {
-        task.note(&format!("the outputs of the step could not be kept: {reason}")).await;
-    }
-    match (collected, errors.into_iter().next()) {
-        _ if !end.outcome.is_passed() => end,
-        (_, Some(error)) => End { usage: end.usage, ..End::error(error) },
-        (Err(failed), None) => End { usage: end.usage, ..failed },
-        (Ok(()), None) => end,
-    }
-}
-
-/// Hands out all that it can. What the step did wrong goes into `errors`.
-async fn collect_all<E: Engine>(context: &Context<E>, task: &mut Task, errors: &mut Vec<String>) -> Result<(), End> {
-    let extras = &task.job.spec.extras;
-    let (mut outputs, mut logs) = (Outputs::default(), Vec::new());
-    if extras.values || !extras.services.is_empty() {
-        // After adoption they are not here yet. Without them nothing can be checked or masked.
-        match receive_secrets(task, InfraStage::Snapshot).await {
-            Ok(()) => {
-                logs = services::collect_logs(context, task).await;
-                outputs.values = read_values(context, task).await?.unwrap_or_else(|error| {
-                    errors.push(format!("the file ${VALUES_VARIABLE} is refused: {error}"));
-                    BTreeMap::new()
-                });
+    let instead = match collected {
+        Ok(problems) => note_problems(task, problems).await.filter(|_| end.outcome.is_passed()),
+        Err(stopped) => {
+            if let Outcome::Infra { reason, .. } = &stopped.outcome {
+                task.note(&format!("{NOT_KEPT}: {reason}")).await;
             }
-            Err(End { outcome: Outcome::Error { reason }, .. }) => errors.push(reason),
-            Err(end) => return Err(end),
+            Some(stopped)
         }
-    }
-    let stored = store_files(context, task, &logs, errors).await;
-    outputs.files = stored.as_ref().ok().cloned().flatten();
-    task.outputs = (outputs != Outputs::default()).then(|| Box::new(outputs));
-    stored.map(drop)
+    };
+    End { usage: end.usage, ..instead.unwrap_or(end) }
 }
 
-/// The inner error is the step's own.
-async fn read_values<E: Engine>(
-    context: &Context<E>,
-    task: &Task,
-) -> Result<Result<BTreeMap<String, String>, String>, End> {
-    if !task.job.spec.extras.values {
-        return Ok(Ok(BTreeMap::new()));
+/// Writes all problems to the log. Returns the end for the first of the step's own, or else for the first of all.
+async fn note_problems(task: &mut Task, mut problems: Vec<Problem>) -> Option<End> {
+    problems.sort_by_key(|problem| !problem.is_own());
+    let mut first = None;
+    for problem in problems {
+        // They name files, and the command chose those names.
+        let (Problem::Own(reason) | Problem::Infra(reason)) = &problem;
+        let reason = task.mask_text(reason);
+        let (note, end) = match problem {
+            Problem::Own(_) => (reason.clone(), End::error(reason)),
+            Problem::Infra(_) => (format!("{NOT_KEPT}: {reason}"), End::infra(InfraStage::Snapshot, reason)),
+        };
+        task.note(&note).await;
+        first.get_or_insert(end);
     }
-    let file = context.retrying("read_values", || context.engine.read_values(&task.container, VALUES_BYTES_MAX)).await;
-    let Some(file) = file.map_err(infra)? else {
-        return Ok(Err(format!("it has more than {VALUES_BYTES_MAX} bytes; hand out large data with `outputs`")));
-    };
-    let masker = task.masker();
-    Ok(values::parse(&file).and_then(|values| {
-        match values.iter().find(|(key, value)| masker.finds(format!("{key}={value}").as_bytes())) {
-            Some((key, _)) => Err(format!("the value `{key}` contains a secret; give later steps the secret itself")),
-            None => Ok(values),
+    first
+}
+
+/// Hands out all that it can. `Err`: the attempt was stopped, and hands out nothing.
+async fn collect_all<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<Vec<Problem>, End> {
+    let extras = &task.job.spec.extras;
+    let (mut outputs, mut logs, mut problems) = (Outputs::default(), Vec::new(), Vec::new());
+    if extras.values || !extras.services.is_empty() {
+        if let Some(missing) = missing_secret(task).await? {
+            problems.push(missing);
+        } else {
+            let read = async { (services::read_all(context, task).await, read_values(context, task).await) };
+            let (found, values) = in_time(&mut task.attempt.stop.clone(), read).await?;
+            logs = services::note_ends(task, found).await;
+            match values {
+                Ok(values) => outputs.values = values,
+                Err(problem) => problems.push(problem),
+            }
         }
-    }))
+    }
+    outputs.files = store_files(context, task, &logs, &mut problems).await?;
+    if problems.iter().any(Problem::is_own)
+        && let Some(missing) = missing_secret(task).await?
+    {
+        // They cannot be masked.
+        problems = vec![missing];
+    }
+    task.outputs = (outputs != Outputs::default()).then(|| Box::new(outputs));
+    Ok(problems)
+}
+
+/// Waits for the secrets: after adoption they are not here yet, and without them nothing can be checked or masked.
+async fn missing_secret(task: &mut Task) -> Result<Option<Problem>, End> {
+    match receive_secrets(task, InfraStage::Snapshot).await {
+        Ok(()) => Ok(None),
+        Err(End { outcome: Outcome::Error { reason }, .. }) => Ok(Some(Problem::Own(reason))),
+        Err(stopped) => Err(stopped),
+    }
+}
+
+async fn read_values<E: Engine>(context: &Context<E>, task: &Task) -> Result<BTreeMap<String, String>, Problem> {
+    if !task.job.spec.extras.values {
+        return Ok(BTreeMap::new());
+    }
+    let refused = |why: String| Problem::Own(format!("the file ${VALUES_VARIABLE} is refused: {why}"));
+    let file = context.retrying("read_values", || context.engine.read_values(&task.container, VALUES_BYTES_MAX)).await;
+    let Some(file) = file.map_err(Problem::infra)? else {
+        return Err(refused(format!("it has more than {VALUES_BYTES_MAX} bytes; hand out large data with `outputs`")));
+    };
+    let (values, masker) = (values::parse(&file).map_err(refused)?, task.masker());
+    match values.iter().find(|(key, value)| masker.finds(format!("{key}={value}").as_bytes())) {
+        Some((key, _)) => {
+            Err(refused(format!("the value `{key}` contains a secret; give later steps the secret itself")))
+        }
+        None => Ok(values),
+    }
 }
 
 async fn store_files<E: Engine>(
     context: &Context<E>,
     task: &mut Task,
     logs: &[Log],
-    errors: &mut Vec<String>,
+    problems: &mut Vec<Problem>,
 ) -> Result<Option<OutputFiles>, End> {
     let mut stop = task.attempt.stop.clone();
-    let packed = in_time(&mut stop, pack(context, task, logs, errors)).await?;
-    let Some((archive, files)) = packed.map_err(infra)? else { return Ok(None) };
+    let packed = in_time(&mut stop, pack(context, task, logs, problems)).await?;
+    let packed = packed.unwrap_or_else(|error| {
+        problems.push(Problem::infra(error));
+        None
+    });
+    let Some((archive, files)) = packed else { return Ok(None) };
     let bytes = archive.tar().len();
-    if !in_time(&mut stop, upload(context, task, &archive)).await?.map_err(infra)? {
-        errors.push(format!("the outputs have {bytes} bytes, more than the coordinator takes in one blob"));
-        return Ok(None);
-    }
-    Ok(Some(OutputFiles { blob: archive.hash(), bytes, files }))
+    problems.push(match in_time(&mut stop, upload(context, task, &archive)).await? {
+        Ok(Stored::Whole) => return Ok(Some(OutputFiles { blob: archive.hash(), bytes, files })),
+        Ok(Stored::TooLarge) => {
+            Problem::Own(format!("the outputs have {bytes} bytes, more than the coordinator takes in one blob"))
+        }
+        Err(error) => Problem::infra(error),
+    });
+    Ok(None)
 }
 
 /// Drops `work` if the attempt is stopped first.
@@ -139,24 +193,27 @@ async fn pack<E: Engine>(
     context: &Context<E>,
     task: &Task,
     logs: &[Log],
-    errors: &mut Vec<String>,
+    problems: &mut Vec<Problem>,
 ) -> Result<Option<(Archive, u64)>, EngineError> {
     let (patterns, bytes_max) = (&task.job.spec.extras.outputs, context.config.outputs_bytes_max);
     if !patterns.is_empty() {
         let request = Extract { workdir: task.job.spec.workdir.clone(), patterns: patterns.clone(), bytes_max };
         match context.retrying("extract", || extract(context, task, logs, &request)).await? {
             (Extracted::Packed { files, missing }, archive) => {
-                errors.extend(missing.iter().map(|pattern| format!("the output `{pattern}` does not exist")));
+                let problem = |pattern| Problem::Own(format!("the output `{pattern}` does not exist"));
+                problems.extend(missing.iter().map(problem));
                 if missing.len() < patterns.len() {
                     return Ok(Some((archive, files + logs.len() as u64)));
                 }
             }
-            (Extracted::TooLarge(file), _) => errors.push(format!(
+            (Extracted::TooLarge(file), _) => problems.push(Problem::Own(format!(
                 "with `{file}` the outputs have more than {bytes_max} bytes, the limit of worker {} \
                  (`--outputs-bytes-max`)",
                 context.id
-            )),
-            (Extracted::Unreadable(reason), _) => errors.push(format!("an output cannot be read: {reason}")),
+            ))),
+            (Extracted::Unreadable(reason), _) => {
+                problems.push(Problem::Own(format!("an output cannot be read: {reason}")));
+            }
         }
     }
     if logs.is_empty() {
@@ -187,7 +244,7 @@ async fn begin_archive<E: Engine>(context: &Context<E>, logs: &[Log]) -> Result<
 }
 
 /// The store takes a blob whole or not at all, so a try that broke off leaves nothing.
-async fn upload<E: Engine>(context: &Context<E>, task: &mut Task, archive: &Archive) -> Result<bool, RemoteError> {
+async fn upload<E: Engine>(context: &Context<E>, task: &mut Task, archive: &Archive) -> Result<Stored, RemoteError> {
     let (began, mut pause) = (Instant::now(), UPLOAD_WAIT_FIRST);
     loop {
         match context.blobs.store.put_outputs(&archive.hash(), archive.tar()).await {
@@ -206,8 +263,4 @@ async fn upload<E: Engine>(context: &Context<E>, task: &mut Task, archive: &Arch
 #[expect(clippy::needless_pass_by_value, reason = "what `map_err` wants")]
 fn disk(error: std::io::Error) -> EngineError {
     EngineError::Output { reason: format!("the worker's disk: {error}") }
-}
-
-fn infra(error: impl std::error::Error) -> End {
-    End::infra(InfraStage::Snapshot, error.to_string())
 }

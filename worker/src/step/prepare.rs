@@ -206,6 +206,9 @@ async fn create_container<E: Engine>(context: &Context<E>, task: &mut Task, imag
     let Created { volumes } = match create(context, &spec).await {
         Ok(created) => created,
         Err(error @ EngineError::NoImage { .. }) => return Err(image_lost(context, task, spec.image, error).await),
+        Err(EngineError::CannotStart { reason, .. }) if !spec.shape.is_empty() => {
+            return Err(End::wrong_shape(&reason));
+        }
         // The container may exist although no answer came.
         Err(error) => return Err(End { may_still_run: true, ..End::unprepared(error) }),
     };

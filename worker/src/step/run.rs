@@ -126,8 +126,14 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
         end = Box::pin(outputs::collect(context, task, end)).await;
     }
     let end = snapshot::snapshot(context, task, end).await;
-    // Last: after a crash their logs are read again.
     if has_services && !end.may_still_run {
+        // Their logs cannot be read again after a crash, so a record must name the outputs first. A commit wrote one.
+        if (task.started || task.outputs.is_some())
+            && end.snapshot.is_none()
+            && let Err(error) = snapshot::record_result(context, task, &end).await
+        {
+            tracing::error!(%error, "cannot write the result of a step before its services are removed");
+        }
         services::remove(context, &task.container).await;
     }
     end

@@ -30,6 +30,13 @@ pub(super) struct Log {
     pub(super) bytes: Vec<u8>,
 }
 
+/// What the Engine says of a service at the step's end.
+pub(super) struct Found {
+    name: String,
+    exit: Option<ServiceExit>,
+    log: Result<Log, EngineError>,
+}
+
 /// Pulls or builds the images. Call before the step's container is created.
 pub(super) async fn find_images<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
     let services = task.job.spec.extras.services.clone();
@@ -61,7 +68,8 @@ pub(super) async fn start<E: Engine>(context: &Context<E>, task: &mut Task) -> R
         Ok(Err(NotReady::Service { name, what })) => {
             let reason = task.mask_text(&format!("the service `{name}` {what}"));
             task.note(&reason).await;
-            if let Some(log) = read_log(context, task, &name).await {
+            let log = read_log(context, task, &name).await;
+            if let Some(log) = note_unread(task, &name, log).await {
                 note_last_lines(task, &log).await;
             }
             task.failed_service = Some(name);
@@ -120,12 +128,21 @@ async fn wait_until_ready<E: Engine>(
     }
 }
 
-/// Reads all logs, and says in the step's log which services have ended. That changes no outcome.
-pub(super) async fn collect_logs<E: Engine>(context: &Context<E>, task: &mut Task) -> Vec<Log> {
+/// Reads the exits and logs of all services. Writes nothing, so it may be dropped half-way.
+pub(super) async fn read_all<E: Engine>(context: &Context<E>, task: &Task) -> Vec<Found> {
+    let mut found = Vec::new();
+    for Service { name, .. } in &task.job.spec.extras.services {
+        let exit = exit_of(context, &task.container, name).await.ok().flatten();
+        found.push(Found { name: name.clone(), exit, log: read_log(context, task, name).await });
+    }
+    found
+}
+
+/// Says in the step's log which services have ended, which changes no outcome. Returns the logs that could be read.
+pub(super) async fn note_ends(task: &mut Task, found: Vec<Found>) -> Vec<Log> {
     let mut logs = Vec::new();
-    for Service { name, .. } in task.job.spec.extras.services.clone() {
-        let exit = exit_of(context, &task.container, &name).await.ok().flatten();
-        let log = read_log(context, task, &name).await;
+    for Found { name, exit, log } in found {
+        let log = note_unread(task, &name, log).await;
         if let Some(exit) = exit.filter(|_| task.failed_service.as_ref() != Some(&name)) {
             task.note(&format!("the service `{name}` {} before the step's end", describe(exit))).await;
             if let Some(log) = &log {
@@ -149,17 +166,21 @@ fn describe(ServiceExit { code, oom_killed }: ServiceExit) -> String {
     if oom_killed { "ran out of memory".to_owned() } else { format!("exited with {code}") }
 }
 
-async fn read_log<E: Engine>(context: &Context<E>, task: &mut Task, name: &str) -> Option<Log> {
-    match context.retrying("service_log", || context.engine.service_log(&task.container, name, LOG_BYTES_MAX)).await {
-        Ok(bytes) => {
-            // A log that was cut may begin with the rest of a secret, which no mask finds.
-            let whole_lines = match memchr::memchr(b'\n', &bytes) {
-                _ if bytes.len() < LOG_BYTES_MAX => &bytes[..],
-                Some(at) => &bytes[at + 1..],
-                None => &[],
-            };
-            Some(Log { service: name.to_owned(), bytes: task.mask(whole_lines) })
-        }
+async fn read_log<E: Engine>(context: &Context<E>, task: &Task, name: &str) -> Result<Log, EngineError> {
+    let read = || context.engine.service_log(&task.container, name, LOG_BYTES_MAX);
+    let bytes = context.retrying("service_log", read).await?;
+    // A log that was cut may begin with the rest of a secret, which no mask finds.
+    let whole_lines = match memchr::memchr(b'\n', &bytes) {
+        _ if bytes.len() < LOG_BYTES_MAX => &bytes[..],
+        Some(at) => &bytes[at + 1..],
+        None => &[],
+    };
+    Ok(Log { service: name.to_owned(), bytes: task.mask(whole_lines) })
+}
+
+async fn note_unread(task: &mut Task, name: &str, log: Result<Log, EngineError>) -> Option<Log> {
+    match log {
+        Ok(log) => Some(log),
         // It was never started.
         Err(EngineError::Gone { .. }) => None,
         Err(error) => {

@@ -112,15 +112,8 @@ async fn commit_failed(task: &mut Task, end: End, error: EngineError) -> End {
 /// Cleans the container before its commit. An Engine's commit ignores sockets: if a step replaced a file by a socket,
 /// the old file would be in the snapshot. A cleaned container has neither, parked or restored.
 async fn clean_before_commit<E: Engine>(context: &Context<E>, task: &mut Task, end: &End) -> std::io::Result<()> {
-    // P16: the supervisor forgets the output and the exit when it cleans, so both are written to the disk first.
-    task.spool.close().await?;
-    let ended = CommandResult {
-        outcome: end.outcome.clone(),
-        exec_ms: task.phases.exec_ms,
-        usage: end.usage,
-        outputs: task.outputs.clone(),
-    };
-    context.attempts.ended(&task.attempt.claim, ended).await?;
+    // P16: the supervisor forgets the output and the exit when it cleans.
+    record_result(context, task, end).await?;
     if !task.supervised {
         return Ok(());
     }
@@ -134,6 +127,18 @@ async fn clean_before_commit<E: Engine>(context: &Context<E>, task: &mut Task, e
     }
     task.cleaned = Some(cleaned);
     Ok(())
+}
+
+/// Writes the command's output and result to the disk: the next incarnation takes both from there.
+pub(super) async fn record_result<E: Engine>(context: &Context<E>, task: &mut Task, end: &End) -> std::io::Result<()> {
+    task.spool.close().await?;
+    let ended = CommandResult {
+        outcome: end.outcome.clone(),
+        exec_ms: task.phases.exec_ms,
+        usage: end.usage,
+        outputs: task.outputs.clone(),
+    };
+    context.attempts.ended(&task.attempt.claim, ended).await
 }
 
 /// Commits a container in which no command runs (promise 6).

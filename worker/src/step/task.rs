@@ -141,6 +141,11 @@ impl End {
         Self::of(Outcome::Error { reason: reason.into() })
     }
 
+    /// The Engine refuses the settings of a step that has a shape. Its container may exist all the same.
+    pub(crate) fn wrong_shape(reason: &str) -> Self {
+        Self { may_still_run: true, ..Self::error(format!("the step cannot start with its settings: {reason}")) }
+    }
+
     /// The attempt was stopped.
     pub(crate) fn stopped(reason: StopReason, stage: InfraStage) -> Self {
         match reason {

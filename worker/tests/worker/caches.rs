@@ -7,7 +7,7 @@ use longshore_worker::engine::{EngineError, Keeps as _, Kept};
 use serde_json::json;
 
 use crate::adoption::log_of;
-use crate::extras::with;
+use crate::extras::{assert_error, with};
 use crate::fleet::{Fleet, PATIENCE};
 
 fn cached(job: Job, key: &str) -> Job {
@@ -39,6 +39,40 @@ async fn a_step_waits_for_a_busy_cache_and_says_so_once() {
     let (_, notes) = log_of(&mut fleet, &finished).await;
     assert_eq!(notes, "longshore: waiting for the cache /cache, which another step is using\n");
     worker.stop().await;
+}
+
+#[tokio::test]
+async fn a_step_waits_for_a_busy_cache_no_longer_than_its_timeout() {
+    let mut fleet = Fleet::new().await;
+    let (worker, _) = fleet.started().await;
+    for _ in 0..10 {
+        fleet.engine.fail_next("start", EngineError::Busy { path: "/cache".to_owned() });
+    }
+    let mut job = cached(fleet.job("a", "true"), "k");
+    job.spec.timeout_ms = 50;
+    let finished = fleet.run_job(&job).await;
+    let reason = "the cache /cache was still in use after 50ms";
+    assert_error(&finished, reason);
+    assert!(log_of(&mut fleet, &finished).await.1.contains(reason));
+    worker.stop().await;
+}
+
+#[tokio::test]
+async fn a_shape_that_the_engine_refuses_is_the_steps_own_error() {
+    for call in ["create", "start"] {
+        let mut fleet = Fleet::new().await;
+        let (worker, _) = fleet.started().await;
+        let refusal = EngineError::CannotStart { reason: "error setting rlimit".to_owned(), exit: None };
+        fleet.engine.fail_next(call, refusal.clone());
+        let shaped = fleet.run_job(&with(fleet.job("a", "true"), json!({"shape": {"ulimits": {"nofile": -1}}}))).await;
+        assert_error(&shaped, "error setting rlimit");
+        assert!(log_of(&mut fleet, &shaped).await.1.contains("error setting rlimit"));
+        fleet.engine.fail_next(call, refusal);
+        let plain = fleet.run_job(&fleet.job("b", "true")).await;
+        assert!(matches!(plain.result.outcome, Outcome::Infra { .. }), "{plain:?}");
+        fleet.wait_for_containers(0).await;
+        worker.stop().await;
+    }
 }
 
 #[tokio::test]

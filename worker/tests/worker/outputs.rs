@@ -1,6 +1,7 @@
 //! The files and values that steps hand to each other.
 
 use std::convert::Infallible;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::Method;
@@ -8,7 +9,7 @@ use futures_util::StreamExt as _;
 use longshore_protocol::control::Control;
 use longshore_protocol::event::{Event, Finished, Phase};
 use longshore_protocol::job::{Job, Keep};
-use longshore_protocol::outcome::CancelledBy;
+use longshore_protocol::outcome::{CancelledBy, InfraCause};
 use longshore_protocol::{InfraStage, Outcome, SnapshotId};
 use longshore_worker::{BlobSource, Config};
 use serde_json::json;
@@ -207,6 +208,44 @@ async fn a_stopping_worker_still_hands_out_the_files_of_a_command_that_has_ended
     drop(extract);
     let finished = fleet.finished().await;
     assert_eq!((&finished.result.outcome, fleet.handed_out(&finished).len()), (&Outcome::Passed, 2));
+    worker.stop().await;
+}
+
+#[tokio::test]
+async fn a_stopping_worker_hands_back_a_failed_step_whose_outputs_it_cannot_collect() {
+    for call in ["read_values", "extract"] {
+        let mut fleet = Fleet::new().await;
+        let (worker, _) = fleet.started().await;
+        let held = fleet.engine.hold(call);
+        fleet.start_job(&build(&fleet, "build", "echo v=1 >> $LONGSHORE_OUTPUT; exit 3")).await;
+        held.reached().await;
+        worker.shut_down();
+        let result = fleet.finished().await.result;
+        let handed_back = Outcome::infra(InfraStage::Snapshot, InfraCause::HandedBack);
+        assert_eq!((result.outcome, result.outputs), (handed_back, None), "{call}");
+        worker.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn p9_no_job_is_claimed_while_unsettled_results_have_too_many_values() {
+    let mut fleet = Fleet::new().await;
+    (fleet.slots, fleet.heartbeat_every) = (2, Duration::from_millis(500));
+    let (worker, _) = fleet.started().await;
+    let mut unsettled = Vec::new();
+    for n in 0..6 {
+        let mut job = with(fleet.job(&format!("s{n}"), "echo v=$BIG >> $LONGSHORE_OUTPUT"), json!({"values": true}));
+        // Six bytes each in JSON.
+        job.spec.env.insert("BIG".to_owned(), "\u{1}".repeat(120_000));
+        unsettled.push(fleet.run_job(&job).await);
+    }
+    assert_eq!(fleet.heartbeat_where(|_| true).await.slots_free, 0);
+    let next = fleet.job("next", "true");
+    fleet.dispatch(&next).await;
+    fleet.wait_for_heartbeats(2).await;
+    assert_eq!(fleet.engine.calls("create"), 6);
+    fleet.control(&worker, Control::Settled { claim: unsettled[0].claim.clone() }).await;
+    assert_eq!(fleet.finished().await.claim, claim(&next));
     worker.stop().await;
 }
 

@@ -7,6 +7,7 @@ use longshore_protocol::Outcome;
 use longshore_protocol::control::Control;
 use longshore_protocol::job::Job;
 use longshore_protocol::secret::{PrivateKey, PublicKey, SecretsAnswer};
+use longshore_worker::Config;
 use serde_json::json;
 
 use crate::adoption::log_of;
@@ -78,6 +79,27 @@ async fn p29_each_incarnation_asks_again_and_refuses_a_value_with_a_secret() {
     let finished = fleet.finished().await;
     assert_error(&finished, "the value `url` contains a secret");
     assert_eq!((finished.result.outputs, fleet.engine.calls("start")), (None, 1));
+    worker.stop().await;
+    assert!(!is_in(fleet.dir.path()));
+}
+
+#[tokio::test]
+async fn p29_errors_about_outputs_are_masked_after_adoption() {
+    let mut fleet = Fleet::new().await;
+    let (worker, _) = fleet.started().await;
+    let job = fleet.job("a", "await go; mkdir -p /dist; head -c 200000 /dev/zero > /dist/$TOKEN");
+    let job = with(job, json!({"secrets": [{"name": "TOKEN"}], "outputs": ["dist/"]}));
+    fleet.dispatch(&job).await;
+    fleet.accepted().await;
+    give(&mut fleet, &worker, &job).await;
+    fleet.event().await;
+    worker.crash().await;
+
+    let worker = fleet.start_with(Config { outputs_bytes_max: 100_000, ..fleet.config() }).await.unwrap();
+    fleet.event().await;
+    fleet.engine.raise("go");
+    give(&mut fleet, &worker, &job).await;
+    assert_error(&fleet.finished().await, "with `dist/***` the outputs have more than");
     worker.stop().await;
     assert!(!is_in(fleet.dir.path()));
 }

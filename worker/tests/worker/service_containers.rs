@@ -115,3 +115,33 @@ async fn a_cancel_ends_the_wait_for_a_service() {
     assert_eq!(fleet.engine.calls("remove_services"), 1);
     worker.stop().await;
 }
+
+#[tokio::test]
+async fn p10_the_logs_of_services_survive_a_crash_after_their_removal() {
+    let mut fleet = Fleet::new().await;
+    let (worker, _) = fleet.started().await;
+    let removal = fleet.engine.hold("remove_services");
+    fleet.start_job(&with_db(fleet.job("a", "echo done"), "echo up; echo > /up; await never", &json!({}))).await;
+    removal.reached().await;
+    worker.crash().await;
+    drop(removal);
+    fleet.engine.remove_services(&the_container(&fleet)).await.unwrap();
+    let (worker, _) = fleet.started().await;
+    let finished = fleet.finished().await;
+    assert_eq!((&finished.result.outcome, &*log_of(&mut fleet, &finished).await.0), (&Outcome::Passed, "done\n"));
+    assert_eq!(fleet.handed_out(&finished), texts(&[(".services/db.log", "up\n")]));
+    worker.stop().await;
+}
+
+#[tokio::test]
+async fn a_cancel_ends_the_wait_for_the_log_of_a_service() {
+    let mut fleet = Fleet::new().await;
+    let (worker, _) = fleet.started().await;
+    let log = fleet.engine.hold("service_log");
+    let job = with_db(fleet.job("a", "true"), "echo > /up; await never", &json!({}));
+    fleet.dispatch(&job).await;
+    log.reached().await;
+    fleet.control(&worker, Control::Cancel { claim: claim(&job), by: CancelledBy::User }).await;
+    assert_eq!(fleet.finished().await.result.outcome, Outcome::Cancelled { by: CancelledBy::User });
+    worker.stop().await;
+}
