@@ -224,6 +224,27 @@ fn a_built_image_and_a_cache_go_with_the_last_run_that_names_them() {
 }
 
 #[test]
+fn a_run_stays_while_its_cache_cannot_be_removed() {
+    let key = RunId::new().to_string();
+    let sandbox = with_steps(&format!("\n- {{name: a, caches: [{{path: /c, key: {key}}}], run: 'true'}}"));
+    ends_with(0, sandbox.with_docker(&["run", "p.yaml"]));
+    let is_kept = || on_engine(async |engine| engine.kept().await.unwrap()).contains(&Kept::cache("default", &key));
+    let gc = || sandbox.with_docker(&["gc", "--keep", "0s"]);
+
+    let mut without_engine = gc();
+    without_engine.env("DOCKER_HOST", format!("unix://{}", sandbox.path("none.sock").display()));
+    let said = ends_with(0, without_engine);
+    assert!(said.contains("a run stays") && is_kept(), "{said}");
+
+    let unreadable = sandbox.file(&format!("state/runs/{}.db", RunId::new()), "no database");
+    let said = ends_with(0, gc());
+    assert!(said.contains("a run stays") && is_kept(), "{said}");
+
+    fs::remove_file(unreadable).unwrap();
+    assert!(ends_with(0, gc()).contains("deleted 1 run") && !is_kept());
+}
+
+#[test]
 fn the_instances_of_a_computed_matrix_keep_their_snapshots() {
     let sandbox = with_steps(
         "\n- {name: list, run: 'echo n=[1] >> $LONGSHORE_OUTPUT'}\n\

@@ -1,6 +1,7 @@
 //! What the [`Extras`] of a step may be, and why. Used like [`limits`].
 
 use std::collections::HashSet;
+use std::path::Path;
 
 use longshore_protocol::extras::{Build, CacheDir, Extras, Probe, SecretUse, Service, Shape};
 use longshore_protocol::secret::check_secret_name;
@@ -64,6 +65,16 @@ pub(super) fn input(input: &PlannedInput) -> Check {
 pub(super) fn secret(secret: &SecretUse) -> Check {
     check_secret_name(&secret.name)?;
     secret.file.as_deref().map_or(Ok(()), |file| mount_point("the secret's file", file))
+}
+
+/// Other steps share a cache, and would find the link to the secret in it.
+pub(super) fn secrets_outside_caches(secrets: &[SecretUse], caches: &[CacheDir]) -> Check {
+    for file in secrets.iter().filter_map(|secret| secret.file.as_deref()) {
+        if let Some(cache) = caches.iter().find(|cache| Path::new(file).starts_with(&cache.path)) {
+            return Err(format!("the secret's file `{file}` must not be in the cache `{}`", cache.path));
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn cache(cache: &CacheDir) -> Check {
@@ -178,6 +189,7 @@ pub(super) fn extras(extras: &Extras) -> Check {
     count("secrets", secrets.len())?;
     secrets.iter().try_for_each(secret)?;
     unique("two secrets have the file", secrets.iter().filter_map(|secret| secret.file.as_deref()))?;
+    secrets_outside_caches(secrets, &shape.caches)?;
     self::services(services)?;
     build.as_deref().map_or(Ok(()), self::build)?;
     self::shape(shape)

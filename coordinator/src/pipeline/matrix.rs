@@ -22,7 +22,11 @@ pub(super) fn instance_name(step: &str, values: &Values) -> String {
 /// The directory in which the outputs of one instance are kept apart from the others': `cc=gcc,opt=2`.
 pub fn instance_dir(instance: &str) -> String {
     let values = instance.split_once('[').and_then(|(_, values)| values.strip_suffix(']'));
-    values.unwrap_or(instance).replace('/', "%2F")
+    match values.unwrap_or(instance) {
+        "" => "%5B%5D".to_owned(),
+        dots @ ("." | "..") => dots.replace('.', "%2E"),
+        values => values.replace('%', "%25").replace('/', "%2F"),
+    }
 }
 
 /// In a step's name, commas and brackets separate the values.
@@ -40,39 +44,49 @@ pub(super) fn check_value(value: &str) -> Result<(), String> {
 
 /// Every combination that `exclude` does not match; the last name changes fastest. Then each entry of `include` adds
 /// its other values to the combinations that agree with it, or is an instance of its own if none does.
+///
+/// `inherit` joins values with those of the step's parent, before they are compared with any entry.
 pub(super) fn instances(
     step: &str,
     axes: &IndexMap<String, Vec<String>>,
     include: &[Values],
     exclude: &[Values],
+    inherit: impl Fn(Vec<Values>) -> Vec<Values>,
 ) -> Result<Vec<Values>, String> {
     let count = axes.values().try_fold(1_usize, |count, values| count.checked_mul(values.len()));
     if count.is_none_or(|count| count > STEPS_MAX) {
         let product = axes.values().map(|values| values.len().to_string()).collect::<Vec<_>>().join(" × ");
         return Err(format!("the matrix of `{step}` has {product} combinations, the limit is {STEPS_MAX}"));
     }
-    let mut all = if axes.is_empty() || count == Some(0) { Vec::new() } else { vec![Values::new()] };
+    let mut all = if count == Some(0) { Vec::new() } else { vec![Values::new()] };
     for (key, values) in axes {
         let with = |instance: &Values, value: &String| {
             instance.clone().into_iter().chain([(key.clone(), value.clone())]).collect()
         };
         all = all.iter().flat_map(|instance| values.iter().map(|value| with(instance, value))).collect();
     }
-    let agree = |instance: &Values, entry: &Values| {
-        entry.iter().all(|(key, value)| !axes.contains_key(key) || instance.get(key) == Some(value))
-    };
-    all.retain(|instance| !exclude.iter().any(|entry| agree(instance, entry)));
-    let combinations = all.len();
+    let mut all = inherit(all);
+    let matches = |instance: &Values, entry: &Values| entry.iter().all(|(key, value)| instance.get(key) == Some(value));
+    all.retain(|instance| !instance.is_empty() && !exclude.iter().any(|entry| matches(instance, entry)));
+    // What entries add comes after this many names, and later entries may replace it.
+    let fixed: Vec<usize> = all.iter().map(Values::len).collect();
+    let mut added = Vec::new();
     for entry in include {
-        let mut agreeing = all[..combinations].iter_mut().filter(|instance| agree(instance, entry)).peekable();
+        let agrees = |(instance, fixed): &(&mut Values, &usize)| {
+            entry
+                .iter()
+                .all(|(key, value)| instance.get_full(key).is_none_or(|(at, _, own)| at >= **fixed || own == value))
+        };
+        let mut agreeing = all.iter_mut().zip(&fixed).filter(agrees).peekable();
         if agreeing.peek().is_some() {
-            agreeing.for_each(|instance| instance.extend(entry.clone()));
+            agreeing.for_each(|(instance, _)| instance.extend(entry.clone()));
         } else {
             let mut own = entry.clone();
             own.sort_by_key(|key, _| axes.get_index_of(key).unwrap_or(usize::MAX));
-            all.push(own);
+            added.push(own);
         }
     }
+    all.extend(inherit(added));
     let mut names = IndexSet::new();
     match all.iter().map(|values| instance_name(step, values)).find(|name| !names.insert(name.clone())) {
         Some(twice) => Err(format!("the matrix has `{twice}` twice")),
@@ -92,7 +106,7 @@ mod tests {
     fn names(include: &str, exclude: &str) -> Result<String, String> {
         let axis = |key: &str, values: [&str; 2]| (key.to_owned(), values.map(str::to_owned).to_vec());
         let axes = [axis("os", ["a", "b"]), axis("v", ["1", "2"])].into_iter().collect();
-        let all = instances("", &axes, &entries(include), &entries(exclude))?;
+        let all = instances("", &axes, &entries(include), &entries(exclude), |own| own)?;
         Ok(all.iter().map(|values| instance_name("", values)).collect())
     }
 
@@ -107,5 +121,9 @@ mod tests {
     #[test]
     fn an_instance_has_one_directory() {
         assert_eq!(instance_dir("test[dir=../a,v=1]"), "dir=..%2Fa,v=1");
+        assert_eq!(
+            ["x[a=%2F]", "x[..]", "x[.]", "..", "x[]"].map(instance_dir),
+            ["a=%252F", "%2E%2E", "%2E", "%2E%2E", "%5B%5D"]
+        );
     }
 }

@@ -10,13 +10,14 @@
 //!
 //! * [`model`] a resolved pipeline, and [`retry`] its rule for retries;
 //! * [`submission`] what templates know beyond the file, [`expression`] their syntax, [`matrix`] a step's instances;
-//! * [`deferred`] what depends on other steps, and [`scope`] how the core evaluates it;
+//! * [`deferred`] what depends on other steps, and [`scope`] how the core evaluates it, within a [`budget`];
 //! * [`limits`] and [`extra_limits`] the limits of every value, [`units`] durations and sizes;
 //! * [`normalize`] one spelling for each name, [`select`] the steps that a typed name selects;
 //! * [`diagnostic`] errors with their place in the file and a hint; [`show`] what `longshore plan` prints.
 
 #![deny(clippy::disallowed_methods)] // pure: see clippy.toml
 
+mod budget;
 mod deferred;
 mod diagnostic;
 mod expression;

@@ -219,6 +219,12 @@ impl Pipeline {
 }
 
 impl PlannedStep {
+    /// The size of its arguments and environment, and of all that is deferred.
+    pub(super) fn text_bytes(&self) -> usize {
+        let deferred = self.deferred.as_ref().and_then(|deferred| serde_json::to_vec(deferred).ok());
+        super::limits::text_bytes(&self.spec) + deferred.map_or(0, |json| json.len())
+    }
+
     /// Whether the core must look at other steps' results before it runs this one.
     pub fn is_evaluated(&self) -> bool {
         !self.when.is_passed() || !self.inputs.is_empty() || self.deferred.is_some()

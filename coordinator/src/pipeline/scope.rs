@@ -1,7 +1,7 @@
 //! Evaluates what was [deferred](Deferred), once the steps that it names are settled.
 
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
+use std::sync::Arc;
 
 use indexmap::IndexMap;
 use longshore_protocol::StepName;
@@ -9,9 +9,10 @@ use longshore_protocol::job::{Command, StepSpec};
 use minijinja::value::Serde;
 use minijinja::{Environment, ErrorKind, UndefinedBehavior, Value, filters, tests};
 
+use super::budget::{Budget, PER_ITEM};
 use super::deferred::{Axis, ComputedMatrix, Deferred, Part, Template};
 use super::expression::{self, CLOSE, Failure, OPEN};
-use super::limits::{self, ARGS_BYTES_MAX};
+use super::limits::{self, ARGS_BYTES_MAX, STEPS_MAX};
 use super::matrix::{self, Values};
 
 /// The filters of expressions that depend on steps. None makes a result much larger than its input.
@@ -24,26 +25,27 @@ pub(super) const TESTS: [&str; 3] = ["defined", "startingwith", "endingwith"];
 /// What `outcome("NAME")` can be.
 pub(super) const OUTCOMES: [&str; 5] = ["passed", "failed", "infra", "cancelled", "skipped"];
 
-static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
+fn environment(budget: &Arc<Budget>) -> Environment<'static> {
     let mut environment = Environment::empty();
     environment.set_undefined_behavior(UndefinedBehavior::Strict);
-    environment.add_filter("default", filters::default);
-    environment.add_filter("first", filters::first);
-    environment.add_filter("float", filters::float);
-    environment.add_filter("int", filters::int);
-    environment.add_filter("last", filters::last);
-    environment.add_filter("length", filters::length);
-    environment.add_filter("lines", filters::lines);
-    environment.add_filter("lower", filters::lower);
-    environment.add_filter("replace", replace);
-    environment.add_filter("split", filters::split);
-    environment.add_filter("trim", filters::trim);
-    environment.add_filter("upper", filters::upper);
+    let mut add = |name: &'static str, filter| environment.add_filter(name, budget.metered(name, filter));
+    add("default", Value::from_function(filters::default));
+    add("first", Value::from_function(filters::first));
+    add("float", Value::from_function(filters::float));
+    add("int", Value::from_function(filters::int));
+    add("last", Value::from_function(filters::last));
+    add("length", Value::from_function(filters::length));
+    add("lines", Value::from_function(filters::lines));
+    add("lower", Value::from_function(filters::lower));
+    add("replace", Value::from_function(replace));
+    add("split", Value::from_function(filters::split));
+    add("trim", Value::from_function(filters::trim));
+    add("upper", Value::from_function(filters::upper));
     environment.add_test("defined", tests::is_defined);
     environment.add_test("startingwith", tests::is_startingwith);
     environment.add_test("endingwith", tests::is_endingwith);
     environment
-});
+}
 
 fn replace(text: &str, from: &str, to: &str) -> Result<String, minijinja::Error> {
     if text.len().saturating_add(text.matches(from).count().saturating_mul(to.len())) > ARGS_BYTES_MAX {
@@ -70,12 +72,14 @@ pub struct Instance {
     pub values: Values,
 }
 
-/// All that the expressions of one step can see. Errors are for the step's author.
+/// All that the expressions of one step can see. They share one budget of work. Errors are for the step's author.
 #[derive(Debug)]
 pub struct Scope<'a> {
     deferred: &'a Deferred,
     results: BTreeMap<&'a str, StepResult<'a>>,
     context: BTreeMap<&'a str, Value>,
+    budget: Arc<Budget>,
+    environment: Environment<'static>,
 }
 
 impl<'a> Scope<'a> {
@@ -89,7 +93,8 @@ impl<'a> Scope<'a> {
         let outcomes: BTreeMap<_, _> = results.iter().map(|(name, it)| ((*name).to_owned(), it.outcome)).collect();
         let outcome = move |name: &str| outcomes.get(name).map_or(Value::UNDEFINED, |word| Value::from(*word));
         context.insert("outcome", Value::from_function(outcome));
-        Self { deferred, results, context }
+        let budget = Arc::default();
+        Self { deferred, results, context, environment: environment(&budget), budget }
     }
 
     /// Whether the step's condition is true, or it has none.
@@ -108,13 +113,23 @@ impl<'a> Scope<'a> {
             values.iter().try_for_each(|value| matrix::check_value(value)).map_err(|why| format!("`{key}`: {why}"))?;
             axes.insert(key.clone(), values);
         }
+        let count = axes.values().map(Vec::len).fold(1, usize::saturating_mul).min(STEPS_MAX);
+        let names: usize = computed.include.iter().chain(&computed.exclude).map(Values::len).sum();
+        self.budget.spend(count * names * PER_ITEM)?;
+        let inherit = |own: Vec<Values>| -> Vec<Values> {
+            let inherited = &computed.inherited;
+            let agrees = |own: &Values| own.iter().all(|(key, value)| inherited.get(key).is_none_or(|it| it == value));
+            own.into_iter().filter(agrees).map(|own| inherited.clone().into_iter().chain(own).collect()).collect()
+        };
         let base = step.as_str().split('[').next().unwrap_or_default();
-        let instance = |own: Values| {
-            let values: Values = computed.inherited.clone().into_iter().chain(own).collect();
+        let instance = |values: Values| {
             let name = matrix::instance_name(base, &values);
             limits::instance_name(&name).map(|()| Instance { name: name.into(), values })
         };
-        matrix::instances(base, &axes, &computed.include, &computed.exclude)?.into_iter().map(instance).collect()
+        matrix::instances(base, &axes, &computed.include, &computed.exclude, inherit)?
+            .into_iter()
+            .map(instance)
+            .collect()
     }
 
     /// From now on `matrix` has the values of this instance.
@@ -130,7 +145,10 @@ impl<'a> Scope<'a> {
 
     /// The command if it was deferred, and the variables that were. They are checked together with the rest of `spec`.
     pub fn command_and_env(&self, spec: &StepSpec) -> Result<(Option<Command>, IndexMap<String, String>), String> {
-        let mut room = ARGS_BYTES_MAX.saturating_sub(limits::text_bytes(spec));
+        let bytes = limits::text_bytes(spec);
+        // Each instance has a copy.
+        self.budget.spend(bytes / 4 + spec.env.len() * PER_ITEM)?;
+        let mut room = ARGS_BYTES_MAX.saturating_sub(bytes);
         let mut render = |template: &Template| {
             let text = self.render(template)?;
             room = (room + template.to_string().len()).checked_sub(text.len()).ok_or_else(too_long)?;
@@ -152,6 +170,7 @@ impl<'a> Scope<'a> {
     }
 
     fn render(&self, template: &Template) -> Result<String, String> {
+        self.budget.spend((1 + template.0.len()) * PER_ITEM)?;
         let mut text = String::new();
         for part in &template.0 {
             match part {
@@ -166,8 +185,9 @@ impl<'a> Scope<'a> {
     }
 
     fn evaluate<T>(&self, code: &str, convert: fn(&Value) -> Result<T, Failure>) -> Result<T, String> {
+        self.budget.begin(code, &self.context)?;
         let context = Value::from_pairs(self.context.iter().map(|(name, value)| (*name, value.clone())));
-        expression::evaluate(&ENVIRONMENT, code, context).and_then(|value| convert(&value)).map_err(|failure| {
+        expression::evaluate(&self.environment, code, context).and_then(|value| convert(&value)).map_err(|failure| {
             let sentence = failure.sentence(&format!("{OPEN} {code} {CLOSE}"));
             if matches!(failure, Failure::Undefined) { sentence + &self.what_exists(code) } else { sentence }
         })

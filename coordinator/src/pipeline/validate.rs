@@ -48,7 +48,7 @@ pub fn validate(pipeline: &Pipeline) -> Result<(), String> {
         {
             return Err(in_step(format!("`{other}` has the same cache key, so each could get the other's files")));
         }
-        text_bytes += limits::text_bytes(&step.spec);
+        text_bytes += step.text_bytes();
     }
     if edges > EDGES_MAX {
         return Err(format!("the steps have {edges} dependencies, the limit is {EDGES_MAX}"));

@@ -93,6 +93,8 @@ fn only_a_value_in_a_script_gets_a_warning() {
     assert_eq!(warnings("matrix: {n: '${{ steps.a.x }}'}, run: 'echo ${{ matrix.n }}'"), 1);
     assert_eq!(warnings("env: {A: '${{ steps.a.x }}'}, run: 'echo ${{ outcome(\"a\") }}'"), 0);
     assert_eq!(warnings("command: [echo, '${{ steps.a.x }}']"), 0);
+    assert_eq!(warnings("command: [/bin/sh, -ec, 'echo ${{ steps.a.x }}']"), 1);
+    assert_eq!(warnings("command: [sh, -c, 'echo $0', '${{ steps.a.x }}']"), 0);
 }
 
 #[test]
@@ -241,4 +243,120 @@ fn a_submitted_job_is_validated() {
         let error = pipeline::validate(&bad).expect_err(message);
         assert!(error.contains(message), "{error} should contain {message}");
     }
+}
+
+fn refusal(steps: &str) -> String {
+    let text = format!("name: p\ndefaults: {{image: i}}\nsteps:\n{steps}");
+    format!("{:#}", pipeline::parse_for(&Submission::default(), "p.yaml", &text).unwrap_err())
+}
+
+/// The names of the instances of a computed matrix, each rendered as the core does it.
+fn computed(step: &PlannedStep, values: &[(&str, &str)]) -> Result<Vec<String>, String> {
+    evaluate(step, values, |mut scope| {
+        let instances = scope.instances(&step.name, step.deferred.as_ref().unwrap().matrix.as_ref().unwrap())?;
+        let rendered = instances.iter().map(|instance| {
+            scope.enter(instance);
+            scope.command_and_env(&step.spec).map(|_| instance.name.to_string())
+        });
+        rendered.collect()
+    })
+}
+
+#[test]
+fn a_computed_matrix_agrees_with_what_it_inherits() {
+    let file = |matrix: &str| {
+        format!(
+            "- {{name: l, run: x}}\n- {{name: a, matrix: {{cc: [gcc, clang]}}, run: x}}\n\
+             - {{name: b, from: a, run: x, workdir: '/${{{{ matrix.cc }}}}', matrix: {matrix}}}"
+        )
+    };
+    let of = |matrix| {
+        let pipeline = steps(&file(matrix));
+        ["b[cc=gcc]", "b[cc=clang]"].map(|name| computed(step(&pipeline, name), &[("d", "[1, 2]")]).unwrap().concat())
+    };
+    assert_eq!(
+        of("{cc: [gcc, clang], d: '${{ steps.l.d }}'}"),
+        ["b[cc=gcc,d=1]b[cc=gcc,d=2]", "b[cc=clang,d=1]b[cc=clang,d=2]"]
+    );
+    assert_eq!(
+        of("{d: '${{ steps.l.d }}', include: [{cc: gcc, f: O3}], exclude: [{cc: clang, d: 1}]}"),
+        ["b[cc=gcc,d=1,f=O3]b[cc=gcc,d=2,f=O3]", "b[cc=clang,d=2]"]
+    );
+    assert!(refusal(&file("{cc: '${{ steps.l.d }}'}")).contains("`cc` cannot be computed"));
+}
+
+#[test]
+fn include_and_exclude_see_inherited_names() {
+    let file = |matrix: &str| {
+        format!("- {{name: a, matrix: {{cc: [gcc, clang]}}, run: x}}\n- {{name: b, from: a, run: x, matrix: {matrix}}}")
+    };
+    let of = |matrix| names(&steps(&file(matrix)))[2..].concat();
+    assert_eq!(of("{include: [{cc: gcc, f: O3}]}"), "b[cc=gcc,f=O3]b[cc=clang]");
+    assert_eq!(of("{exclude: [{cc: gcc}]}"), "b[cc=clang]");
+    assert_eq!(
+        of("{n: [1], exclude: [{cc: clang, n: 1}], include: [{n: 2}]}"),
+        "b[cc=gcc,n=1]b[cc=gcc,n=2]b[cc=clang,n=2]"
+    );
+    assert!(refusal(&file("{exclude: [{cc: tcc}]}")).contains("no value `tcc`"));
+}
+
+#[test]
+fn what_include_adds_to_some_instances_does_not_break_pairs() {
+    let pipeline = steps(
+        "- {name: a, matrix: {cc: [clang, gcc], include: [{cc: gcc, f: O3}]}, outputs: [o], run: x}\n\
+         - {name: b, matrix: {cc: [clang, gcc]}, inputs: [{from: a, target: /in}], run: x}\n\
+         - {name: c, from: a, matrix: {f: [O3]}, run: x}",
+    );
+    let b = step(&pipeline, "b[cc=gcc]");
+    assert_eq!((needs(b), &*b.inputs[0].target), (vec!["a[cc=gcc,f=O3]"], "/in"));
+    assert_eq!(names(&pipeline)[4..], ["c[cc=gcc,f=O3]"]);
+}
+
+#[test]
+fn a_matrix_name_does_not_change_how_booleans_are_spelled() {
+    for name in ["git", "run", "hash", "parameters"] {
+        let pipeline =
+            steps(&format!("- {{name: a, matrix: {{{name}: [x]}}, run: '${{{{ matrix.{name} == \"x\" }}}}'}}"));
+        assert_eq!(script(&pipeline.steps[0]), "True");
+    }
+}
+
+#[test]
+fn the_work_of_one_evaluation_is_bounded() {
+    let list = format!("{:?}", (0..10_000).collect::<Vec<_>>());
+    let count = |code: &str| {
+        let env = (0..10).map(|n| format!("V{n}: '${{{{ {code} }}}}'")).collect::<Vec<_>>().join(", ");
+        let pipeline = steps(&format!(
+            "- {{name: a, run: x}}\n- {{name: b, run: x, matrix: {{n: '${{{{ steps.a.list }}}}'}}, env: {{{env}}}}}"
+        ));
+        let values = [("list", &*list), ("tag", "v1.2.3"), ("big", &"x".repeat(200_000))];
+        computed(step(&pipeline, "b"), &values).map(|names| names.len())
+    };
+    assert_eq!(count("steps.a.tag | upper ~ matrix.n"), Ok(10_000));
+    for code in ["steps.a.big | upper | length", "matrix.n in steps.a.big", "steps.a.big | trim(steps.a.big)"] {
+        assert!(count(code).unwrap_err().contains("too much work"), "{code}");
+    }
+}
+
+#[test]
+fn filters_take_named_arguments() {
+    let pipeline = steps("- {name: a, run: x}\n- {name: b, run: x, when: 'steps.a.n | int(base=16) == 255'}");
+    assert_eq!(evaluate(step(&pipeline, "b"), &[("n", "ff")], |scope| scope.holds()), Ok(true));
+}
+
+#[test]
+fn what_is_deferred_counts_as_text() {
+    let mut pipeline = steps("- {name: a, run: x}\n- {name: b, run: 'echo ${{ steps.a.x }}'}");
+    let known = [("x".to_owned(), "x".repeat(pipeline::TEXT_BYTES_MAX).into())];
+    pipeline.steps[1].deferred.as_mut().unwrap().known.insert("parameters".to_owned(), known.into());
+    assert!(pipeline::validate(&pipeline).unwrap_err().contains("scripts and environments have"));
+}
+
+#[test]
+fn a_secrets_file_is_not_in_a_cache() {
+    let file = |path| format!("- {{name: a, run: x, caches: [{{path: /c/}}], secrets: [{{name: A, file: {path}}}]}}");
+    assert!(refusal(&file("/c/a")).contains("must not be in the cache"));
+    let mut pipeline = steps(&file("/cc/a"));
+    pipeline.steps[0].spec.extras.secrets[0].file = Some("/c/a".to_owned());
+    assert!(pipeline::validate(&pipeline).unwrap_err().contains("must not be in the cache"));
 }

@@ -22,14 +22,15 @@ pub(super) async fn run(args: &GetArgs, output: Output) -> Result<u8, Failure> {
     let run = runs.find(&args.run).await?;
     let client = runs.client(run)?;
     let view = client.run(run).await?;
-    let steps = select(&args.step, &view, &args.dir)?;
+    let steps = select(&args.step, &view)?;
     let (mut found, mut lacking, mut others) = (false, Vec::new(), Vec::new());
-    for (step, dir) in steps {
+    for (step, below) in steps {
         let Some(files) = files_of(step) else {
             lacking.push(without_files(step));
             continue;
         };
-        let unpacked = outputs::fetch(&client, run, &step.step, files, wanted.clone(), dir.clone()).await?;
+        let dir = below.as_ref().map_or_else(|| args.dir.clone(), |below| args.dir.join(below));
+        let unpacked = outputs::fetch(&client, run, &step.step, files, wanted.clone(), args.dir.clone(), below).await?;
         if unpacked.matched || args.path.is_none() {
             found = true;
             screen::print(report(step, &dir, &unpacked, output).as_bytes())?;
@@ -58,8 +59,8 @@ fn name_among_outputs(path: Option<&Path>) -> Result<PathBuf, Failure> {
     Ok(parts.filter(|part| matches!(part, Component::Normal(_))).collect())
 }
 
-/// The steps that a name means, each with its directory.
-fn select<'a>(typed: &str, run: &'a RunView, dir: &Path) -> Result<Vec<(&'a StepView, PathBuf)>, Failure> {
+/// The steps that a name means, the instances of a matrix each with the name of its directory.
+fn select<'a>(typed: &str, run: &'a RunView) -> Result<Vec<(&'a StepView, Option<String>)>, Failure> {
     let names = || run.steps.iter().map(|step| step.step.as_str());
     let exact = find_name(typed, names()).and_then(|name| run.steps.iter().find(|step| step.step.as_str() == name));
     let instances: Vec<_> = match exact {
@@ -71,9 +72,9 @@ fn select<'a>(typed: &str, run: &'a RunView, dir: &Path) -> Result<Vec<(&'a Step
         }
     };
     if instances.is_empty() {
-        return exact.map(|step| vec![(step, dir.to_owned())]).ok_or_else(|| no_such_step(typed, run));
+        return exact.map(|step| vec![(step, None)]).ok_or_else(|| no_such_step(typed, run));
     }
-    Ok(instances.into_iter().map(|step| (step, dir.join(instance_dir(step.step.as_str())))).collect())
+    Ok(instances.into_iter().map(|step| (step, Some(instance_dir(step.step.as_str())))).collect())
 }
 
 fn files_of(step: &StepView) -> Option<&OutputFiles> {

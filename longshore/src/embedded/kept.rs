@@ -8,37 +8,68 @@ use longshore_coordinator::store::StoreError;
 use longshore_protocol::RunId;
 use longshore_worker::engine::{Keeps as _, Kept};
 
-use super::engine::{engine_failure, find_engine};
-use crate::failure::Failure;
+use super::engine::find_engine;
 use crate::state_dir::StateDir;
 
-/// Removes what only expired runs name. What a container uses stays: that is somebody else's too. Needs the Engine only
-/// if something goes.
+/// Removes what only expired runs name. A run is taken out of `expired` if something of it stays, because nothing else
+/// knows that it is ours. Unless `all_read`, another run may name anything. Needs the Engine only if something goes.
 pub(super) async fn remove_unused(
     state: &StateDir,
     runs: &[KeptRun],
-    expired: &BTreeSet<RunId>,
+    mut all_read: bool,
+    expired: &mut BTreeSet<RunId>,
     docker: Option<&str>,
-) -> Result<(), Failure> {
-    let unreadable = |error: StoreError| Failure::infra(format!("the store of a run cannot be read: {error}"));
+) {
     let (going, staying): (Vec<_>, Vec<_>) =
         runs.iter().map(|run| &run.summary).partition(|run| expired.contains(&run.run));
-    let mut unused = BTreeSet::new();
+    let mut named = Vec::new();
     for run in going {
-        unused.extend(named_by(state, run).await.map_err(unreadable)?);
+        if let Some(kept) = read(state, run).await {
+            named.push((run.run, kept));
+        } else {
+            expired.remove(&run.run);
+            all_read = false;
+        }
     }
+    let mut unused: BTreeSet<Kept> = named.iter().flat_map(|(_, kept)| kept).cloned().collect();
     for run in staying {
         if !unused.is_empty() {
-            unused = &unused - &named_by(state, run).await.map_err(unreadable)?;
+            let kept = read(state, run).await;
+            all_read &= kept.is_some();
+            unused = &unused - &kept.unwrap_or_default();
         }
     }
-    if !unused.is_empty() {
-        let engine = find_engine(docker).await?.engine;
-        for kept in unused {
-            engine.remove_kept(&kept).await.map_err(|error| engine_failure(&error))?;
-        }
+    let left = if all_read && !unused.is_empty() { remove(unused, docker).await } else { unused };
+    for (run, _) in named.iter().filter(|(_, kept)| !kept.is_disjoint(&left)) {
+        tracing::warn!(%run, "a run stays until its caches and built images can be removed");
+        expired.remove(run);
     }
-    Ok(())
+}
+
+/// Returns what is left.
+async fn remove(unused: BTreeSet<Kept>, docker: Option<&str>) -> BTreeSet<Kept> {
+    let engine = match find_engine(docker).await {
+        Ok(found) => found.engine,
+        Err(error) => {
+            tracing::warn!(error = error.into_text_and_hint().0, "cannot remove caches and built images");
+            return unused;
+        }
+    };
+    let mut left = BTreeSet::new();
+    for kept in unused {
+        match engine.remove_kept(&kept).await {
+            Ok(true) => continue,
+            Ok(false) => tracing::warn!(?kept, "a container uses a cache or a built image"),
+            Err(error) => tracing::warn!(?kept, %error, "cannot remove a cache or a built image"),
+        }
+        left.insert(kept);
+    }
+    left
+}
+
+async fn read(state: &StateDir, run: &RunSummary) -> Option<BTreeSet<Kept>> {
+    let warn = |error: StoreError| tracing::warn!(run = %run.run, %error, "no cache or built image is removed while this cannot be read");
+    named_by(state, run).await.map_err(warn).ok()
 }
 
 async fn named_by(state: &StateDir, RunSummary { run, tenant, .. }: &RunSummary) -> Result<BTreeSet<Kept>, StoreError> {

@@ -76,7 +76,7 @@ pub(crate) async fn collect(
             }
         }
     }
-    kept::remove_unused(state, &runs, &expired, docker).await?;
+    kept::remove_unused(state, &runs, all_read, &mut expired, docker).await;
     let deleted = delete(state, expired).await.map_err(|error| unusable(state.root(), &error))?;
     let (garbage, blobs) = Garbage::of(&runs, &deleted, listed, before);
     for blob in blobs {

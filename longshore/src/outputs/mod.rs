@@ -18,7 +18,7 @@ use crate::failure::Failure;
 /// Few large writes: each is a trip to another thread.
 const BUFFER_BYTES: usize = 1024 * 1024;
 
-/// Puts the output `wanted` of a step into `dir`; all of them if it is empty.
+/// Puts the output `wanted` of a step into `dir`, or into the directory `below` in it; all of them if it is empty.
 pub(crate) async fn fetch(
     client: &Client,
     run: RunId,
@@ -26,9 +26,11 @@ pub(crate) async fn fetch(
     files: &OutputFiles,
     wanted: PathBuf,
     dir: PathBuf,
+    below: Option<String>,
 ) -> Result<Unpacked, Failure> {
     let tar = download(client, run, step, files).await?;
-    let unpacking = tokio::task::spawn_blocking(move || unpack::unpack(io::BufReader::new(tar), &wanted, &dir));
+    let unpacking =
+        tokio::task::spawn_blocking(move || unpack::unpack(io::BufReader::new(tar), &wanted, &dir, below.as_deref()));
     let unpacked = unpacking.await.unwrap_or_else(|error| Err(error.to_string()));
     unpacked.map_err(|reason| Failure::infra(format!("the outputs of `{step}` cannot be unpacked: {reason}")))
 }

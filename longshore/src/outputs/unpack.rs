@@ -27,14 +27,16 @@ pub(crate) struct Unpacked {
 }
 
 /// Unpacks `wanted` and what is below it, under their whole names. Replaces files. They get the time of now.
-pub(super) fn unpack(tar: impl Read, wanted: &Path, dir: &Path) -> Result<Unpacked, String> {
-    let (mut unpacked, mut target) = (Unpacked::default(), Target { dir, files: HashSet::new() });
+/// Only `dir` is the user's choice and may be a link; `below` is a directory in it.
+pub(super) fn unpack(tar: impl Read, wanted: &Path, dir: &Path, below: Option<&str>) -> Result<Unpacked, String> {
+    let below = Path::new(below.unwrap_or_default());
+    let (mut unpacked, mut target) = (Unpacked::default(), Target { dir, below, files: HashSet::new() });
     for entry in tar::Archive::new(tar).entries().map_err(|error| error.to_string())? {
         let mut entry = entry.map_err(|error| error.to_string())?;
         let name = entry.path().map_err(|error| error.to_string())?.into_owned();
         let is_dir = entry.header().entry_type().is_dir();
         if name.starts_with(wanted) {
-            let failed = |error| format!("{}: {error}", dir.join(&name).to_string_lossy().escape_debug());
+            let failed = |error| format!("{}: {error}", dir.join(below).join(&name).to_string_lossy().escape_debug());
             target.add(&name, &mut entry).map_err(failed)?;
             unpacked.matched = true;
             unpacked.files += u64::from(!is_dir);
@@ -48,14 +50,23 @@ pub(super) fn unpack(tar: impl Read, wanted: &Path, dir: &Path) -> Result<Unpack
 
 struct Target<'a> {
     dir: &'a Path,
+    below: &'a Path,
     /// The files that were written: a hard link may lead to no other.
     files: HashSet<PathBuf>,
 }
 
 impl Target<'_> {
     fn add(&mut self, name: &Path, entry: &mut Entry<'_, impl Read>) -> io::Result<()> {
-        let (parent, last) = self.parent_of(name)?;
         let (kind, mode) = (entry.header().entry_type(), entry.header().mode()? & 0o777);
+        let link = entry.link_name()?.unwrap_or_default().into_owned();
+        // Before anything of the user's is replaced.
+        if kind.is_hard_link() && (link == name || !self.files.contains(&link)) {
+            return Err(io::Error::other("it is a hard link to a file that is left out; get all outputs"));
+        }
+        if !matches!(kind, EntryType::Regular | EntryType::Directory | EntryType::Symlink | EntryType::Link) {
+            return Err(io::Error::other("it is no file, directory or link"));
+        }
+        let (parent, last) = self.parent_of(name)?;
         if kind.is_dir() {
             // We must be able to fill it.
             return enter(&parent, last, mode | 0o700).map(drop);
@@ -64,34 +75,31 @@ impl Target<'_> {
             Ok(()) | Err(Errno::NOENT) => {}
             Err(error) => return Err(error.into()),
         }
-        let link = entry.link_name()?.unwrap_or_default().into_owned();
-        match kind {
-            EntryType::Regular => {
-                let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-                io::copy(entry, &mut File::from(openat(&parent, last, flags, Mode::from_raw_mode(mode))?))?;
-                self.files.insert(name.to_owned());
-            }
-            EntryType::Symlink => symlinkat(&link, &parent, last)?,
-            EntryType::Link if self.files.contains(&link) => {
-                let (dir, file) = self.parent_of(&link)?;
-                linkat(dir, file, &parent, last, AtFlags::empty())?;
-            }
-            EntryType::Link => {
-                return Err(io::Error::other("it is a hard link to a file that is left out; get all outputs"));
-            }
-            _ => return Err(io::Error::other("it is no file, directory or link")),
+        if kind.is_symlink() {
+            symlinkat(&link, &parent, last)?;
+        } else if kind.is_hard_link() {
+            let (dir, file) = self.parent_of(&link)?;
+            linkat(dir, file, &parent, last, AtFlags::empty())?;
+        } else {
+            let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+            io::copy(entry, &mut File::from(openat(&parent, last, flags, Mode::from_raw_mode(mode))?))?;
+            self.files.insert(name.to_owned());
         }
         Ok(())
     }
 
     /// Opens the directory of a name, creating what is missing, and returns it with the name's last part.
     fn parent_of<'n>(&self, name: &'n Path) -> io::Result<(OwnedFd, &'n OsStr)> {
-        let is_inside = name.components().all(|part| matches!(part, Component::Normal(_) | Component::CurDir));
+        let is_inside = self
+            .below
+            .components()
+            .chain(name.components())
+            .all(|part| matches!(part, Component::Normal(_) | Component::CurDir));
         let last =
             name.file_name().filter(|_| is_inside).ok_or_else(|| io::Error::other("it is not inside the directory"))?;
         let open =
             || File::open(self.dir).or_else(|_| fs::create_dir_all(self.dir).and_then(|()| File::open(self.dir)));
-        let mut parts = name.parent().into_iter().flatten();
+        let mut parts = self.below.iter().chain(name.parent().into_iter().flatten());
         Ok((parts.try_fold(open()?.into(), |parent, part| enter(&parent, part, 0o777))?, last))
     }
 }
@@ -148,7 +156,7 @@ mod tests {
             ("dist/deep/soft", EntryType::Symlink, "../app"),
             ("distant", EntryType::Regular, ""),
         ]);
-        let unpacked = unpack(&tar[..], "dist".as_ref(), &out).unwrap();
+        let unpacked = unpack(&tar[..], "dist".as_ref(), &out, None).unwrap();
         assert_eq!((unpacked.files, unpacked.bytes, unpacked.others), (3, 3, vec!["distant".into()]));
         for name in ["dist/app", "dist/hard", "dist/deep/soft"] {
             assert_eq!(fs::read_to_string(out.join(name)).unwrap(), "new");
@@ -156,6 +164,25 @@ mod tests {
         assert_eq!(fs::read_to_string(mine).unwrap(), "mine");
         assert_eq!(out.join("dist/app").metadata().unwrap().mode() & 0o4100, 0o100);
         assert!(!out.join("distant").exists());
+    }
+
+    #[test]
+    fn the_directory_of_an_instance_is_no_link() {
+        let (out, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        symlink(other.path(), out.path().join("n=1")).unwrap();
+        let into = |below| unpack(&tar(&[("a", EntryType::Regular, "x")])[..], "".as_ref(), out.path(), Some(below));
+        assert!(into("n=1").unwrap_err().contains("symbolic link") && !other.path().join("a").exists());
+        into("n=2").unwrap();
+        assert!(out.path().join("n=2/a").exists());
+    }
+
+    #[test]
+    fn a_hard_link_to_a_file_that_is_left_out_replaces_nothing() {
+        let out = tempfile::tempdir().unwrap();
+        fs::write(out.path().join("b"), "mine").unwrap();
+        let tar = tar(&[("a", EntryType::Regular, "x"), ("b", EntryType::Link, "a")]);
+        assert!(unpack(&tar[..], "b".as_ref(), out.path(), None).unwrap_err().contains("hard link"));
+        assert_eq!(fs::read_to_string(out.path().join("b")).unwrap(), "mine");
     }
 
     #[test]
@@ -172,7 +199,7 @@ mod tests {
             (("hard", EntryType::Link, "up/mine"), "hard link"),
             (("pipe", EntryType::Fifo, ""), "no file"),
         ] {
-            let error = unpack(&tar(&[up, entry])[..], "".as_ref(), &dir.path().join("out")).unwrap_err();
+            let error = unpack(&tar(&[up, entry])[..], "".as_ref(), &dir.path().join("out"), None).unwrap_err();
             assert!(error.contains(reason), "{error}");
             assert_eq!(fs::read_to_string(&mine).unwrap(), "mine");
         }

@@ -18,15 +18,11 @@ impl Resolver<'_> {
         let services = self.services(step, node, values);
         let shape = Shape { caches: self.caches(step, node, values)?, ..shape };
         self.check(extra_limits::shape(&shape), self.own_or_default(node, "caches"))?;
+        let secrets = secrets?;
+        let outside = extra_limits::secrets_outside_caches(&secrets, &shape.caches);
+        self.check(outside, self.own_or_default(node, "secrets"))?;
         let entrypoint = step.entrypoint.unwrap_or_default();
-        Some(Extras {
-            outputs: outputs?,
-            secrets: secrets?,
-            services: services?,
-            entrypoint,
-            shape,
-            ..Extras::default()
-        })
+        Some(Extras { outputs: outputs?, secrets, services: services?, entrypoint, shape, ..Extras::default() })
     }
 
     fn outputs(&mut self, step: &RawStep, node: &Node, values: &Values) -> Option<Vec<String>> {

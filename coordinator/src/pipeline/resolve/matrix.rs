@@ -2,6 +2,7 @@
 
 use indexmap::IndexMap;
 
+use super::pairing::Pairing;
 use super::template::{Matrix, Templates};
 use crate::pipeline::deferred::{Axis, ComputedMatrix, Known};
 use crate::pipeline::diagnostic::{Diagnostic, Diagnostics};
@@ -14,7 +15,7 @@ use crate::pipeline::matrix::{self, ADJUSTMENTS_MAX, Values};
 /// The instances of a step.
 #[derive(Debug, Default)]
 pub(super) struct Expansion {
-    /// None after an error. One without values if there is no matrix, or if that is computed.
+    /// None after an error. Only the parent's values if there is no matrix, or if that is computed.
     pub(super) instances: Vec<Values>,
     /// A matrix that waits for a step's list, and what its expressions use.
     pub(super) computed: Option<(ComputedMatrix, Known)>,
@@ -28,23 +29,33 @@ pub(super) struct MatrixReader<'a> {
 }
 
 impl MatrixReader<'_> {
-    pub(super) fn expand(&mut self, step: &RawStep, node: &Node, diagnostics: &mut Diagnostics) -> Expansion {
+    pub(super) fn expand(
+        &mut self,
+        step: &RawStep,
+        node: &Node,
+        parent: &Pairing<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Expansion {
+        let inherited = || parent.inherit(vec![Values::new()]);
         let Some(place) = node.get("matrix").filter(|_| step.matrix.is_some()) else {
-            return Expansion { instances: vec![Values::new()], computed: None };
+            return Expansion { instances: inherited(), computed: None };
         };
-        let (read, known) = self.read(step, place);
+        let (read, known) = self.read(step, place, parent);
         let known_values = |(key, axis): (&String, &Axis)| match axis {
             Axis::Values(values) => Some((key.clone(), values.clone())),
             Axis::Computed(_) => None,
         };
         let expansion = match read.axes.iter().map(known_values).collect::<Option<IndexMap<_, _>>>() {
             _ if !self.errors.is_empty() => Expansion::default(),
-            None => Expansion { instances: vec![Values::new()], computed: Some((read, known)) },
+            None => Expansion { instances: inherited(), computed: Some((read, known)) },
             Some(axes) => {
                 let none = || format!("`exclude` leaves nothing of the matrix, so `{}` would never run", step.name);
-                let instances = matrix::instances(&step.name, &axes, &read.include, &read.exclude)
-                    .and_then(|instances| if instances.is_empty() { Err(none()) } else { Ok(instances) })
-                    .map_err(|message| self.errors.push(Diagnostic::new(message).at(place.head(), "in this matrix")));
+                let instances =
+                    matrix::instances(&step.name, &axes, &read.include, &read.exclude, |own| parent.inherit(own))
+                        .and_then(|instances| if instances.is_empty() { Err(none()) } else { Ok(instances) })
+                        .map_err(|message| {
+                            self.errors.push(Diagnostic::new(message).at(place.head(), "in this matrix"))
+                        });
                 Expansion { instances: instances.unwrap_or_default(), computed: None }
             }
         };
@@ -52,7 +63,7 @@ impl MatrixReader<'_> {
         expansion
     }
 
-    fn read(&mut self, step: &RawStep, place: &Node) -> (ComputedMatrix, Known) {
+    fn read(&mut self, step: &RawStep, place: &Node, parent: &Pairing<'_>) -> (ComputedMatrix, Known) {
         let (mut read, mut known) = (ComputedMatrix::default(), Known::new());
         if place.entries().is_empty() {
             let error = Diagnostic::new("the matrix is empty").at(place.head(), "no names");
@@ -73,11 +84,16 @@ impl MatrixReader<'_> {
             self.errors.extend(check_name("matrix", "matrix", entry));
             // Otherwise it has the wrong shape, and there is an error already.
             if step.matrix.iter().any(|matrix| matrix.contains_key(&entry.key)) {
-                read.axes.insert(entry.key.clone(), self.axis(entry, &mut known));
+                let axis = self.axis(entry, &mut known);
+                if matches!(axis, Axis::Computed(_)) && parent.has_name(&entry.key) {
+                    let error = Diagnostic::new(format!("`{}` cannot be computed: the step inherits it", entry.key));
+                    self.errors.push(error.at(entry.key_span.clone(), "inherited").hint("give the list another name"));
+                }
+                read.axes.insert(entry.key.clone(), axis);
             }
         }
         for entry in adjustments {
-            let entries = self.adjustments(entry, &read.axes);
+            let entries = self.adjustments(entry, &read.axes, parent);
             *(if entry.key == "include" { &mut read.include } else { &mut read.exclude }) = entries;
         }
         (read, known)
@@ -117,7 +133,7 @@ impl MatrixReader<'_> {
     }
 
     /// The entries of `include` or `exclude`.
-    fn adjustments(&mut self, list: &Entry, axes: &IndexMap<String, Axis>) -> Vec<Values> {
+    fn adjustments(&mut self, list: &Entry, axes: &IndexMap<String, Axis>, parent: &Pairing<'_>) -> Vec<Values> {
         let (key, items) = (&list.key, list.node.items());
         if items.len() > ADJUSTMENTS_MAX {
             let message = format!("`{key}` has {} entries, the limit is {ADJUSTMENTS_MAX}", items.len());
@@ -130,13 +146,14 @@ impl MatrixReader<'_> {
         for entry in items.iter().flat_map(Node::entries) {
             self.errors.extend(check_name("matrix", "matrix", entry));
             self.check_value(entry.node.text(), &entry.node);
-            let unknown = match axes.get(&entry.key) {
+            let (name, value) = (&entry.key, entry.node.text());
+            let unknown = match axes.get(name) {
                 _ if key == "include" => continue,
-                None => format!("name `{}`", entry.key),
-                Some(Axis::Values(values)) if !values.iter().any(|value| value == entry.node.text()) => {
-                    format!("value `{}` under `{}`", entry.node.text(), entry.key)
-                }
-                Some(_) => continue,
+                Some(Axis::Values(values)) if values.iter().any(|own| own == value) => continue,
+                None if parent.has_value(name, value) => continue,
+                Some(Axis::Computed(_)) => continue,
+                None if !parent.has_name(name) => format!("name `{name}`"),
+                _ => format!("value `{value}` under `{name}`"),
             };
             let error = Diagnostic::new(format!("the matrix has no {unknown}"));
             self.errors.push(error.at(entry.key_span.clone(), "excludes nothing"));

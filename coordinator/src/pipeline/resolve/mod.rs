@@ -2,7 +2,7 @@
 //! name, renders templates, and checks the limits of every value.
 //!
 //! 1. [`parameters`] takes the submitter's values, with which [`template`] renders `${{ … }}`, or finds it [`deferrable`];
-//! 2. [`matrix`] reads a step's matrix, and [`expand`] joins it with its parent's;
+//! 2. [`matrix`] reads a step's matrix, and [`expand`] joins it with its parent's by [`pairing`];
 //! 3. [`links`] finds the steps that each one waits for by their [`names`], which also orders all steps;
 //! 4. [`step`] resolves each instance with a [`resolver`]: [`images`], [`spec`] (what runs), [`resources`], [`extras`],
 //!    [`services`], [`results`] of other steps and its [`condition`], [`waiting`] (and retries), [`cache`].
@@ -17,6 +17,7 @@ mod images;
 mod links;
 mod matrix;
 mod names;
+mod pairing;
 mod parameters;
 mod resolver;
 mod resources;
@@ -84,6 +85,7 @@ pub(super) fn resolve(
         order.into_iter().flat_map(|at| resolver.step(at, &nodes[at], &links[at], read.contains(&at))).collect();
     let (timeout_ms, concurrency) = (resolver.run_timeout(), resolver.run_group());
     check_cache_keys(raw, &steps, nodes, resolver.diagnostics);
+    check_text_bytes(steps.iter().map(PlannedStep::text_bytes).sum(), root, resolver.diagnostics)?;
     Some(Pipeline {
         name: raw.name.clone(),
         timeout_ms: timeout_ms?,
@@ -129,6 +131,10 @@ fn check_text(raw: &RawPipeline, root: &Node, expansions: &[Expansion], diagnost
         shared + of_env(&step.env) + step.run.as_ref().map_or(0, String::len) + command
     };
     let bytes: usize = raw.steps.iter().zip(expansions).map(|(step, own)| own.instances.len() * of_step(step)).sum();
+    check_text_bytes(bytes, root, diagnostics)
+}
+
+fn check_text_bytes(bytes: usize, root: &Node, diagnostics: &mut Diagnostics) -> Option<()> {
     if bytes <= TEXT_BYTES_MAX {
         return Some(());
     }

@@ -10,6 +10,7 @@ use petgraph::algo::kosaraju_scc;
 use petgraph::graph::{DiGraph, NodeIndex};
 
 use super::matrix::Expansion;
+use super::pairing::Pairing;
 use crate::pipeline::diagnostic::{Diagnostic, Diagnostics, Span};
 use crate::pipeline::file::keys::RawStep;
 use crate::pipeline::file::tree::Node;
@@ -23,6 +24,7 @@ pub(super) struct Names<'a> {
     instances: HashMap<String, (usize, usize)>,
     /// For each step: its name, and the names that its instances have values for, the longest list first.
     matrices: Vec<(&'a str, Vec<Vec<&'a String>>)>,
+    pairings: Vec<Pairing<'a>>,
     /// How many names were not found.
     misses: Cell<usize>,
 }
@@ -87,7 +89,8 @@ impl<'a> Names<'a> {
         instances.sort_unstable_by_key(|(_, at)| Reverse(*at));
         exact.extend(instances);
         let steps = steps.iter().enumerate().map(|(at, step)| (comparable(&step.name), at)).collect();
-        Self { steps, instances: exact, matrices, misses: Cell::new(0) }
+        let pairings = expansions.iter().map(|expansion| Pairing::new(&expansion.instances)).collect();
+        Self { steps, instances: exact, matrices, pairings, misses: Cell::new(0) }
     }
 
     pub(super) fn find(&self, name: &str, key: &str, span: Span) -> Result<Link, Diagnostic> {
@@ -111,13 +114,14 @@ impl<'a> Names<'a> {
         Err(error.suggest(name, known))
     }
 
-    /// The instance of `parent` with the same values as `child`.
+    /// The instance of `parent` whose values `child` all has, else the only one that agrees on the names they share.
     pub(super) fn same_values(&self, parent: usize, child: &Values) -> Option<usize> {
-        let (parent, lists) = &self.matrices[parent];
-        lists.iter().find_map(|keys| {
+        let (name, lists) = &self.matrices[parent];
+        let contained = lists.iter().find_map(|keys| {
             let values: Option<Values> = keys.iter().map(|&key| Some((key.clone(), child.get(key)?.clone()))).collect();
-            self.instances.get(&instance_name(parent, &values?)).map(|(_, instance)| *instance)
-        })
+            self.instances.get(&instance_name(name, &values?)).map(|(_, instance)| *instance)
+        });
+        contained.or_else(|| self.pairings[parent].only(child))
     }
 }
 

@@ -26,9 +26,12 @@ impl Resolver<'_> {
             .computed
             .iter()
             .flat_map(|(matrix, _)| matrix.axes.keys().chain(matrix.include.iter().flat_map(Values::keys)).cloned());
-        self.computed = names.collect();
-        let mut instances: Vec<_> =
-            expansion.instances.iter().map_while(|values| self.instance(at, node, links, values)).collect();
+        let names: Vec<String> = names.collect();
+        let instance = |values: &Values| {
+            self.computed = names.iter().filter(|name| !values.contains_key(*name)).cloned().collect();
+            self.instance(at, node, links, values)
+        };
+        let mut instances: Vec<_> = expansion.instances.iter().map_while(instance).collect();
         self.computed.clear();
         for spec in instances.iter_mut().map(|instance| &mut instance.spec) {
             spec.extras.values = has_readers || spec.command.argv().iter().any(|word| word.contains(VALUES_VARIABLE));

@@ -199,10 +199,12 @@ fn group<const N: usize>(values: [(&str, String); N]) -> Group {
 
 /// How the result of an expression is written. Those that 0.1.0 could evaluate keep its spelling of booleans.
 fn text_in(code: &str) -> fn(&Value) -> Result<String, Failure> {
-    if ["parameters", "run", "git", "hash"]
-        .iter()
-        .any(|word| expression::tokens(code).contains(&Token::Word((*word).into())))
-    {
+    let tokens = expression::tokens(code);
+    let is_new_root = |at: usize| {
+        matches!(&tokens[at], Token::Word(word) if matches!(word.as_str(), "parameters" | "run" | "git" | "hash"))
+            && (at == 0 || tokens[at - 1] != Token::Sign('.'))
+    };
+    if (0..tokens.len()).any(is_new_root) {
         return expression::text_of;
     }
     |value| if value.kind() == ValueKind::Bool { Ok(value.to_string()) } else { expression::text_of(value) }

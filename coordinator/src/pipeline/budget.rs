@@ -1,0 +1,109 @@
+//! Bounds the work of one [`Scope`](super::Scope), because the coordinator's one writer does it. A unit is roughly a
+//! nanosecond, but no clock is read: a replay must come to the same result.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+
+use minijinja::value::{Rest, ValueKind, ValueOrKwargs};
+use minijinja::{Error, ErrorKind, State, Value};
+
+use super::expression::Token::{Quoted, Sign, Word};
+use super::expression::{self, Token};
+
+const UNITS_MAX: usize = 1_000_000_000;
+const PER_EXPRESSION: usize = 2000;
+const PER_CODE_BYTE: usize = 80;
+/// For a byte that is read, and again for each operator that may copy it.
+const PER_COPIED_BYTE: usize = 4;
+const PER_FILTERED_BYTE: usize = 16;
+/// For a name of a matrix that is compared, or a variable or a part of a text that is copied.
+pub(super) const PER_ITEM: usize = 40;
+/// What an entry of a list or a mapping counts as, beside its text.
+const ENTRY_BYTES: usize = 4;
+
+/// The work done so far. Atomic only because filters must be `Sync`.
+#[derive(Debug, Default)]
+pub(super) struct Budget {
+    spent: AtomicUsize,
+    /// What a byte costs in the current expression.
+    per_byte: AtomicUsize,
+}
+
+impl Budget {
+    pub(super) fn spend(&self, units: usize) -> Result<(), String> {
+        let spent = self.spent.load(Relaxed).saturating_add(units);
+        self.spent.store(spent, Relaxed);
+        if spent > UNITS_MAX {
+            return Err(
+                "its expressions are too much work for the coordinator; use fewer instances, fewer expressions \
+                        or shorter values, or compute this in a step"
+                    .to_owned(),
+            );
+        }
+        Ok(())
+    }
+
+    /// Pays for an expression and for the values that it names, before it is evaluated.
+    pub(super) fn begin(&self, code: &str, context: &BTreeMap<&str, Value>) -> Result<(), String> {
+        self.spend(PER_EXPRESSION + PER_CODE_BYTE * code.len())?;
+        let tokens = expression::tokens(code);
+        let copies = |token: &&Token| {
+            matches!(token, Sign('~' | '+' | ':' | '[' | '=' | '<' | '>'))
+                || matches!(token, Word(word) if word == "in")
+        };
+        let per_byte = PER_COPIED_BYTE * (1 + tokens.iter().filter(copies).count());
+        self.per_byte.store(per_byte, Relaxed);
+        for (at, token) in tokens.iter().enumerate() {
+            let Word(word) = token else { continue };
+            let Some(root) = context.get(word.as_str()) else { continue };
+            // Tokens do not decode escapes, so a key with one could be any.
+            let path = if code.contains('\\') { &[] } else { &tokens[at + 1..] };
+            self.spend(bytes(&follow(root.clone(), path)).saturating_mul(per_byte))?;
+        }
+        Ok(())
+    }
+
+    /// A filter that pays for what it takes and gives.
+    pub(super) fn metered(
+        self: &Arc<Self>,
+        name: &str,
+        filter: Value,
+    ) -> impl Fn(&mut State<'_, '_>, Rest<ValueOrKwargs>) -> Result<Value, Error> + use<> {
+        // `trim` compares each character with each of its argument.
+        let (budget, is_product) = (Arc::clone(self), name == "trim");
+        move |state, arguments| {
+            let arguments = arguments.into_values();
+            let spend = |units| budget.spend(units).map_err(|why| Error::new(ErrorKind::InvalidOperation, why));
+            spend(arguments.iter().map(bytes).sum::<usize>().saturating_mul(PER_FILTERED_BYTE))?;
+            if is_product {
+                spend(arguments.iter().map(bytes).fold(1, usize::saturating_mul))?;
+            }
+            let result = filter.call(state, &arguments)?;
+            spend(bytes(&result).saturating_mul(PER_FILTERED_BYTE + budget.per_byte.load(Relaxed)))?;
+            Ok(result)
+        }
+    }
+}
+
+/// The part of a mapping that the `.key` and `["key"]` at the beginning of `path` lead to.
+fn follow(mut value: Value, mut path: &[Token]) -> Value {
+    while let [Sign('.'), Word(key), rest @ ..] | [Sign('['), Quoted(key), Sign(']'), rest @ ..] = path
+        && value.kind() == ValueKind::Map
+    {
+        (value, path) = (value.get_attr(key).unwrap_or(Value::UNDEFINED), rest);
+    }
+    value
+}
+
+fn bytes(value: &Value) -> usize {
+    if let Some(text) = value.as_str() {
+        return text.len();
+    }
+    let is_map = value.kind() == ValueKind::Map;
+    let of_entry = |item: Value| {
+        ENTRY_BYTES + bytes(&item) + if is_map { value.get_item(&item).map_or(0, |it| bytes(&it)) } else { 0 }
+    };
+    value.try_iter().map_or(0, |items| items.map(of_entry).sum())
+}
