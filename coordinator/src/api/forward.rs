@@ -1,79 +1,18 @@
 //! A standby forwards to the leader what only the leader can serve. So clients may use the address of any coordinator.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use axum::body::{Body, Bytes, to_bytes};
+use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
-use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
-use axum::http::request::Parts;
-use axum::http::{HeaderName, Method};
+use axum::http::Method;
+use axum::http::header::CONTENT_TYPE;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 use super::error::ApiError;
+use super::forwarder::{ANSWER_MAX, FORWARDED, SendError};
 use super::state::ApiState;
-use super::types::{BODY_BYTES_MAX, answer_timeout};
-
-/// Marks a forwarded request, which is not forwarded again: two standbys that take each other for the leader would send
-/// it back and forth.
-const FORWARDED: HeaderName = HeaderName::from_static("x-longshore-passed-on");
-
-/// The headers that are forwarded: who sends the request, and what the body is.
-const KEPT: [HeaderName; 2] = [AUTHORIZATION, CONTENT_TYPE];
-
-/// On a working network, a leader accepts a connection at once.
-const CONNECT_MAX: Duration = Duration::from_secs(2);
-
-/// A leader that is silent for so long no longer leads (P21). It may itself wait 5 s until it leads.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
-
-/// Sends requests to the leader.
-#[derive(Clone, Debug)]
-pub(crate) struct Forwarder {
-    client: reqwest::Client,
-    /// Our own URL: the store may still name this process as the leader.
-    own: String,
-}
-
-impl Forwarder {
-    /// For a coordinator whose URL is `own`.
-    pub(crate) fn new(own: String) -> Self {
-        // Requests stay within a site and go where the store says: no proxy, no redirects.
-        let client = longshore_protocol::http::plain().no_proxy().redirect(reqwest::redirect::Policy::none());
-        let client = client.connect_timeout(CONNECT_MAX).build().expect("no TLS to set up");
-        Self { client, own }
-    }
-
-    /// Whether the URL is our own.
-    pub(super) fn is_own(&self, leader: &str) -> bool {
-        self.own == leader
-    }
-
-    async fn send(&self, leader: &str, parts: &Parts, body: Bytes) -> Result<reqwest::Response, SendError> {
-        let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
-        let mut request = self.client.request(parts.method.clone(), format!("{}{path}", leader.trim_end_matches('/')));
-        for name in KEPT {
-            if let Some(value) = parts.headers.get(&name) {
-                request = request.header(name, value);
-            }
-        }
-        let sent = request.header(FORWARDED, "1").body(body).send();
-        match tokio::time::timeout(answer_timeout(path, ANSWER_MAX), sent).await {
-            Ok(Ok(answer)) => Ok(answer),
-            Ok(Err(error)) if error.is_connect() => Err(SendError::NoConnection(error)),
-            Ok(Err(error)) => Err(SendError::NoAnswer(error.to_string())),
-            Err(_) => Err(SendError::NoAnswer("no answer in time".to_owned())),
-        }
-    }
-}
-
-enum SendError {
-    /// The leader is gone. It did not execute the request.
-    NoConnection(reqwest::Error),
-    /// The leader may have executed the request.
-    NoAnswer(String),
-}
+use super::types::BODY_BYTES_MAX;
 
 /// Runs after authentication, so that no body is read without a valid token. The leader checks the token again.
 pub(super) async fn forward(State(state): State<Arc<ApiState>>, request: Request, next: Next) -> Response {

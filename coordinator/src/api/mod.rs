@@ -27,6 +27,7 @@ mod cleanup;
 mod error;
 mod events;
 mod forward;
+mod forwarder;
 mod health;
 mod log_stream;
 mod logs;
@@ -48,7 +49,7 @@ use axum::routing::{get, post, put};
 
 pub use crate::logs::parts;
 pub use error::ApiError;
-pub(crate) use forward::Forwarder;
+pub(crate) use forwarder::Forwarder;
 pub(crate) use state::{ApiState, Live};
 pub use tokens::Tokens;
 

@@ -8,7 +8,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::error::ApiError;
-use super::forward::Forwarder;
+use super::forwarder::Forwarder;
 use super::tokens::Tokens;
 use crate::blobs::Blobs;
 use crate::core::view::WorkerView;

@@ -22,6 +22,11 @@ impl Core {
         run.steps.get(index)?.rebuild_of.is_none().then(|| step_view(run, index))
     }
 
+    /// Whether a computed matrix appended this step to its run.
+    pub fn is_instance(&self, run: RunId, index: usize) -> bool {
+        self.state.runs.get(&run).is_some_and(|run| run.graph.placeholder.contains_key(&index))
+    }
+
     /// What each step of a run is doing, by its index.
     pub fn step_phases(&self, run: RunId) -> impl Iterator<Item = (usize, StepPhase)> {
         let run = self.state.runs.get(&run).into_iter();

@@ -34,8 +34,10 @@ impl Writer {
 
     /// Adds the changed rows of the read tables.
     fn add_views(&mut self, changes: &mut Changes) {
-        // Steps first, so that readers see a run settle after its last step.
-        for (run, index) in &changes.steps {
+        // Steps first, so that readers see a run settle after its last step; and a placeholder after its instances.
+        let (instances, others): (Vec<&_>, Vec<&_>) =
+            changes.steps.iter().partition(|(run, index)| self.core.is_instance(*run, *index));
+        for (run, index) in instances.into_iter().chain(others) {
             if let Some(view) = self.core.step_view(*run, *index) {
                 self.counters.change += 1;
                 self.open_steps.put(*run, *index, view.phase);
