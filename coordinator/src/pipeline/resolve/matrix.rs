@@ -54,7 +54,7 @@ impl MatrixReader<'_> {
                     matrix::instances(&step.name, &axes, &read.include, &read.exclude, |own| parent.inherit(own))
                         .and_then(|instances| if instances.is_empty() { Err(none()) } else { Ok(instances) })
                         .map_err(|message| {
-                            self.errors.push(Diagnostic::new(message).at(place.head(), "in this matrix"))
+                            self.errors.push(Diagnostic::new(message).at(place.head(), "in this matrix"));
                         });
                 Expansion { instances: instances.unwrap_or_default(), computed: None }
             }
