@@ -157,7 +157,9 @@ fn json_output_ends_with_the_result() {
 #[test]
 fn a_line_is_shown_before_it_ends_and_continued_in_place() {
     let sandbox = Sandbox::new();
-    let script = "trap 'echo \" ready\"; exit 0' TERM\nprintf 'waiting...'\nwhile :; do sleep 1 & wait $!; done";
+    // If `sleep` gets its signal before the shell, `wait` prints "Terminated".
+    let script =
+        "trap 'echo \" ready\"; exit 0' TERM\nprintf 'waiting...'\nwhile :; do sleep 1 & wait $! 2>/dev/null; done";
     sandbox.file("p.yaml", &pipeline(&[("ask", "timeout: 10m", script)]));
     let mut process = Process::start(sandbox.with_docker(&["run", "p.yaml"]));
     process.wait_for_text("ask | waiting...");
