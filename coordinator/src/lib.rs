@@ -6,7 +6,8 @@
 //! 2. [`core`] decides what to dispatch, retry and settle. It is pure: inputs in, journal entries and effects out;
 //! 3. [`driver`] is the one writer: a batch of inputs → core → one transaction → effects → acks;
 //! 4. [`store`] keeps the journal, the read tables, the outbox and the epoch (P3, P21); [`logs`] every output line
-//!    (P14); [`blobs`] source directories, outputs and layers; [`secrets`] are sealed there; [`retention`] deletes what is old.
+//!    (P14); [`blobs`] source directories, outputs and layers; [`secrets`] seals secrets for the store;
+//!    [`retention`] deletes what is old.
 //!
 //! [`coordinator`] is the process that runs the API and the driver. [`why`] explains from the journal why a step is in
 //! its state, and [`replay`] checks the read tables against the journal.

@@ -58,6 +58,11 @@ impl Extras {
         *self == Self::default()
     }
 
+    /// The images that the step and its services build.
+    pub fn builds(&self) -> impl Iterator<Item = &Build> {
+        self.build.iter().chain(self.services.iter().flat_map(|service| &service.build)).map(|build| &**build)
+    }
+
     /// Whether the step can run in a container that was made for another one, and the reverse. Services have their
     /// names in the container's `/etc/hosts`.
     pub fn shares_containers(&self) -> bool {

@@ -245,6 +245,13 @@ text_type! {
     StepName
 }
 
+impl StepName {
+    /// The name in the file, without the values of a matrix: `test`.
+    pub fn base(&self) -> &str {
+        self.as_str().split('[').next().unwrap_or_default()
+    }
+}
+
 /// One start of a worker process (P10). The counter orders the starts from one disk. The random part distinguishes the
 /// original disk from a clone of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]

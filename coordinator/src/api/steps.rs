@@ -42,9 +42,7 @@ pub(super) async fn why(
     path: Result<Path<(RunId, StepName)>, PathRejection>,
 ) -> Result<Json<Why>, ApiError> {
     let Path((run, step)) = path?;
-    state.run_of(&caller, run).await?;
-    let step = known_name(&*state.store, run, step).await?;
-    let view = state.store.step(run, &step).await?.ok_or(ApiError::NotFound("step"))?;
+    let (step, view) = step_of(&state, &caller, run, step).await?;
     // The core is asked before the journal is read, so that its answer is never newer than the journal.
     let leads = state.live.as_ref().is_some_and(|live| *live.leading.borrow());
     let present = if leads && view.outcome.is_none() {
@@ -65,13 +63,24 @@ pub(super) async fn outputs(
     path: Result<Path<(RunId, StepName)>, PathRejection>,
 ) -> Result<Response, ApiError> {
     let Path((run, step)) = path?;
-    state.run_of(&caller, run).await?;
-    let step = known_name(&*state.store, run, step).await?;
-    let view = state.store.step(run, &step).await?.ok_or(ApiError::NotFound("step"))?;
+    let (_, view) = step_of(&state, &caller, run, step).await?;
     let files = view.outputs.and_then(|outputs| outputs.files).ok_or(ApiError::NotFound("output"))?;
     let (pieces, bytes) = state.blobs.read(&files.blob).await?.ok_or(ApiError::NotFound("blob"))?;
     let headers = [(CONTENT_TYPE, "application/x-tar".to_owned()), (CONTENT_LENGTH, bytes.to_string())];
     Ok((headers, Body::from_stream(pieces)).into_response())
+}
+
+/// The stored name and the view of a step of one of the caller's runs.
+async fn step_of(
+    state: &ApiState,
+    caller: &Caller,
+    run: RunId,
+    typed: StepName,
+) -> Result<(StepName, StepView), ApiError> {
+    state.run_of(caller, run).await?;
+    let step = known_name(&*state.store, run, typed).await?;
+    let view = state.store.step(run, &step).await?.ok_or(ApiError::NotFound("step"))?;
+    Ok((step, view))
 }
 
 /// The stored name of a step or rebuild for a typed one. If there is none, the typed name.

@@ -60,10 +60,9 @@ async fn check_blobs(state: &ApiState, pipeline: &Pipeline) -> Result<(), ApiErr
                 step.name
             )));
         }
-        let extras = &step.spec.extras;
-        let builds = extras.build.iter().chain(extras.services.iter().flat_map(|service| &service.build));
+        let builds = step.spec.extras.builds().map(|build| (&build.path, &build.blob));
         let sources = step.sources.iter().map(|source| (&source.path, &source.blob));
-        for (path, blob) in sources.chain(builds.map(|build| (&build.path, &build.blob))) {
+        for (path, blob) in sources.chain(builds) {
             let Some((hash, bytes)) = blob else {
                 let message = format!("step {}: the source {path} was not packed", step.name);
                 return Err(ApiError::InvalidPipeline(message));

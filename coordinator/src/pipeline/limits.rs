@@ -3,7 +3,6 @@
 
 use longshore_protocol::job::{Command, Resources, StepSpec};
 
-use super::model::Concurrency;
 use super::normalize::{comparable, is_invisible, normalized};
 use super::retry::{Retry, RetryOn};
 
@@ -305,9 +304,9 @@ pub(super) fn group(group: &str) -> Check {
     Ok(())
 }
 
-pub(super) fn concurrency(concurrency: &Concurrency) -> Check {
-    group(&concurrency.group)?;
-    if concurrency.max == 0 || concurrency.max as usize > STEPS_MAX {
+pub(super) fn concurrency(name: &str, max: u32) -> Check {
+    group(name)?;
+    if max == 0 || max as usize > STEPS_MAX {
         return Err(format!("`max` of `concurrency` must be 1 to {STEPS_MAX}"));
     }
     Ok(())

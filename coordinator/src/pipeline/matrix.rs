@@ -29,6 +29,11 @@ pub fn instance_dir(instance: &str) -> String {
     }
 }
 
+/// Where one instance's outputs are put when a step takes those of a whole matrix into `target`.
+pub(crate) fn instance_target(target: &str, instance: &str) -> String {
+    format!("{}/{}", target.trim_end_matches('/'), instance_dir(instance))
+}
+
 /// In a step's name, commas and brackets separate the values.
 pub(super) fn check_value(value: &str) -> Result<(), String> {
     let fits = value.chars().count() <= MATRIX_VALUE_CHARS_MAX

@@ -40,6 +40,7 @@ pub use deferred::{Axis, ComputedMatrix, Deferred, Known, Part, Template};
 pub use diagnostic::{Diagnostic, PipelineErrors};
 pub use file::json_schema;
 pub use limits::{FILE_BYTES_MAX, STEPS_MAX, TEXT_BYTES_MAX};
+pub(crate) use matrix::instance_target;
 pub use matrix::{Values, instance_dir};
 pub use model::{
     Blob, CacheRule, Concurrency, Parent, Pipeline, PlannedInput, PlannedStep, RunGroup, SnapshotRule, SourceDir, When,

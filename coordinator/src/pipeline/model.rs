@@ -203,10 +203,7 @@ impl Pipeline {
 
     /// The images that its steps and their services build.
     pub fn builds(&self) -> impl Iterator<Item = &Build> {
-        self.steps.iter().flat_map(|step| {
-            let Extras { build, services, .. } = &step.spec.extras;
-            build.iter().chain(services.iter().flat_map(|service| &service.build)).map(|build| &**build)
-        })
+        self.steps.iter().flat_map(|step| step.spec.extras.builds())
     }
 
     /// The same, to fill in their blobs.
@@ -228,6 +225,16 @@ impl PlannedStep {
     /// Whether the core must look at other steps' results before it runs this one.
     pub fn is_evaluated(&self) -> bool {
         !self.when.is_passed() || !self.inputs.is_empty() || self.deferred.is_some()
+    }
+
+    /// Whether it stands for the instances of a computed matrix.
+    pub fn is_placeholder(&self) -> bool {
+        self.deferred.as_ref().is_some_and(|deferred| deferred.matrix.is_some())
+    }
+
+    /// Whether its `when` may hold after another step has failed.
+    pub fn follows_failures(&self) -> bool {
+        !self.when.is_passed() || self.deferred.as_ref().is_some_and(|deferred| !deferred.may_fail.is_empty())
     }
 
     /// Whether it takes the result of an equal step.

@@ -121,7 +121,7 @@ impl<'a> Scope<'a> {
             let agrees = |own: &Values| own.iter().all(|(key, value)| inherited.get(key).is_none_or(|it| it == value));
             own.into_iter().filter(agrees).map(|own| inherited.clone().into_iter().chain(own).collect()).collect()
         };
-        let base = step.as_str().split('[').next().unwrap_or_default();
+        let base = step.base();
         let instance = |values: Values| {
             let name = matrix::instance_name(base, &values);
             limits::instance_name(&name).map(|()| Instance { name: name.into(), values })

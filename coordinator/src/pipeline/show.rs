@@ -91,7 +91,7 @@ fn needs(step: &PlannedStep) -> String {
     // Instances of one step are shown together: `test[…] × 12`.
     let mut groups: Vec<(&str, Vec<&str>)> = Vec::new();
     for name in &step.needs {
-        let base = name.as_str().split('[').next().unwrap_or_default();
+        let base = name.base();
         match groups.iter_mut().find(|(known, _)| *known == base) {
             Some((_, names)) => names.push(name.as_str()),
             None => groups.push((base, vec![name.as_str()])),
@@ -178,7 +178,7 @@ fn extras(step: &PlannedStep) -> Vec<String> {
     };
     let matrix = deferred.and_then(|deferred| deferred.matrix.as_ref());
     list("computed matrix", matrix.iter().flat_map(|matrix| matrix.axes.keys()).map(String::as_str).collect());
-    list("inputs", step.inputs.iter().filter_map(|input| input.from.as_str().split('[').next()).collect());
+    list("inputs", step.inputs.iter().map(|input| input.from.base()).collect());
     list("outputs", extras.outputs.iter().map(String::as_str).collect());
     list("secrets", extras.secrets.iter().map(|secret| &*secret.name).collect());
     list("services", extras.services.iter().map(|service| &*service.name).collect());
@@ -202,7 +202,7 @@ pub fn warnings(pipeline: &Pipeline) -> Vec<String> {
         let is_value =
             |code: &&str| references(code).is_ok_and(|all| all.is_empty() || all.iter().any(|it| !it.is_outcome));
         if let Some(code) = script.iter().flat_map(Template::codes).find(is_value) {
-            let name = step.name.as_str().split('[').next().unwrap_or_default();
+            let name = step.name.base();
             warnings.push(format!(
                 "step `{name}`: the value of `{code}` becomes shell code in `{key}`; put it under `env`, and use the variable"
             ));

@@ -39,7 +39,7 @@ pub fn validate(pipeline: &Pipeline) -> Result<(), String> {
         if matches!(&step.parent, Parent::Step(parent) if computed.contains(parent)) {
             return Err(in_step("its parent has a computed matrix".to_owned()));
         }
-        computed.extend(step.deferred.as_ref().filter(|deferred| deferred.matrix.is_some()).map(|_| &step.name));
+        computed.extend(step.is_placeholder().then_some(&step.name));
         if !names.insert(&step.name) {
             return Err(in_step("another step has the same name".to_owned()));
         }
@@ -99,7 +99,7 @@ fn step(step: &PlannedStep) -> Result<(), String> {
     limits::retry(&step.retry)?;
     limits::priority(step.priority)?;
     step.queue_timeout_ms.map_or(Ok(()), limits::queue_timeout_ms)?;
-    step.concurrency.as_ref().map_or(Ok(()), limits::concurrency)?;
+    step.concurrency.as_ref().map_or(Ok(()), |it| limits::concurrency(&it.group, it.max))?;
     if let Some(cache) = step.cache.as_ref().filter(|cache| !cache.files.is_empty()) {
         limits::cache_patterns(cache.files.len())?;
         cache.files.iter().try_for_each(|pattern| limits::cache_pattern(pattern))?;

@@ -246,9 +246,8 @@ impl<'a> Timeline<'a> {
             CancelledBy::Sibling(failed) if failed == self.name.as_str() => return,
             CancelledBy::Sibling(failed) => format!("{failed} failed, which cancels the rest of the run"),
         };
-        let asks_outcomes = self.step.deferred.as_ref().is_some_and(|deferred| !deferred.may_fail.is_empty());
         let spared = match by {
-            CancelledBy::Sibling(_) if !self.step.when.is_passed() || asks_outcomes => Some("when"),
+            CancelledBy::Sibling(_) if self.step.follows_failures() => Some("when"),
             CancelledBy::Sibling(_) => self.step.keep_going.then_some("keep_going"),
             CancelledBy::User if std::mem::replace(&mut self.run_cancelled, true) => None,
             _ => (!self.step.when.is_passed()).then_some("when"),

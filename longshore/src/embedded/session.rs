@@ -4,7 +4,7 @@ use longshore_coordinator::PastRun;
 use longshore_coordinator::core::CoreConfig;
 use longshore_coordinator::core::view::RunView;
 use longshore_coordinator::pipeline::{Pipeline, SnapshotRule};
-use longshore_protocol::{EngineId, ExecutionId, RunId, StepName};
+use longshore_protocol::{EngineId, ExecutionId, RunId};
 use longshore_worker::engine::Engine;
 
 use super::engine::{FoundEngine, engine_failure};
@@ -84,8 +84,8 @@ pub(super) struct KeptMatrices(Vec<String>);
 impl KeptMatrices {
     fn of(pipeline: &Pipeline) -> Self {
         let kept = pipeline.steps.iter().filter(|step| step.snapshot == SnapshotRule::Always);
-        let computed = kept.filter(|step| step.deferred.as_ref().is_some_and(|deferred| deferred.matrix.is_some()));
-        Self(computed.map(|step| base_name(&step.name).to_owned()).collect())
+        let computed = kept.filter(|step| step.is_placeholder());
+        Self(computed.map(|step| step.name.base().to_owned()).collect())
     }
 
     /// The executions of their instances so far.
@@ -96,11 +96,7 @@ impl KeptMatrices {
         let view =
             client.run(run).await.inspect_err(|error| tracing::warn!(%error, "cannot tell which snapshots stay"));
         let steps = view.iter().flat_map(|view| &view.steps);
-        let instances = steps.filter(|step| self.0.iter().any(|name| name == base_name(&step.step)));
+        let instances = steps.filter(|step| self.0.iter().any(|name| name == step.step.base()));
         instances.flat_map(|step| with_rebuilds(step.execution, step.rebuilds.len())).collect()
     }
-}
-
-fn base_name(step: &StepName) -> &str {
-    step.as_str().split('[').next().unwrap_or_default()
 }

@@ -317,18 +317,19 @@ impl Core {
         self.use_files(id, self.state.runs[&id].original(step));
         self.look_up_parent_again(id, step);
         let run = &self.state.runs[&id];
-        if let Some(of) = run.steps[step].rebuild_of {
+        self.changed.extend(unneeded_rebuild(run, step).map(|step| (id, step)));
+        let unblocked = if let Some(of) = run.steps[step].rebuild_of {
             // P20: either the files are back, or they cannot be rebuilt.
             self.changed.extend(waiting_for_files(run, of).map(|step| (id, step)));
+            if passed { run.unblocked_by(of) } else { Vec::new() }
         } else {
-            let ready = run.unblocked_by(step).into_iter().filter(|step| run.steps[*step].blockers == 0);
-            self.changed.extend(ready.map(|step| (id, step)));
-        }
-        self.changed.extend(unneeded_rebuild(run, step).map(|step| (id, step)));
-        if passed || run.steps[step].rebuild_of.is_none() {
-            for dependent in run.unblocked_by(run.original(step)) {
-                self.start_queue_timeout(id, dependent);
-            }
+            let unblocked = run.unblocked_by(step);
+            let ready = unblocked.iter().filter(|step| run.steps[**step].blockers == 0);
+            self.changed.extend(ready.map(|step| (id, *step)));
+            unblocked
+        };
+        for dependent in unblocked {
+            self.start_queue_timeout(id, dependent);
         }
         Shown::RunAndSteps(id, vec![self.state.runs[&id].original(step)])
     }

@@ -8,7 +8,7 @@ use super::{Core, Decision};
 use crate::core::journal::{End, Entry, Evaluation, Millis, PlannedInstance, Rendered, Runs, input_bytes};
 use crate::core::state::Run;
 use crate::pipeline::{
-    ComputedMatrix, Deferred, PlannedInput, STEPS_MAX, Scope, StepResult, TEXT_BYTES_MAX, When, instance_dir,
+    ComputedMatrix, Deferred, PlannedInput, STEPS_MAX, Scope, StepResult, TEXT_BYTES_MAX, When, instance_target,
 };
 
 /// What the inputs of one step may take in its job: twice those of a fan-in from the largest matrix.
@@ -45,7 +45,7 @@ impl Core {
     /// A placeholder's instances are settled. It does not fail itself, so that each failure counts once.
     pub(super) fn settle_placeholder(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
-        let not_passed = run.instances_of(index).filter(|instance| !has_passed(run, *instance));
+        let not_passed = run.instances_of(index).filter(|instance| !run.steps[*instance].has_passed());
         let outcome = match not_passed.min_by_key(|instance| severity(run, *instance)) {
             Some(worst) => Outcome::Skipped { because: run.planned(worst).name.to_string() },
             None => Outcome::Passed,
@@ -63,7 +63,7 @@ fn evaluation(run: &Run, index: usize) -> Result<Evaluation, Refusal> {
         return Err(Refusal::Skipped(Outcome::CONDITION.to_owned()));
     }
     if let Some(parent) = run.parent(index)
-        && !has_passed(run, parent)
+        && !run.steps[parent].has_passed()
         && run.available_files(parent).is_none()
     {
         return Err(Refusal::Skipped(run.planned(parent).name.to_string()));
@@ -131,12 +131,8 @@ fn add_inputs(
 ) -> Result<(), String> {
     for step in ran_for(run, from) {
         let name = &run.planned(step).name;
-        let target = if name == from {
-            target.clone()
-        } else {
-            format!("{}/{}", target.trim_end_matches('/'), instance_dir(name.as_str()))
-        };
-        let optional = !has_passed(run, step);
+        let target = if name == from { target.clone() } else { instance_target(target, name.as_str()) };
+        let optional = !run.steps[step].has_passed();
         match run.outputs(step).and_then(|outputs| outputs.files.clone()) {
             Some(files) => to.push(Input { from: name.clone(), files, path: path.clone(), target, optional }),
             None if optional => {}
@@ -167,8 +163,4 @@ fn severity(run: &Run, step: usize) -> (u8, &'static str) {
         Some(Outcome::Infra { .. }) => (1, "infra"),
         Some(_) => (0, "failed"),
     }
-}
-
-fn has_passed(run: &Run, step: usize) -> bool {
-    run.steps[step].outcome.as_ref().is_some_and(Outcome::is_passed)
 }

@@ -68,8 +68,8 @@ impl Core {
     pub(super) fn shared_result(&self, key: AttemptKey) -> Option<SharedResult> {
         let attempt = self.state.attempt(key);
         let (result, worker) = (attempt.result()?, attempt.owner.clone()?);
-        // A worker of 0.1.0 takes whatever its Engine has under the image's name.
         let run = &self.state.runs[&key.run];
+        // A worker of 0.1.0 takes whatever its Engine has under the image's name.
         let on_image = run.build(key.step).is_some() || result.image == Some(run.resolved_image(key.step)?.image);
         (on_image && matches!(result.outcome, Outcome::Passed | Outcome::Failed { .. })).then(|| SharedResult {
             result: AttemptResult {

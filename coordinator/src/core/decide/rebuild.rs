@@ -36,7 +36,7 @@ impl Core {
             return; // the child is looked at again when that is settled
         }
         // P18: an exclusive step never runs again. And a failure may not happen again.
-        let passed = step.outcome.as_ref().is_some_and(Outcome::is_passed);
+        let passed = step.has_passed();
         if !passed && step.files.is_none() {
             let because = run.planned(parent).name.to_string();
             return self.settle(id, child, Outcome::Skipped { because }, now, out);

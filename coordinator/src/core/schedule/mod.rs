@@ -20,5 +20,5 @@ pub use self::fair_share::WEIGHT_MAX;
 pub(crate) use self::fair_share::{FairShare, is_behind};
 pub(crate) use self::groups::{GroupMember, GroupName, Groups};
 pub(crate) use self::ready::{Lane, Ready, ReadyStep};
+pub(crate) use self::run_groups::RunGroups;
 pub(crate) use self::slots::{Slots, WorkerSlots};
-pub(crate) use run_groups::RunGroups;

@@ -175,7 +175,7 @@ impl State {
         let (run, index) = self.of(run, execution)?;
         if outcome.is_passed() && run.graph.instances.contains_key(&index) {
             ensure(run.steps[index].stage != Stage::Settled, "the step is settled")?;
-            let passed = |instance: usize| run.steps[instance].outcome.as_ref().is_some_and(Outcome::is_passed);
+            let passed = |instance: usize| run.steps[instance].has_passed();
             ensure(run.instances_of(index).all(passed), "an instance of it has not passed")?;
         } else {
             may_settle(&run.steps[index], outcome)?;

@@ -113,7 +113,6 @@ fn split(tenant: &str, step: &PlannedStep) -> (Text, Common) {
         Parent::Step(_) => None,
     };
     let keep_going = step.keep_going || !step.when.is_passed();
-    let asks_outcomes = step.deferred.as_ref().is_some_and(|deferred| !deferred.may_fail.is_empty());
     let common = Common {
         image,
         spec: StepSpec { command: rest, ..spec.clone() },
@@ -127,7 +126,7 @@ fn split(tenant: &str, step: &PlannedStep) -> (Text, Common) {
         queue_timeout_ms: step.queue_timeout_ms,
         concurrency: step.concurrency.clone(),
         when: step.when,
-        outlives_failures: keep_going || asks_outcomes,
+        outlives_failures: step.keep_going || step.follows_failures(),
         inputs: step.inputs.clone(),
         deferred: step.deferred.clone(),
     };

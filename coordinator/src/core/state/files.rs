@@ -1,7 +1,7 @@
 //! The files of steps, and which steps still need them (P19, P20).
 
 use longshore_protocol::event::AttemptResult;
-use longshore_protocol::{Attempt, EngineId, ExecutionId, Fence, ImageHash, Outcome, RunId, SnapshotId, WorkerId};
+use longshore_protocol::{Attempt, EngineId, ExecutionId, Fence, ImageHash, RunId, SnapshotId, WorkerId};
 
 use super::check::{Checked, ensure};
 use super::{Run, Stage, State, Step};
@@ -238,7 +238,7 @@ impl State {
         let (run, index) = self.of(run, execution)?;
         let step = &run.steps[index];
         ensure(step.rebuild_of.is_none(), "a rebuild is not rebuilt itself")?;
-        ensure(step.outcome.as_ref().is_some_and(Outcome::is_passed), "the step has not passed")?;
+        ensure(step.has_passed(), "the step has not passed")?;
         ensure(step.children > 0, "no step needs the files")?;
         ensure(run.available_files(index).is_none(), "the files are available")?;
         ensure(!step.rebuild_failed, "a rebuild of it failed")?;

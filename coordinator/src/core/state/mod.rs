@@ -368,6 +368,10 @@ impl Step {
         }
     }
 
+    pub(crate) fn has_passed(&self) -> bool {
+        self.outcome.as_ref().is_some_and(Outcome::is_passed)
+    }
+
     pub(crate) fn attempt(&self, attempt: Attempt) -> Option<&AttemptState> {
         self.attempts.get((attempt.0 as usize).checked_sub(1)?)
     }

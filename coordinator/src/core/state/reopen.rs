@@ -21,7 +21,7 @@ impl State {
             let index = run.find(execution).ok_or("the run has no such execution")?;
             let step = &run.steps[index];
             ensure(step.rebuild_of.is_none(), "a rebuild is no step of the user's")?;
-            let passed = step.outcome.as_ref().is_some_and(Outcome::is_passed);
+            let passed = step.has_passed();
             ensure(!passed || run.pipeline.is_extended, "the step passed")?;
             ensure(reopened.insert(index), "the step is named twice")?;
         }

@@ -19,10 +19,10 @@ pub(super) fn named_builds<'a>(raw: &'a RawPipeline, root: &'a Node, diagnostics
         let services = services.iter().flatten().zip(node.get("services").map(Node::items).unwrap_or_default());
         let of_services = services.map(|(RawService { image, .. }, node)| (image, node));
         for (image, node) in image.iter().map(|image| (image, node)).chain(of_services) {
+            // A YAML alias repeats an image at the same place.
             if let (Either::Long(build @ RawBuild { name: Some(name), .. }), Some(place)) = (image, node.get("image"))
                 && let Some((_, first)) = named.insert(name, (build, place))
                 && first.place("name") != place.place("name")
-            // not a YAML alias
             {
                 let error = Diagnostic::new(format!("two images are called `{name}`"));
                 diagnostics.add(error.at(place.place("name"), "again").at(first.place("name"), "first here"));

@@ -150,7 +150,7 @@ fn check_cache_keys(raw: &RawPipeline, steps: &[PlannedStep], nodes: &[Node], di
     for step in steps {
         let Some(key) = step.cache_key.as_deref() else { continue };
         let Some(first) = seen.insert(key, &step.name) else { continue };
-        let base = step.name.as_str().split('[').next().unwrap_or_default();
+        let base = step.name.base();
         let node = raw.steps.iter().position(|raw| raw.name == base).and_then(|at| nodes.get(at));
         let span = node.map_or(0..0, |node| node.get("cache").map_or(node.head(), |cache| cache.place("key")));
         let error = Diagnostic::new(format!("`{first}` and `{}` have the same cache key `{key}`", step.name));

@@ -12,7 +12,7 @@ use crate::pipeline::diagnostic::Diagnostic;
 use crate::pipeline::expression::truth_of;
 use crate::pipeline::file::keys::RawStep;
 use crate::pipeline::file::tree::Node;
-use crate::pipeline::matrix::{Values, instance_dir, instance_name};
+use crate::pipeline::matrix::{Values, instance_name, instance_target};
 use crate::pipeline::model::{PlannedInput, When};
 use crate::pipeline::{extra_limits, limits};
 
@@ -78,8 +78,8 @@ impl Resolver<'_> {
             // The core adds the directories of a computed matrix.
             let is_computed = self.expansions[link.target.step()].computed.is_some();
             for from in self.linked(link, Some(values)) {
-                let apart = || format!("{}/{}", target.trim_end_matches('/'), instance_dir(from.as_str()));
-                let target = if is_fan_in && !is_computed { apart() } else { target.clone() };
+                let target =
+                    if is_fan_in && !is_computed { instance_target(&target, from.as_str()) } else { target.clone() };
                 inputs.push(PlannedInput { from, path: path.clone(), target });
             }
         }

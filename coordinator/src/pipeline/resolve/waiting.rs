@@ -53,7 +53,7 @@ impl Resolver<'_> {
             }
         };
         let concurrency = Concurrency { group: self.render(group, group_place, values)?, max };
-        self.check(limits::concurrency(&concurrency), place)?;
+        self.check(limits::concurrency(&concurrency.group, max), place)?;
         Some(Some(concurrency))
     }
 
