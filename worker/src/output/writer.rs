@@ -21,6 +21,10 @@ use crate::engine::{OUTPUT_PIECES_MAX, Piece};
 use crate::metrics::OUTPUT_BYTES;
 use crate::state::handle::SpoolProgress;
 
+/// A command that prints fast waits for the disk after this much. Otherwise one sync would write up to a gigabyte, and
+/// every other sync on that disk would wait behind it. A disk takes some milliseconds for this much.
+const UNSYNCED_BYTES_MAX: u64 = 2 * 1024 * 1024;
+
 /// Writes the output of one attempt to its spool.
 pub(crate) struct SpoolWriter {
     file: SpoolFile,
@@ -141,6 +145,9 @@ impl SpoolWriter {
     async fn flush(&mut self, acked: &watch::Sender<Offsets>) -> io::Result<()> {
         self.file.write().await?;
         acked.send_replace(self.file.written().command_output());
+        if self.file.unsynced_bytes() >= UNSYNCED_BYTES_MAX && self.file.progress.borrow().can_wait {
+            self.file.sync().await?;
+        }
         Ok(())
     }
 
@@ -179,8 +186,8 @@ impl SpoolWriter {
             self.note(&format!("the output was too long: {stdout} bytes of stdout and {stderr} of stderr are missing"))
                 .await?;
         }
-        // A crash of the worker loses nothing that was written; a power loss only what was not synced. One sync at the
-        // end is enough: an unfinished attempt does not survive its host anyway.
+        // A crash of the worker loses nothing that was written; a power loss only what was not synced. Only this
+        // sync is needed for that: an unfinished attempt does not survive its host anyway.
         self.file.sync().await
     }
 

@@ -31,8 +31,8 @@ pub(super) struct SpoolFile {
     frames: Vec<u8>,
     /// A write failed, perhaps half-way: nothing may follow it.
     broken: bool,
-    /// Something was written since the last sync.
-    unsynced: bool,
+    /// How many bytes were written since the last sync.
+    unsynced_bytes: u64,
 }
 
 impl SpoolFile {
@@ -57,7 +57,7 @@ impl SpoolFile {
             ahead: end,
             frames: Vec::new(),
             broken: false,
-            unsynced: false,
+            unsynced_bytes: 0,
         })
     }
 
@@ -69,6 +69,11 @@ impl SpoolFile {
     /// How many bytes of frames are pending.
     pub(super) fn pending_bytes(&self) -> usize {
         self.frames.len()
+    }
+
+    /// How many bytes the next sync has to write.
+    pub(super) fn unsynced_bytes(&self) -> u64 {
+        self.unsynced_bytes
     }
 
     /// How much disk space the spool takes once the pending frames are written.
@@ -106,7 +111,8 @@ impl SpoolFile {
         }
         debug_assert!(self.frames.len() <= FRAMES_BYTES + FRAMES_OF_A_PIECE_BYTES_MAX);
         // Set first, in case this future is dropped half-way.
-        (self.broken, self.unsynced) = (true, true);
+        self.broken = true;
+        self.unsynced_bytes += self.frames.len() as u64;
         // The buffer is not kept: a hundred quiet steps must not hold memory.
         let (file, path, frames) = (self.file.clone(), self.path.clone(), std::mem::take(&mut self.frames));
         let bytes = frames.len() as u64;
@@ -127,11 +133,11 @@ impl SpoolFile {
 
     /// Makes sure that everything written is on the disk. Returns the end of each stream.
     pub(super) async fn sync(&mut self) -> io::Result<Offsets> {
-        if self.unsynced
+        if self.unsynced_bytes > 0
             && let Some(file) = self.file.clone()
         {
             blocking(move || file.sync_data()).await?;
-            self.unsynced = false;
+            self.unsynced_bytes = 0;
         }
         Ok(self.written.offsets)
     }

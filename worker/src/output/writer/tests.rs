@@ -106,6 +106,18 @@ async fn p14_many_short_lines_arrive_whole_and_are_not_held_in_memory() {
 }
 
 #[tokio::test]
+async fn a_command_that_can_wait_never_leaves_much_for_one_sync() {
+    let dir = tempfile::tempdir().unwrap();
+    for can_wait in [true, false] {
+        let progress = watch::Sender::new(SpoolProgress { can_wait, ..SpoolProgress::default() });
+        let mut writer = SpoolWriter::open(&dir.path().join("x.log"), None, progress, share(), AMPLE).await.unwrap();
+        let mut pieces = vec![piece(Stream::Stdout, vec![b'\n'; 64 * 1024]); 80];
+        writer.write_pieces(&mut pieces, &watch::Sender::default(), None).await.unwrap();
+        assert_eq!(writer.file.unsynced_bytes() < UNSYNCED_BYTES_MAX, can_wait);
+    }
+}
+
+#[tokio::test]
 async fn p14_output_that_could_not_be_written_is_not_reported() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("x.log");
