@@ -1,19 +1,50 @@
 //! How much the values of unsettled results add to each heartbeat, `hello` and `records` (P9).
 //!
 //! The broker refuses a message above 16 MiB, and results that the coordinator never hears of are never settled. So the
-//! worker claims no job while there are too many.
+//! worker claims no job while there are too many, and a step that has ended waits until there is room for its values.
+
+use std::collections::BTreeMap;
 
 use longshore_protocol::event::Phase;
 use longshore_protocol::process::watch;
 
-/// Leaves room for the values of the steps that still run.
-const BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Half of a message. The values of one step are less than a MiB, even if JSON must escape them all.
+const BYTES_MAX: usize = 8 * 1024 * 1024;
+
+/// Leaves room for the values of the steps that still run, so that they seldom wait.
+const CLAIMING_BYTES_MAX: usize = BYTES_MAX / 2;
 
 /// The size of those values, as JSON.
 #[derive(Default)]
 pub(crate) struct UnsettledValues(watch::Sender<usize>);
 
+/// Room for the values of a result that is not in its record yet. They count as unsettled until this is dropped.
+pub(crate) struct ValuesRoom {
+    sum: watch::Sender<usize>,
+    bytes: usize,
+}
+
+impl Drop for ValuesRoom {
+    fn drop(&mut self) {
+        self.sum.send_modify(|sum| *sum = sum.saturating_sub(self.bytes));
+    }
+}
+
 impl UnsettledValues {
+    /// Waits until these values fit. `None` if there are none.
+    pub(crate) async fn room_for(&self, values: &BTreeMap<String, String>) -> Option<ValuesRoom> {
+        let (bytes, mut sum) = (json_bytes(values)?, self.0.subscribe());
+        let take = |sum: &mut usize| {
+            let fits = *sum + bytes <= BYTES_MAX;
+            *sum += if fits { bytes } else { 0 };
+            fits
+        };
+        while !self.0.send_if_modified(take) {
+            let _ = sum.changed().await; // cannot fail: `self` is the sender
+        }
+        Some(ValuesRoom { sum: self.0.clone(), bytes })
+    }
+
     /// A record has reached this phase.
     pub(super) fn add(&self, phase: &Phase) {
         if let Some(bytes) = bytes_of(phase) {
@@ -29,24 +60,27 @@ impl UnsettledValues {
     }
 
     pub(crate) fn are_too_many(&self) -> bool {
-        *self.0.borrow() > BYTES_MAX
+        *self.0.borrow() > CLAIMING_BYTES_MAX
     }
 
     /// Waits until no job may be claimed.
     pub(crate) async fn too_many(&self) {
         // Cannot fail: `self` is the sender.
-        let _ = self.0.subscribe().wait_for(|sum| *sum > BYTES_MAX).await;
+        let _ = self.0.subscribe().wait_for(|sum| *sum > CLAIMING_BYTES_MAX).await;
     }
 
     /// Waits until jobs may be claimed.
     pub(crate) async fn few_enough(&self) {
-        let _ = self.0.subscribe().wait_for(|sum| *sum <= BYTES_MAX).await;
+        let _ = self.0.subscribe().wait_for(|sum| *sum <= CLAIMING_BYTES_MAX).await;
     }
 }
 
 /// `None` without values.
 fn bytes_of(phase: &Phase) -> Option<usize> {
     let Phase::Finished(finished) = phase else { return None };
-    let outputs = finished.result.outputs.as_ref().filter(|outputs| !outputs.values.is_empty())?;
-    serde_json::to_vec(&outputs.values).ok().map(|json| json.len())
+    json_bytes(&finished.result.outputs.as_ref()?.values)
+}
+
+fn json_bytes(values: &BTreeMap<String, String>) -> Option<usize> {
+    (!values.is_empty()).then(|| serde_json::to_vec(values).expect("a map of texts is JSON").len())
 }

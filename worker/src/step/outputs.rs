@@ -117,6 +117,8 @@ async fn collect_all<E: Engine>(context: &Context<E>, task: &mut Task) -> Result
         // They cannot be masked.
         problems = vec![missing];
     }
+    task.values_room =
+        in_time(&mut task.attempt.stop.clone(), context.attempts.values.room_for(&outputs.values)).await?;
     task.outputs = (outputs != Outputs::default()).then(|| Box::new(outputs));
     Ok(problems)
 }

@@ -56,6 +56,7 @@ pub(crate) async fn run<E: Engine>(
                 values_path: None,
                 entrypoint: Entrypoint::default(),
                 failed_service: None,
+                values_room: None,
                 outputs: None,
                 spool,
                 phases: Phases::default(),

@@ -22,6 +22,7 @@ use crate::metrics::PHASE_SECONDS;
 use crate::output::writer::SpoolWriter;
 use crate::state::handle::{AttemptHandle, Stop, StopReason};
 use crate::state::parked::spare::Spare;
+use crate::state::unsettled::ValuesRoom;
 
 /// P17: how much longer a supervisor lets a command run than its timeout and its grace. The worker, if it lives, ends
 /// the command first.
@@ -58,6 +59,8 @@ pub(crate) struct Task {
     pub(crate) failed_service: Option<String>,
     /// What it has handed out. The files are in the blob store.
     pub(crate) outputs: Option<Box<Outputs>>,
+    /// Held for its values until they are in its record (P9).
+    pub(crate) values_room: Option<ValuesRoom>,
     pub(crate) spool: SpoolWriter,
     pub(crate) phases: Phases,
     pub(crate) delivered: Instant,

@@ -250,6 +250,34 @@ async fn p9_no_job_is_claimed_while_unsettled_results_have_too_many_values() {
 }
 
 #[tokio::test]
+async fn p9_steps_that_end_at_once_wait_until_their_values_fit_into_a_heartbeat() {
+    // Each has 720,000 bytes as JSON.
+    const FIT: usize = 11;
+    let mut fleet = Fleet::new().await;
+    (fleet.slots, fleet.heartbeat_every) = (13, Duration::from_millis(500));
+    let (worker, _) = fleet.started().await;
+    for n in 0..fleet.slots {
+        let script = "await all; echo v=$BIG >> $LONGSHORE_OUTPUT";
+        let mut job = with(fleet.job(&format!("s{n}"), script), json!({"values": true}));
+        job.spec.env.insert("BIG".to_owned(), "\u{1}".repeat(120_000));
+        fleet.start_job(&job).await;
+    }
+    fleet.engine.raise("all");
+    let mut unsettled = Vec::new();
+    for _ in 0..FIT {
+        unsettled.push(fleet.finished().await);
+    }
+    fleet.wait_for_heartbeats(2).await;
+    let attempts = fleet.heartbeat().await.attempts;
+    assert_eq!(attempts.iter().filter(|record| matches!(record.phase, Phase::Finished(_))).count(), FIT);
+    for finished in &unsettled[..2] {
+        fleet.control(&worker, Control::Settled { claim: finished.claim.clone() }).await;
+        assert_eq!(fleet.finished().await.result.outputs, finished.result.outputs);
+    }
+    worker.stop().await;
+}
+
+#[tokio::test]
 async fn a_cached_snapshot_does_not_stand_for_outputs() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
