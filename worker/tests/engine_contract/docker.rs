@@ -35,7 +35,7 @@ async fn a_missing_engine_comes_with_a_hint() {
 }
 
 /// Pushes the tests' image to the registry under a new name, and removes that name from the Engine.
-async fn pushed() -> String {
+pub async fn pushed() -> String {
     let registry = tokio::task::spawn_blocking(|| services::env("LONGSHORE_TEST_REGISTRY")).await.unwrap();
     let repository = format!("{registry}/engine-contract/{}", Uuid::new_v4().simple());
     let client = behind().await;

@@ -1,15 +1,21 @@
 //! Outputs, secrets, caches, shapes, services and builds, where only a kernel and a real Engine can show it.
 
-use bollard::query_parameters::RemoveContainerOptionsBuilder;
+use std::io::Cursor;
+use std::time::Duration;
+
+use bollard::query_parameters::{RemoveContainerOptionsBuilder, RemoveImageOptions};
 use longshore_protocol::extras::{Build, Probe};
 use longshore_protocol::job::Network;
 use longshore_protocol::output::Offsets;
 use longshore_worker::engine::{
     Cleaned, ContainerSpec, Engine as _, EngineError, Keeps as _, Kept, Probed, Services as _,
 };
+use tokio::sync::mpsc;
+use tokio::time::{interval, timeout};
 
-use crate::bench::{IMAGE, create, read, read_until};
+use crate::bench::{IMAGE, PATIENCE, create, read, read_until, tar_of};
 use crate::beside::{service, until_ready, with_db};
+use crate::docker::pushed;
 use crate::docker_kit::{behind, in_both_ways, supervised};
 use crate::kept::{self, cached};
 use crate::outputs::extract;
@@ -149,4 +155,50 @@ async fn a_build_ends_at_its_target_and_needs_no_image_of_a_later_stage() {
     let (engine, built) = (bench.engine.clone(), Kept::Image(first.reference(bench.duty.worker.as_str())));
     bench.clean().await;
     assert!(engine.remove_kept(&built).await.unwrap());
+}
+
+#[tokio::test]
+async fn a_build_pulls_the_image_that_it_begins_with() {
+    let (bench, base) = (supervised().await, pushed().await);
+    assert!(behind().await.inspect_image(&base).await.is_err());
+    let dockerfile = format!("FROM {base}\nRUN echo {} > /built\n", bench.duty.worker);
+    let image = kept::build(&bench, &kept::description(), &dockerfile).await.0.unwrap();
+    assert_eq!(bench.run(&bench.spec_on(&image.id.0, "cat /built")).await.text().trim(), bench.duty.worker.as_str());
+    // BuildKit's own pull would have left no name.
+    behind().await.remove_image(&base, None::<RemoveImageOptions>, None).await.unwrap();
+    let (engine, built) =
+        (bench.engine.clone(), Kept::Image(kept::description().reference(bench.duty.worker.as_str())));
+    bench.clean().await;
+    assert!(engine.remove_kept(&built).await.unwrap());
+}
+
+/// A cancelled step drops its build.
+#[tokio::test]
+async fn a_build_that_is_dropped_leaves_no_process_and_no_image() {
+    let bench = supervised().await;
+    let (tenant, description) = (bench.duty.worker.as_str(), kept::description());
+    let dockerfile = format!("FROM {IMAGE}\nRUN echo $((6 * 7)) is up; sleep 600; echo {tenant}\n");
+    let context = Cursor::new(tar_of(&[("d/", ""), ("d/File", &dockerfile)]));
+    let (progress, mut lines) = mpsc::channel::<String>(1);
+    let is_running = || some_process_has(&format!("sleep 600; echo {tenant}"));
+    tokio::select! {
+        ended = bench.begun().await.build_image(tenant, &description, context, progress) => panic!("{ended:?}"),
+        () = async { while !lines.recv().await.unwrap().contains("42 is up") {} assert!(is_running()) } => {}
+    }
+    // No event of the Engine tells of it.
+    let mut looks = interval(Duration::from_millis(50));
+    let ended = async {
+        while is_running() {
+            looks.tick().await;
+        }
+    };
+    timeout(PATIENCE, ended).await.expect("the Engine ends the build's command");
+    assert!(!bench.engine.kept().await.unwrap().contains(&Kept::Image(description.reference(tenant))));
+    bench.clean().await;
+}
+
+/// Whether the command line of a process on this host has this text.
+fn some_process_has(text: &str) -> bool {
+    let mut dirs = std::fs::read_dir("/proc").unwrap().flatten();
+    dirs.any(|dir| std::fs::read_to_string(dir.path().join("cmdline")).is_ok_and(|line| line.contains(text)))
 }
