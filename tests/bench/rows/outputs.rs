@@ -30,7 +30,6 @@ const COPIES: Figure = Figure {
     name: "outputs-copies",
     title: "the same, compared with the two copies alone",
     baseline: "docker cp out and in",
-    goal: Goal::Shown,
     ..WHOLE
 };
 
