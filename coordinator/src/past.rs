@@ -1,15 +1,16 @@
 //! Runs whose process has ended: `longshore run` keeps each in a file of its own.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use longshore_protocol::{RunId, WorkerId};
+use longshore_protocol::{ExecutionId, RunId, WorkerId};
 
 use crate::api::{self, ApiState};
 use crate::blobs::Blobs;
 use crate::core::journal::Entry;
 use crate::logs::chunks::ChunkFiles;
-use crate::pipeline::Pipeline;
+use crate::pipeline::{Pipeline, SnapshotRule};
 use crate::store::sqlite::SqliteStore;
 use crate::store::{Store, StoreError};
 
@@ -20,6 +21,8 @@ pub struct PastRun {
     pub pipeline: Pipeline,
     /// The highest start number that its worker used (P10).
     pub last_start: u64,
+    /// The executions whose snapshots outlive it (`snapshot: always`), with computed instances and rebuilds.
+    pub kept: BTreeSet<ExecutionId>,
 }
 
 /// Reads a past run from its own store. `None`: its process ended before it saved the run.
@@ -28,6 +31,7 @@ pub async fn past(store_file: &Path, run: RunId, worker: &WorkerId) -> Result<Op
     let read = tokio::try_join!(store.entries_of(run), store.journal_of_workers());
     store.close().await;
     let (of_run, of_workers) = read?;
+    let kept = kept_executions(&of_run);
     let pipeline = of_run.into_iter().find_map(|entry| match entry {
         Entry::Submitted { pipeline, .. } => Some(*pipeline),
         _ => None,
@@ -38,7 +42,26 @@ pub async fn past(store_file: &Path, run: RunId, worker: &WorkerId) -> Result<Op
         _ => None,
     });
     let last_start = starts.max().unwrap_or(0);
-    Ok(pipeline.map(|pipeline| PastRun { pipeline, last_start }))
+    Ok(pipeline.map(|pipeline| PastRun { pipeline, last_start, kept }))
+}
+
+fn kept_executions(entries: &[Entry]) -> BTreeSet<ExecutionId> {
+    let mut kept = BTreeSet::new();
+    for entry in entries {
+        if let Entry::Submitted { run, pipeline, .. } = entry {
+            let steps = pipeline.steps.iter().filter(|step| step.snapshot == SnapshotRule::Always);
+            kept.extend(steps.map(|step| ExecutionId::of_step(*run, &step.name)));
+        } else if let Entry::Evaluated { run, execution, evaluation } = entry
+            && kept.contains(execution)
+        {
+            kept.extend(evaluation.instances().iter().map(|step| ExecutionId::of_step(*run, &step.name)));
+        } else if let Entry::RebuildStarted { execution, rebuild, .. } = entry
+            && kept.contains(execution)
+        {
+            kept.insert(*rebuild);
+        }
+    }
+    kept
 }
 
 /// The read-only API over a past run's file: `ls`, `show` and `logs` without a driver.

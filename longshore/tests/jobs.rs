@@ -217,7 +217,10 @@ fn a_built_image_and_a_cache_go_with_the_last_run_that_names_them() {
     let before = kept();
     assert!(before.contains(&cache));
     ends_with(0, sandbox.longshore(&["unpin", "last"]));
-    ends_with(0, sandbox.with_docker(&["gc", "--keep", "0s"]));
+    let said = ends_with(0, sandbox.longshore(&["gc", "--keep", "0s", "--dry-run"]));
+    assert!(said.ends_with(", 1 cache, 1 built image\n") && kept().contains(&cache), "{said}");
+    let said = objects(&ends_with(0, sandbox.with_docker(&["--output", "json", "gc", "--keep", "0s"])));
+    assert_eq!(said[0]["caches"][0], cache.name());
     let after = kept();
     assert!(!after.contains(&cache));
     assert!(before.iter().any(|kept| matches!(kept, Kept::Image(_)) && !after.contains(kept)));
@@ -253,6 +256,27 @@ fn the_instances_of_a_computed_matrix_keep_their_snapshots() {
     let printed = objects(&ends_with(0, sandbox.with_docker(&["--output", "json", "run", "p.yaml"])));
     assert_eq!(printed.last().unwrap()["steps"][2]["step"], "each[n=1]");
     assert_eq!(sandbox.snapshots().len(), 1);
+    ends_with(0, sandbox.with_docker(&["gc", "--keep", "0s"]));
+    assert_eq!(sandbox.snapshots(), [""; 0]);
+}
+
+#[test]
+fn the_instances_of_a_computed_matrix_keep_their_snapshots_when_the_run_is_killed() {
+    let sandbox = with_steps(
+        "\n- {name: list, run: 'echo n=[1] >> $LONGSHORE_OUTPUT'}\n\
+         - {name: each, matrix: {n: '${{ steps.list.n }}'}, snapshot: always, run: touch file}\n\
+         - {name: long, needs: [each], run: 'echo up; sleep 600'}",
+    );
+    let mut killed = Process::start(sandbox.with_docker(&["run", "p.yaml"]));
+    killed.wait_for("| up");
+    killed.signal(Signal::KILL);
+    killed.child.wait().unwrap();
+    let kept = sandbox.snapshots();
+    assert_eq!(kept.len(), 1);
+
+    sandbox.file("next.yaml", &format!("name: next\nsteps: [{{name: a, image: '{BUSYBOX}', run: 'true'}}]"));
+    ends_with(0, sandbox.with_docker(&["run", "next.yaml"]));
+    assert_eq!((sandbox.all_containers(), sandbox.snapshots()), (Vec::new(), kept));
     ends_with(0, sandbox.with_docker(&["gc", "--keep", "0s"]));
     assert_eq!(sandbox.snapshots(), [""; 0]);
 }

@@ -1,9 +1,7 @@
 //! `longshore gc`: deletes old runs, and what nothing refers to any more.
 
-use longshore_coordinator::retention::Garbage;
-
 use crate::cli::{GcArgs, Output};
-use crate::embedded::retention;
+use crate::embedded::retention::{self, Collected};
 use crate::failure::Failure;
 use crate::render::format::{bytes, counted, local_time};
 use crate::render::table::{Align, Table};
@@ -11,26 +9,26 @@ use crate::render::{json, screen};
 use crate::runs::Runs;
 
 pub(super) async fn run(args: &GcArgs, output: Output) -> Result<u8, Failure> {
-    let garbage = match Runs::open(&args.of.remote)? {
+    let collected = match Runs::open(&args.of.remote)? {
         Runs::OnFleet(client) => {
             if args.keep.keep.or(args.keep.keep_bytes).is_some() {
                 screen::note("longshore: on a fleet, only the coordinator's own --keep and --keep-bytes count");
             }
-            client.gc(args.dry_run).await?
+            Collected { garbage: client.gc(args.dry_run).await?, ..Collected::default() }
         }
         Runs::OnThisMachine(state) => {
             retention::collect(&state, args.keep, args.of.docker.as_deref(), None, args.dry_run).await?
         }
     };
     let text = match output {
-        Output::Json => json::line_with("gc", &garbage, "dry_run", args.dry_run),
-        Output::Text => text(&garbage, if args.dry_run { "would delete" } else { "deleted" }),
+        Output::Json => json::line_with("gc", &collected, "dry_run", args.dry_run),
+        Output::Text => text(&collected, if args.dry_run { "would delete" } else { "deleted" }),
     };
     screen::print(text.as_bytes())?;
     Ok(0)
 }
 
-fn text(garbage: &Garbage, verb: &str) -> String {
+fn text(Collected { garbage, caches, built_images }: &Collected, verb: &str) -> String {
     let mut table =
         Table::new([("run", Align::Left), ("name", Align::Left), ("submitted", Align::Left), ("cleanup", Align::Left)]);
     let runs: Vec<_> =
@@ -51,6 +49,11 @@ fn text(garbage: &Garbage, verb: &str) -> String {
     if !garbage.snapshots.is_empty() {
         let size = bytes(garbage.snapshots.values().filter_map(|snapshot| snapshot.bytes).sum());
         parts.push(format!("{} ({size})", counted(garbage.snapshots.len() as u64, "snapshot")));
+    }
+    for (names, noun) in [(caches, "cache"), (built_images, "built image")] {
+        if !names.is_empty() {
+            parts.push(counted(names.len() as u64, noun));
+        }
     }
     if !garbage.workers.is_empty() {
         parts.push(format!("the queues of {}", counted(garbage.workers.len() as u64, "lost worker")));

@@ -1,7 +1,7 @@
 //! Removes what runs on this machine left on the Engine: containers and ephemeral snapshots. Touches only what belongs
 //! to this state directory, and only if the process of its run is dead.
 
-use longshore_protocol::{EngineId, SnapshotId, WorkerId};
+use longshore_protocol::{EngineId, ExecutionId, RunId, SnapshotId, WorkerId};
 use longshore_worker::engine::docker::DockerEngine;
 use longshore_worker::engine::{Engine, EngineError};
 
@@ -21,8 +21,8 @@ pub(super) async fn clean_up(state: StateDir, engine: DockerEngine, id: EngineId
     if dead.is_empty() {
         return;
     }
-    let owners: Vec<_> = dead.iter().map(|dead| (state.owner(dead.run), dead.note.clone())).collect();
-    if let Err(error) = remove_all_of(&engine, &owners).await {
+    let runs: Vec<_> = dead.iter().map(|dead| (dead.run, &dead.note)).collect();
+    if let Err(error) = remove_all_of(&state, &engine, &runs).await {
         tracing::warn!(%error, "cannot remove the containers of interrupted runs; the next run tries again");
         return;
     }
@@ -48,26 +48,46 @@ async fn dead_before_upgrade(
     Ok(elsewhere.into_iter().filter(|dead| here.contains(&state.owner(dead.run))).collect())
 }
 
-/// Removes the containers of these owners, and their snapshots but those that outlive the run.
-pub(super) async fn remove_all_of(engine: &DockerEngine, owners: &[(WorkerId, LockNote)]) -> Result<(), EngineError> {
-    let is_theirs = |worker: &WorkerId| owners.iter().any(|(owner, _)| owner == worker);
+/// Removes the containers of these runs, and their snapshots but those that outlive them.
+pub(super) async fn remove_all_of(
+    state: &StateDir,
+    engine: &DockerEngine,
+    runs: &[(RunId, &LockNote)],
+) -> Result<(), EngineError> {
+    let owners: Vec<WorkerId> = runs.iter().map(|(run, _)| state.owner(*run)).collect();
     for container in engine.containers().await? {
-        if is_theirs(&container.owner()) {
+        if owners.contains(&container.owner()) {
             engine.destroy(&container).await?;
         }
     }
     // After the steps' containers, which use their networks.
-    engine.remove_dead(|owner, _| is_theirs(owner)).await?;
-    for snapshot in engine.snapshots().await? {
-        if owners.iter().any(|(owner, note)| is_temporary(&snapshot, owner, note)) {
-            engine.remove_snapshot(&snapshot).await?;
+    engine.remove_dead(|owner, _| owners.contains(owner)).await?;
+    let snapshots = engine.snapshots().await?;
+    for (run, note) in runs {
+        for snapshot in temporary(state, *run, note, &snapshots).await {
+            engine.remove_snapshot(snapshot).await?;
         }
     }
     Ok(())
 }
 
-/// Whether this is an [ephemeral snapshot](SnapshotId::ephemeral) of the owner that does not outlive the run.
-fn is_temporary(snapshot: &SnapshotId, owner: &WorkerId, note: &LockNote) -> bool {
-    let Some((repository, tag)) = snapshot.as_str().split_once(':') else { return false };
-    repository == format!("longshore/{owner}") && !note.keeps.iter().any(|kept| tag.starts_with(&kept.to_hex()))
+/// The [ephemeral snapshots](SnapshotId::ephemeral) of a run that do not outlive it.
+async fn temporary<'a>(state: &StateDir, run: RunId, note: &LockNote, all: &'a [SnapshotId]) -> Vec<&'a SnapshotId> {
+    let owner = state.owner(run);
+    let repository = format!("longshore/{owner}:");
+    let is_of = |snapshot: &SnapshotId, execution: &ExecutionId| {
+        snapshot.as_str()[repository.len()..].starts_with(&execution.to_hex())
+    };
+    let mut temporary: Vec<_> = all.iter().filter(|snapshot| snapshot.as_str().starts_with(&repository)).collect();
+    temporary.retain(|snapshot| !note.keeps.iter().any(|kept| is_of(snapshot, kept)));
+    if temporary.is_empty() {
+        return temporary;
+    }
+    // The lock was written before any matrix was computed.
+    match longshore_coordinator::past(&state.store(run), run, &owner).await {
+        Ok(Some(past)) => temporary.retain(|snapshot| !past.kept.iter().any(|kept| is_of(snapshot, kept))),
+        Ok(None) => {}
+        Err(error) => tracing::warn!(%run, %error, "cannot read a run, so its computed instances keep no snapshots"),
+    }
+    temporary
 }

@@ -11,15 +11,22 @@ use longshore_worker::engine::{Keeps as _, Kept};
 use super::engine::find_engine;
 use crate::state_dir::StateDir;
 
-/// Removes what only expired runs name. A run is taken out of `expired` if something of it stays, because nothing else
-/// knows that it is ours. Unless `all_read`, another run may name anything. Needs the Engine only if something goes.
-pub(super) async fn remove_unused(
+/// What only expired runs name.
+pub(super) struct Unused {
+    /// All that each of those runs names.
+    named: Vec<(RunId, BTreeSet<Kept>)>,
+    kept: BTreeSet<Kept>,
+    /// Otherwise another run may name anything.
+    all_read: bool,
+}
+
+/// Reads what the runs name. A run that cannot be read is taken out of `expired`.
+pub(super) async fn unused(
     state: &StateDir,
     runs: &[KeptRun],
     mut all_read: bool,
     expired: &mut BTreeSet<RunId>,
-    docker: Option<&str>,
-) {
+) -> Unused {
     let (going, staying): (Vec<_>, Vec<_>) =
         runs.iter().map(|run| &run.summary).partition(|run| expired.contains(&run.run));
     let mut named = Vec::new();
@@ -39,10 +46,25 @@ pub(super) async fn remove_unused(
             unused = &unused - &kept.unwrap_or_default();
         }
     }
-    let left = if all_read && !unused.is_empty() { remove(unused, docker).await } else { unused };
-    for (run, _) in named.iter().filter(|(_, kept)| !kept.is_disjoint(&left)) {
-        tracing::warn!(%run, "a run stays until its caches and built images can be removed");
-        expired.remove(run);
+    Unused { named, kept: unused, all_read }
+}
+
+impl Unused {
+    /// What [`remove`](Self::remove) would remove.
+    pub(super) fn removable(self) -> BTreeSet<Kept> {
+        if self.all_read { self.kept } else { BTreeSet::new() }
+    }
+
+    /// Returns what is gone. A run is taken out of `expired` if something of it stays, because nothing else knows that
+    /// it is ours. Needs the Engine only if something goes.
+    pub(super) async fn remove(self, expired: &mut BTreeSet<RunId>, docker: Option<&str>) -> BTreeSet<Kept> {
+        let Self { named, kept, all_read } = self;
+        let left = if all_read && !kept.is_empty() { remove(kept.clone(), docker).await } else { kept.clone() };
+        for (run, _) in named.iter().filter(|(_, kept)| !kept.is_disjoint(&left)) {
+            tracing::warn!(%run, "a run stays until its caches and built images can be removed");
+            expired.remove(run);
+        }
+        &kept - &left
     }
 }
 

@@ -12,16 +12,15 @@ use std::time::Duration;
 
 use longshore_coordinator::pipeline::Pipeline;
 use longshore_coordinator::{Config as CoordinatorConfig, Coordinator, CoordinatorError, SecretSource, StateLocation};
+use longshore_protocol::RunId;
 use longshore_protocol::broker::Broker;
 use longshore_protocol::broker::memory::MemoryBroker;
-use longshore_protocol::{RunId, WorkerId};
 use longshore_worker::engine::docker::DockerEngine;
 use longshore_worker::{BlobSource, Config as WorkerConfig, Worker, WorkerError};
 use tokio::task::{JoinError, JoinHandle};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::engine::{FoundEngine, find_engine};
-use self::session::KeptMatrices;
 pub(crate) use self::session::{Session, still_running};
 use crate::cli::GrantArgs;
 use crate::client::{Client, Transport};
@@ -40,7 +39,6 @@ pub(crate) struct Embedded {
     run: RunId,
     lock: RunLock,
     note: LockNote,
-    kept_matrices: KeptMatrices,
     broker: MemoryBroker,
     coordinator: Part<CoordinatorError>,
     worker: Part<WorkerError>,
@@ -86,7 +84,7 @@ impl Embedded {
         settings: Settings,
     ) -> Result<Self, Failure> {
         let FoundEngine { engine, info } = found;
-        let Session { lock, note, starts_before, kept_matrices } = session;
+        let Session { lock, note, starts_before } = session;
         let Settings { slots, secrets, allow_privileged } = settings;
         let dead = state.dead_runs(&info.id).map_err(|error| unusable(state.root(), &error))?;
         let broker = MemoryBroker::new();
@@ -112,7 +110,6 @@ impl Embedded {
             run,
             lock,
             note,
-            kept_matrices,
             broker,
         })
     }
@@ -136,8 +133,7 @@ impl Embedded {
     }
 
     /// Stops both parts, which end their containers first, and removes what is left.
-    pub(crate) async fn close(mut self) {
-        self.note.keeps.extend(self.kept_matrices.executions(&self.client, self.run).await);
+    pub(crate) async fn close(self) {
         self.coordinator.stop.cancel();
         self.worker.stop.cancel();
         tokio::join!(self.coordinator.wait(), self.worker.wait());
@@ -146,8 +142,7 @@ impl Embedded {
         }
         self.broker.close().await;
         // The worker removed what it knew of. The lock goes only if nothing is left.
-        let owner: WorkerId = self.state.owner(self.run);
-        match cleanup::remove_all_of(&self.engine, &[(owner, self.note)]).await {
+        match cleanup::remove_all_of(&self.state, &self.engine, &[(self.run, &self.note)]).await {
             Ok(()) => {
                 if let Err(error) = self.state.remove_worker_dir(self.run).and_then(|()| self.lock.remove()) {
                     tracing::warn!(%error, "cannot remove the lock of this run");

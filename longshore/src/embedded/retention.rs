@@ -12,7 +12,8 @@ use longshore_coordinator::store::sqlite::SqliteStore;
 use longshore_coordinator::store::{Store, StoreError};
 use longshore_protocol::RunId;
 use longshore_protocol::process::wall_ms;
-use longshore_worker::engine::Engine as _;
+use longshore_worker::engine::{Engine as _, Kept};
+use serde::Serialize;
 
 use super::engine::{engine_failure, find_engine};
 use super::kept;
@@ -26,6 +27,29 @@ const KEEP_MS: u64 = 30 * 24 * 60 * 60 * 1000;
 const KEEP_BYTES: u64 = 10 << 30;
 /// A cleanup opens every store, about a millisecond each.
 const INTERVAL_MS: u64 = 60 * 60 * 1000;
+
+/// What a cleanup deleted, or would delete. A fleet's has no caches and built images: its workers remove them by age.
+#[derive(Default, Serialize)]
+pub(crate) struct Collected {
+    #[serde(flatten)]
+    pub(crate) garbage: Garbage,
+    /// By the names of their volumes.
+    pub(crate) caches: Vec<String>,
+    pub(crate) built_images: Vec<String>,
+}
+
+impl Collected {
+    fn new(garbage: Garbage, kept: BTreeSet<Kept>) -> Self {
+        let mut collected = Self { garbage, ..Self::default() };
+        for kept in kept {
+            match kept {
+                Kept::Cache(name) => collected.caches.push(name),
+                Kept::Image(name) => collected.built_images.push(name),
+            }
+        }
+        collected
+    }
+}
 
 /// Cleans up after a run, which stays, unless that was done within the last hour.
 pub(crate) async fn collect_if_due(state: &StateDir, keep: KeepArgs, docker: Option<&str>, run: RunId) {
@@ -44,7 +68,7 @@ pub(crate) async fn collect(
     docker: Option<&str>,
     spared: Option<RunId>,
     dry_run: bool,
-) -> Result<Garbage, Failure> {
+) -> Result<Collected, Failure> {
     let retention = Retention {
         keep_ms: keep.keep.or(Some(KEEP_MS)),
         keep_bytes: keep.keep_bytes.or(Some(KEEP_BYTES)),
@@ -62,7 +86,8 @@ pub(crate) async fn collect(
     let pinned = runs.iter().map(|run| run.summary.clone()).filter(|run| state.is_pinned(run.run)).collect();
     let (planned, _) = Garbage::of(&runs, &expired, listed.clone(), before);
     if dry_run {
-        return Ok(Garbage { pinned, ..planned });
+        let unused = kept::unused(state, &runs, all_read, &mut expired).await;
+        return Ok(Collected::new(Garbage { pinned, ..planned }, unused.removable()));
     }
     // First, because only their runs know that they are ours.
     if !planned.snapshots.is_empty() {
@@ -76,13 +101,13 @@ pub(crate) async fn collect(
             }
         }
     }
-    kept::remove_unused(state, &runs, all_read, &mut expired, docker).await;
+    let removed = kept::unused(state, &runs, all_read, &mut expired).await.remove(&mut expired, docker).await;
     let deleted = delete(state, expired).await.map_err(|error| unusable(state.root(), &error))?;
     let (garbage, blobs) = Garbage::of(&runs, &deleted, listed, before);
     for blob in blobs {
         store.remove(&blob, before).await.map_err(|error| Failure::infra(error.to_string()))?;
     }
-    Ok(Garbage { pinned, ..garbage })
+    Ok(Collected::new(Garbage { pinned, ..garbage }, removed))
 }
 
 /// Returns the runs that are gone.

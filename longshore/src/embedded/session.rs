@@ -8,7 +8,6 @@ use longshore_protocol::{EngineId, ExecutionId, RunId};
 use longshore_worker::engine::Engine;
 
 use super::engine::{FoundEngine, engine_failure};
-use crate::client::Client;
 use crate::failure::Failure;
 use crate::state_dir::{LockNote, RunLock, StateDir, Takeover, unusable};
 
@@ -17,7 +16,6 @@ pub(crate) struct Session {
     pub(super) note: LockNote,
     /// How often its worker started in earlier sessions (P10).
     pub(super) starts_before: u64,
-    pub(super) kept_matrices: KeptMatrices,
 }
 
 impl Session {
@@ -25,7 +23,7 @@ impl Session {
     pub(crate) fn first(state: &StateDir, run: RunId, pipeline: &Pipeline, engine: &EngineId) -> Result<Self, Failure> {
         let note = LockNote { engine: engine.clone(), keeps: kept_executions(run, pipeline, |_| 0) };
         let lock = state.lock(run, &note).map_err(|error| unusable(state.root(), &error))?;
-        Ok(Self { lock, note, starts_before: 0, kept_matrices: KeptMatrices::of(pipeline) })
+        Ok(Self { lock, note, starts_before: 0 })
     }
 
     /// Takes the lock of a past run. If its last process was killed, takes over its containers too.
@@ -49,9 +47,7 @@ impl Session {
             takeover = take(&note)?;
         }
         match takeover {
-            Takeover::Taken(lock) => {
-                Ok(Self { lock, note, starts_before: past.last_start, kept_matrices: KeptMatrices::of(&past.pipeline) })
-            }
+            Takeover::Taken(lock) => Ok(Self { lock, note, starts_before: past.last_start }),
             Takeover::Held => Err(still_running(run)),
             Takeover::OnAnotherEngine(other) => {
                 Err(Failure::input(format!("the containers of run {run} are on another Docker Engine ({other})"))
@@ -67,7 +63,7 @@ pub(crate) fn still_running(run: RunId) -> Failure {
 }
 
 /// The executions whose snapshots outlive the run: steps with `snapshot: always`, and their rebuilds (P20), those that
-/// this session may add included.
+/// this session may add included. Only the journal will know the instances of a computed matrix.
 fn kept_executions(run: RunId, pipeline: &Pipeline, rebuilds: impl Fn(usize) -> usize) -> Vec<ExecutionId> {
     let kept = pipeline.steps.iter().enumerate().filter(|(_, step)| step.snapshot == SnapshotRule::Always);
     kept.flat_map(|(index, step)| with_rebuilds(ExecutionId::of_step(run, &step.name), rebuilds(index))).collect()
@@ -76,27 +72,4 @@ fn kept_executions(run: RunId, pipeline: &Pipeline, rebuilds: impl Fn(usize) -> 
 fn with_rebuilds(execution: ExecutionId, so_far: usize) -> impl Iterator<Item = ExecutionId> {
     let rebuilds = 1..=u32::try_from(so_far).unwrap_or(u32::MAX).saturating_add(CoreConfig::default().rebuilds_max);
     std::iter::once(execution).chain(rebuilds.map(move |n| ExecutionId::of_rebuild(execution, n)))
-}
-
-/// The names of the steps with a computed matrix and `snapshot: always`. Their instances are not known at the start.
-pub(super) struct KeptMatrices(Vec<String>);
-
-impl KeptMatrices {
-    fn of(pipeline: &Pipeline) -> Self {
-        let kept = pipeline.steps.iter().filter(|step| step.snapshot == SnapshotRule::Always);
-        let computed = kept.filter(|step| step.is_placeholder());
-        Self(computed.map(|step| step.name.base().to_owned()).collect())
-    }
-
-    /// The executions of their instances so far.
-    pub(super) async fn executions(&self, client: &Client, run: RunId) -> Vec<ExecutionId> {
-        if self.0.is_empty() {
-            return Vec::new();
-        }
-        let view =
-            client.run(run).await.inspect_err(|error| tracing::warn!(%error, "cannot tell which snapshots stay"));
-        let steps = view.iter().flat_map(|view| &view.steps);
-        let instances = steps.filter(|step| self.0.iter().any(|name| name == step.step.base()));
-        instances.flat_map(|step| with_rebuilds(step.execution, step.rebuilds.len())).collect()
-    }
 }
