@@ -121,6 +121,10 @@ impl SpoolWriter {
             if self.file.pending_bytes() >= FRAMES_BYTES {
                 self.flush(acked).await?;
             }
+            if let Some(over) = over.filter(|_| self.file.unsynced_bytes() >= UNSYNCED_BYTES_MAX) {
+                // The last output of a command that has ended must not wait for a slow disk.
+                over.run_until_cancelled(self.file.sync()).await.transpose()?;
+            }
         }
         self.flush(acked).await
     }
@@ -145,9 +149,6 @@ impl SpoolWriter {
     async fn flush(&mut self, acked: &watch::Sender<Offsets>) -> io::Result<()> {
         self.file.write().await?;
         acked.send_replace(self.file.written().command_output());
-        if self.file.unsynced_bytes() >= UNSYNCED_BYTES_MAX && self.file.progress.borrow().can_wait {
-            self.file.sync().await?;
-        }
         Ok(())
     }
 
@@ -187,7 +188,7 @@ impl SpoolWriter {
                 .await?;
         }
         // A crash of the worker loses nothing that was written; a power loss only what was not synced. Only this
-        // sync is needed for that: an unfinished attempt does not survive its host anyway.
+        // last sync is for durability: an unfinished attempt does not survive its host anyway.
         self.file.sync().await
     }
 

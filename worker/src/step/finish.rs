@@ -59,6 +59,7 @@ pub(super) async fn finish<E: Engine>(context: &Arc<Context<E>>, mut task: Task,
     let spare = siblings::offer(context, &mut task, &end);
     let (removed, mut snapshot) = (end.may_still_run, end.snapshot.clone());
     let reported = report(context, &task.attempt, finished(&task, end, output), parked.as_ref()).await;
+    task.values_room = None;
     match lock {
         Some(lock) if reported => make_ready_later(context, lock, task.cleaned.is_some()).await,
         Some(lock) => {

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use longshore_protocol::extras::{OutputFiles, Outputs, VALUES_BYTES_MAX, VALUES_VARIABLE};
 use longshore_protocol::{InfraStage, Outcome};
 use tokio::time::{Instant, sleep};
@@ -75,6 +76,23 @@ pub(super) async fn collect<E: Engine>(context: &Context<E>, task: &mut Task, en
     End { usage: end.usage, ..instead.unwrap_or(end) }
 }
 
+/// P9: waits until the task's values fit into the worker's messages. If it is stopped first, it hands out nothing.
+pub(super) async fn wait_for_room<E: Engine>(context: &Context<E>, task: &mut Task, end: End) -> End {
+    let Some(outputs) = task.outputs.take() else { return end };
+    let room = || context.attempts.values.room_for(&outputs.values);
+    task.values_room = if let Some(room) = room().now_or_never() {
+        room
+    } else {
+        task.note("the result waits until the coordinator has stored the values of other steps").await;
+        match in_time(&mut task.attempt.stop.clone(), room()).await {
+            Ok(room) => room,
+            Err(stopped) => return End { usage: end.usage, ..stopped },
+        }
+    };
+    task.outputs = Some(outputs);
+    end
+}
+
 /// Writes all problems to the log. Returns the end for the first of the step's own, or else for the first of all.
 async fn note_problems(task: &mut Task, mut problems: Vec<Problem>) -> Option<End> {
     problems.sort_by_key(|problem| !problem.is_own());
@@ -117,8 +135,6 @@ async fn collect_all<E: Engine>(context: &Context<E>, task: &mut Task) -> Result
         // They cannot be masked.
         problems = vec![missing];
     }
-    task.values_room =
-        in_time(&mut task.attempt.stop.clone(), context.attempts.values.room_for(&outputs.values)).await?;
     task.outputs = (outputs != Outputs::default()).then(|| Box::new(outputs));
     Ok(problems)
 }

@@ -126,6 +126,10 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
     if must_collect {
         end = Box::pin(outputs::collect(context, task, end)).await;
     }
+    if hands_out {
+        // Also for a result that was recorded before a restart.
+        end = Box::pin(outputs::wait_for_room(context, task, end)).await;
+    }
     let end = snapshot::snapshot(context, task, end).await;
     if has_services && !end.may_still_run {
         // Their logs cannot be read again after a crash, so a record must name the outputs first. A commit wrote one.

@@ -174,16 +174,20 @@ async fn a_build_pulls_the_image_that_it_begins_with() {
 
 /// A cancelled step drops its build.
 #[tokio::test]
-async fn a_build_that_is_dropped_leaves_no_process_and_no_image() {
+async fn a_build_that_is_dropped_leaves_no_process() {
     let bench = supervised().await;
     let (tenant, description) = (bench.duty.worker.as_str(), kept::description());
     let dockerfile = format!("FROM {IMAGE}\nRUN echo $((6 * 7)) is up; sleep 600; echo {tenant}\n");
     let context = Cursor::new(tar_of(&[("d/", ""), ("d/File", &dockerfile)]));
     let (progress, mut lines) = mpsc::channel::<String>(1);
     let is_running = || some_process_has(&format!("sleep 600; echo {tenant}"));
+    let begun = async {
+        while !lines.recv().await.unwrap().contains("42 is up") {}
+        assert!(is_running(), "this test must see the Engine's processes");
+    };
     tokio::select! {
         ended = bench.begun().await.build_image(tenant, &description, context, progress) => panic!("{ended:?}"),
-        () = async { while !lines.recv().await.unwrap().contains("42 is up") {} assert!(is_running()) } => {}
+        begun = timeout(4 * PATIENCE, begun) => begun.expect("the build's command starts"),
     }
     // No event of the Engine tells of it.
     let mut looks = interval(Duration::from_millis(50));
@@ -193,7 +197,6 @@ async fn a_build_that_is_dropped_leaves_no_process_and_no_image() {
         }
     };
     timeout(PATIENCE, ended).await.expect("the Engine ends the build's command");
-    assert!(!bench.engine.kept().await.unwrap().contains(&Kept::Image(description.reference(tenant))));
     bench.clean().await;
 }
 

@@ -251,7 +251,7 @@ async fn p9_no_job_is_claimed_while_unsettled_results_have_too_many_values() {
 
 #[tokio::test]
 async fn p9_steps_that_end_at_once_wait_until_their_values_fit_into_a_heartbeat() {
-    // Each has 720,000 bytes as JSON.
+    // Eleven results of 720,000 bytes fit into 8 MiB.
     const FIT: usize = 11;
     let mut fleet = Fleet::new().await;
     (fleet.slots, fleet.heartbeat_every) = (13, Duration::from_millis(500));
@@ -272,7 +272,9 @@ async fn p9_steps_that_end_at_once_wait_until_their_values_fit_into_a_heartbeat(
     assert_eq!(attempts.iter().filter(|record| matches!(record.phase, Phase::Finished(_))).count(), FIT);
     for finished in &unsettled[..2] {
         fleet.control(&worker, Control::Settled { claim: finished.claim.clone() }).await;
-        assert_eq!(fleet.finished().await.result.outputs, finished.result.outputs);
+        let late = fleet.finished().await;
+        assert_eq!(late.result.outputs, finished.result.outputs);
+        assert!(log_of(&mut fleet, &late).await.1.contains("the result waits"));
     }
     worker.stop().await;
 }

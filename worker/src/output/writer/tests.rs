@@ -108,12 +108,14 @@ async fn p14_many_short_lines_arrive_whole_and_are_not_held_in_memory() {
 #[tokio::test]
 async fn a_command_that_can_wait_never_leaves_much_for_one_sync() {
     let dir = tempfile::tempdir().unwrap();
-    for can_wait in [true, false] {
-        let progress = watch::Sender::new(SpoolProgress { can_wait, ..SpoolProgress::default() });
-        let mut writer = SpoolWriter::open(&dir.path().join("x.log"), None, progress, share(), AMPLE).await.unwrap();
+    let (running, ended) = (CancellationToken::new(), CancellationToken::new());
+    ended.cancel();
+    for (over, waits) in [(Some(&running), true), (Some(&ended), false), (None, false)] {
+        let path = dir.path().join("x.log");
+        let mut writer = SpoolWriter::open(&path, None, watch::Sender::default(), share(), AMPLE).await.unwrap();
         let mut pieces = vec![piece(Stream::Stdout, vec![b'\n'; 64 * 1024]); 80];
-        writer.write_pieces(&mut pieces, &watch::Sender::default(), None).await.unwrap();
-        assert_eq!(writer.file.unsynced_bytes() < UNSYNCED_BYTES_MAX, can_wait);
+        writer.write_pieces(&mut pieces, &watch::Sender::default(), over).await.unwrap();
+        assert_eq!(writer.file.unsynced_bytes() < UNSYNCED_BYTES_MAX, waits);
     }
 }
 
