@@ -48,17 +48,40 @@ pub async fn past(store_file: &Path, run: RunId, worker: &WorkerId) -> Result<Op
 fn kept_executions(entries: &[Entry]) -> BTreeSet<ExecutionId> {
     let mut kept = BTreeSet::new();
     for entry in entries {
-        if let Entry::Submitted { run, pipeline, .. } = entry {
-            let steps = pipeline.steps.iter().filter(|step| step.snapshot == SnapshotRule::Always);
-            kept.extend(steps.map(|step| ExecutionId::of_step(*run, &step.name)));
-        } else if let Entry::Evaluated { run, execution, evaluation } = entry
-            && kept.contains(execution)
-        {
-            kept.extend(evaluation.instances().iter().map(|step| ExecutionId::of_step(*run, &step.name)));
-        } else if let Entry::RebuildStarted { execution, rebuild, .. } = entry
-            && kept.contains(execution)
-        {
-            kept.insert(*rebuild);
+        match entry {
+            Entry::Submitted { run, pipeline, .. } => {
+                let steps = pipeline.steps.iter().filter(|step| step.snapshot == SnapshotRule::Always);
+                kept.extend(steps.map(|step| ExecutionId::of_step(*run, &step.name)));
+            }
+            Entry::Evaluated { run, execution, evaluation } if kept.contains(execution) => {
+                kept.extend(evaluation.instances().iter().map(|step| ExecutionId::of_step(*run, &step.name)));
+            }
+            Entry::RebuildStarted { execution, rebuild, .. } if kept.contains(execution) => drop(kept.insert(*rebuild)),
+            Entry::Evaluated { .. }
+            | Entry::RebuildStarted { .. }
+            | Entry::CancelAsked { .. }
+            | Entry::StepCancelAsked { .. }
+            | Entry::RetryAsked { .. }
+            | Entry::EventsProcessed { .. }
+            | Entry::Joined { .. }
+            | Entry::WorkerReturned { .. }
+            | Entry::LeaseEnded { .. }
+            | Entry::Dispatched { .. }
+            | Entry::Accepted { .. }
+            | Entry::Started { .. }
+            | Entry::Ended { .. }
+            | Entry::Retried { .. }
+            | Entry::Settled { .. }
+            | Entry::RunSettled { .. }
+            | Entry::LogClosed { .. }
+            | Entry::SnapshotDropped { .. }
+            | Entry::Released { .. }
+            | Entry::FilesLost { .. }
+            | Entry::Transferred { .. }
+            | Entry::ImageResolved { .. }
+            | Entry::Reused { .. }
+            | Entry::Followed { .. }
+            | Entry::Detached { .. } => {}
         }
     }
     kept

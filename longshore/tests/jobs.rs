@@ -240,6 +240,7 @@ fn a_run_stays_while_its_cache_cannot_be_removed() {
     assert!(said.contains("a run stays") && is_kept(), "{said}");
 
     let unreadable = sandbox.file(&format!("state/runs/{}.db", RunId::new()), "no database");
+    assert!(ends_with(0, sandbox.longshore(&["gc", "--keep", "0s", "--dry-run"])).contains("nothing to delete"));
     let said = ends_with(0, gc());
     assert!(said.contains("a run stays") && is_kept(), "{said}");
 

@@ -1,6 +1,7 @@
 //! Removes what runs on this machine left on the Engine: containers and ephemeral snapshots. Touches only what belongs
 //! to this state directory, and only if the process of its run is dead.
 
+use longshore_coordinator::store::StoreError;
 use longshore_protocol::{EngineId, ExecutionId, RunId, SnapshotId, WorkerId};
 use longshore_worker::engine::docker::DockerEngine;
 use longshore_worker::engine::{Engine, EngineError};
@@ -48,7 +49,7 @@ async fn dead_before_upgrade(
     Ok(elsewhere.into_iter().filter(|dead| here.contains(&state.owner(dead.run))).collect())
 }
 
-/// Removes the containers of these runs, and their snapshots but those that outlive them.
+/// Removes the containers of these runs, and their snapshots, except those of `snapshot: always`.
 pub(super) async fn remove_all_of(
     state: &StateDir,
     engine: &DockerEngine,
@@ -86,8 +87,11 @@ async fn temporary<'a>(state: &StateDir, run: RunId, note: &LockNote, all: &'a [
     // The lock was written before any matrix was computed.
     match longshore_coordinator::past(&state.store(run), run, &owner).await {
         Ok(Some(past)) => temporary.retain(|snapshot| !past.kept.iter().any(|kept| is_of(snapshot, kept))),
-        Ok(None) => {}
-        Err(error) => tracing::warn!(%run, %error, "cannot read a run, so its computed instances keep no snapshots"),
+        Ok(None) | Err(StoreError::Missing(_)) => {}
+        Err(error) => {
+            tracing::warn!(%run, %error, "cannot read a run, so its snapshots stay until it is deleted");
+            temporary.clear();
+        }
     }
     temporary
 }

@@ -8,19 +8,19 @@ use longshore_coordinator::store::StoreError;
 use longshore_protocol::RunId;
 use longshore_worker::engine::{Keeps as _, Kept};
 
-use super::engine::find_engine;
+use super::engine::{engine_failure, find_engine};
+use crate::failure::Failure;
 use crate::state_dir::StateDir;
 
 /// What only expired runs name.
 pub(super) struct Unused {
     /// All that each of those runs names.
     named: Vec<(RunId, BTreeSet<Kept>)>,
-    kept: BTreeSet<Kept>,
-    /// Otherwise another run may name anything.
-    all_read: bool,
+    pub(super) kept: BTreeSet<Kept>,
 }
 
-/// Reads what the runs name. A run that cannot be read is taken out of `expired`.
+/// Reads what the runs name. A run that cannot be read may name anything, so then nothing is unused, and the runs that
+/// would take something with them are taken out of `expired`.
 pub(super) async fn unused(
     state: &StateDir,
     runs: &[KeptRun],
@@ -46,47 +46,54 @@ pub(super) async fn unused(
             unused = &unused - &kept.unwrap_or_default();
         }
     }
-    Unused { named, kept: unused, all_read }
+    let mut unused = Unused { named, kept: unused };
+    if !all_read {
+        unused.spare_runs(expired);
+        unused.kept.clear();
+    }
+    unused
 }
 
 impl Unused {
-    /// What [`remove`](Self::remove) would remove.
-    pub(super) fn removable(self) -> BTreeSet<Kept> {
-        if self.all_read { self.kept } else { BTreeSet::new() }
+    /// Returns what it removed. Runs of which something stays are taken out of `expired`. Needs the Engine only if
+    /// something goes.
+    pub(super) async fn remove(mut self, expired: &mut BTreeSet<RunId>, docker: Option<&str>) -> BTreeSet<Kept> {
+        if self.kept.is_empty() {
+            return BTreeSet::new();
+        }
+        let removed = self.remove_from_engine(docker).await.unwrap_or_else(|error| {
+            tracing::warn!(error = error.into_text_and_hint().0, "cannot remove caches and built images");
+            BTreeSet::new()
+        });
+        self.spare_runs(expired);
+        removed
     }
 
-    /// Returns what is gone. A run is taken out of `expired` if something of it stays, because nothing else knows that
-    /// it is ours. Needs the Engine only if something goes.
-    pub(super) async fn remove(self, expired: &mut BTreeSet<RunId>, docker: Option<&str>) -> BTreeSet<Kept> {
-        let Self { named, kept, all_read } = self;
-        let left = if all_read && !kept.is_empty() { remove(kept.clone(), docker).await } else { kept.clone() };
-        for (run, _) in named.iter().filter(|(_, kept)| !kept.is_disjoint(&left)) {
+    /// Leaves in `kept` what is still on the Engine.
+    async fn remove_from_engine(&mut self, docker: Option<&str>) -> Result<BTreeSet<Kept>, Failure> {
+        let engine = find_engine(docker).await?.engine;
+        // A step that never started has made nothing.
+        let present = engine.kept().await.map_err(|error| engine_failure(&error))?;
+        self.kept.retain(|kept| present.contains(kept));
+        let mut removed = BTreeSet::new();
+        for kept in &self.kept {
+            match engine.remove_kept(kept).await {
+                Ok(true) => drop(removed.insert(kept.clone())),
+                Ok(false) => tracing::warn!(?kept, "a container uses a cache or a built image"),
+                Err(error) => tracing::warn!(?kept, %error, "cannot remove a cache or a built image"),
+            }
+        }
+        self.kept = &self.kept - &removed;
+        Ok(removed)
+    }
+
+    /// Keeps the runs that name something of `kept`, because nothing else knows that it is ours.
+    fn spare_runs(&self, expired: &mut BTreeSet<RunId>) {
+        for (run, _) in self.named.iter().filter(|(_, named)| !named.is_disjoint(&self.kept)) {
             tracing::warn!(%run, "a run stays until its caches and built images can be removed");
             expired.remove(run);
         }
-        &kept - &left
     }
-}
-
-/// Returns what is left.
-async fn remove(unused: BTreeSet<Kept>, docker: Option<&str>) -> BTreeSet<Kept> {
-    let engine = match find_engine(docker).await {
-        Ok(found) => found.engine,
-        Err(error) => {
-            tracing::warn!(error = error.into_text_and_hint().0, "cannot remove caches and built images");
-            return unused;
-        }
-    };
-    let mut left = BTreeSet::new();
-    for kept in unused {
-        match engine.remove_kept(&kept).await {
-            Ok(true) => continue,
-            Ok(false) => tracing::warn!(?kept, "a container uses a cache or a built image"),
-            Err(error) => tracing::warn!(?kept, %error, "cannot remove a cache or a built image"),
-        }
-        left.insert(kept);
-    }
-    left
 }
 
 async fn read(state: &StateDir, run: &RunSummary) -> Option<BTreeSet<Kept>> {

@@ -28,7 +28,7 @@ const KEEP_BYTES: u64 = 10 << 30;
 /// A cleanup opens every store, about a millisecond each.
 const INTERVAL_MS: u64 = 60 * 60 * 1000;
 
-/// What a cleanup deleted, or would delete. A fleet's has no caches and built images: its workers remove them by age.
+/// What a cleanup deleted, or would delete. On a fleet both lists are empty: workers remove these by age.
 #[derive(Default, Serialize)]
 pub(crate) struct Collected {
     #[serde(flatten)]
@@ -84,11 +84,12 @@ pub(crate) async fn collect(
     let mut expired: BTreeSet<RunId> = retention.expired(&runs, is_protected, &listed, now).into_iter().collect();
     listed.retain(|_, _| all_read);
     let pinned = runs.iter().map(|run| run.summary.clone()).filter(|run| state.is_pinned(run.run)).collect();
-    let (planned, _) = Garbage::of(&runs, &expired, listed.clone(), before);
     if dry_run {
         let unused = kept::unused(state, &runs, all_read, &mut expired).await;
-        return Ok(Collected::new(Garbage { pinned, ..planned }, unused.removable()));
+        let (planned, _) = Garbage::of(&runs, &expired, listed, before);
+        return Ok(Collected::new(Garbage { pinned, ..planned }, unused.kept));
     }
+    let (planned, _) = Garbage::of(&runs, &expired, listed.clone(), before);
     // First, because only their runs know that they are ours.
     if !planned.snapshots.is_empty() {
         let found = find_engine(docker).await?;
