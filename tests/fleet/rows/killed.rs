@@ -59,8 +59,8 @@ pub(super) async fn queues() -> String {
         let names = run_command(&services::env("LONGSHORE_TEST_RABBITMQCTL"), &["list_queues", "--silent", "name"]);
         ["one", "two"].map(|host| names.matches(ids[host].as_str()).count())
     };
-    scenario.kill("two").await;
     assert_eq!(queues(), [2, 2], "each worker has a queue for jobs and one for control");
+    scenario.kill("two").await;
     scenario.until_host("two", "lost", |view| !view.alive).await;
     until("only the lost worker's queues are deleted", || async { queues() == [2, 0] }).await;
     scenario.join(&["two"]).await;
