@@ -4,11 +4,12 @@ const COMMENT: &str = "comments begin with `#`, not with `//`";
 
 /// A hint for a line, or for a key that includes the beginning of one.
 pub(super) fn hint_for_line(line: &str) -> Option<String> {
-    if let Some(space) = line.chars().find(|c| c.is_whitespace() && !c.is_ascii()) {
-        let code = u32::from(space);
-        return Some(format!("it contains a special space, U+{code:04X}: replace it with an ordinary one"));
-    }
-    line.trim_start().starts_with("//").then(|| COMMENT.to_owned())
+    special_space("it", line).or_else(|| line.trim_start().starts_with("//").then(|| COMMENT.to_owned()))
+}
+
+fn special_space(subject: &str, line: &str) -> Option<String> {
+    let code = u32::from(line.chars().find(|c| c.is_whitespace() && !c.is_ascii())?);
+    Some(format!("{subject} contains a special space, U+{code:04X}: replace it with an ordinary one"))
 }
 
 /// A hint for the place where the parser stopped, a byte offset.
@@ -31,7 +32,10 @@ pub(super) fn hint(text: &str, at: usize) -> Option<String> {
         return Some(COMMENT.to_owned());
     }
     match text[at..].chars().next()? {
-        ':' => Some("put a value that contains `: ` in quotes".to_owned()),
+        // After `key:` and a special space, the parser takes that line and this one for one text.
+        ':' => (text[..start].lines().rfind(|line| !line.trim().is_empty()))
+            .and_then(|before| special_space("the line before", before))
+            .or_else(|| Some("put a value that contains `: ` in quotes".to_owned())),
         '@' | '`' | '%' | '*' | '&' | '!' => Some("put a value that begins with this character in quotes".to_owned()),
         _ => None,
     }

@@ -1,0 +1,4 @@
+name: ci
+
+steps:
+  - {name: a, image: i, run: "true"}
