@@ -14,15 +14,18 @@ use super::error::EngineError;
 /// holds 1 MiB. Behind that the command blocks on its pipe.
 pub const OUTPUT_PIECES_MAX: usize = 16;
 
-/// A started command. Dropping this does not end the command.
+/// A started command. Dropping this does not end the command, and its output stays with the supervisor (P16).
+///
+/// Dropping `output` while `exit` is kept throws the output away, so that the command can end. Whoever lets go of both
+/// must therefore drop `exit` first, which is why it is the first field.
 #[derive(Debug)]
 pub struct Running {
-    /// The command's output. It closes when both streams have ended, and also when the connection broke:
-    /// [`exit`](Self::exit) tells the difference.
-    pub output: mpsc::Receiver<Piece>,
     /// How the command ended: exactly one answer, after the last piece of output. A supervisor keeps it until the
     /// container's next command, so a lost answer is found again by [`Engine::adopt`](super::Engine::adopt) (P16).
     pub exit: oneshot::Receiver<Result<Exit, EngineError>>,
+    /// The command's output. It closes when both streams have ended, and also when the connection broke:
+    /// [`exit`](Self::exit) tells the difference.
+    pub output: mpsc::Receiver<Piece>,
     /// How much of the output is on the worker's disk. The spool updates it. A supervisor keeps the rest, which is
     /// bounded: behind it the command blocks (P16).
     pub spooled: watch::Sender<Offsets>,
@@ -61,4 +64,37 @@ pub enum ExitStatus {
     Code(u8),
     /// A signal ended it.
     Signal(u8),
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::sync::{Arc, OnceLock};
+    use std::task::{Context, Wake, Waker};
+
+    use super::*;
+
+    /// The other end, on another thread, at the moment when the output is closed.
+    struct OtherEnd {
+        exit: oneshot::Sender<Result<Exit, EngineError>>,
+        saw_exit_closed: OnceLock<bool>,
+    }
+
+    impl Wake for OtherEnd {
+        fn wake(self: Arc<Self>) {
+            self.saw_exit_closed.get_or_init(|| self.exit.is_closed());
+        }
+    }
+
+    #[test]
+    fn p16_dropping_a_command_never_asks_to_throw_its_output_away() {
+        let (pieces, output) = mpsc::channel(1);
+        let (answer, exit) = oneshot::channel();
+        let other_end = Arc::new(OtherEnd { exit: answer, saw_exit_closed: OnceLock::new() });
+        let waker = Waker::from(Arc::clone(&other_end));
+        let mut closed = pin!(pieces.closed());
+        assert!(closed.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+        drop(Running { exit, output, spooled: watch::Sender::default() });
+        assert_eq!(other_end.saw_exit_closed.get(), Some(&true));
+    }
 }

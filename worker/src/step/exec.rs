@@ -187,6 +187,7 @@ async fn write_output_until_end<E: Engine>(
     let written = task.spool.write_all(output, &acked, command_over, stop_reading.clone());
     tokio::select! {
         biased;
+        // `watched` holds the exit, which must be dropped before the output (see `Running`).
         both = async { tokio::try_join!(watched, written) } => both.map(|(ended, ())| ended),
         never = extend_lease => never,
     }
