@@ -44,6 +44,8 @@ async fn answer(mut connection: UnixStream, version: &str, heard: &Heard) {
         "version" => ("200 OK", version),
         "info" => ("200 OK", r#"{"ID": "one", "NCPU": 2}"#),
         _ if line.contains("/containers/json") => ("200 OK", "[]"),
+        _ if line.contains("/images/going/") => ("500 Internal Server Error", r#"{"message": "layer does not exist"}"#),
+        _ if line.contains("/images/broken/") => ("500 Internal Server Error", r#"{"message": "input/output error"}"#),
         _ => ("404 Not Found", r#"{"message": "no such image"}"#),
     };
     heard.lock().unwrap().push((line, head.to_ascii_lowercase().contains("\r\nx-registry-auth:")));
@@ -109,4 +111,13 @@ async fn an_engine_that_is_too_old_is_refused_with_what_is_needed() {
     server(&dir.path().join("sock"), docker_says("1.40"));
     let error = engine(dir.path()).await.err().unwrap().to_string();
     assert!(error.contains("1.40") && error.contains("at least 1.41"), "{error}");
+}
+
+#[tokio::test]
+async fn an_image_that_is_being_removed_is_not_here() {
+    let dir = tempfile::tempdir().unwrap();
+    server(&dir.path().join("sock"), docker_says("1.41"));
+    let engine = engine(dir.path()).await.unwrap();
+    assert_eq!(engine.parts.api.inspect_image("going").await.unwrap(), None);
+    assert!(engine.parts.api.inspect_image("broken").await.is_err());
 }
