@@ -1,6 +1,8 @@
 //! Removes what runs on this machine left on the Engine: containers and ephemeral snapshots. Touches only what belongs
 //! to this state directory, and only if the process of its run is dead.
 
+use std::collections::HashSet;
+
 use longshore_coordinator::store::StoreError;
 use longshore_protocol::{EngineId, ExecutionId, RunId, SnapshotId, WorkerId};
 use longshore_worker::engine::docker::DockerEngine;
@@ -76,17 +78,14 @@ pub(super) async fn remove_all_of(
 async fn temporary<'a>(state: &StateDir, run: RunId, note: &LockNote, all: &'a [SnapshotId]) -> Vec<&'a SnapshotId> {
     let owner = state.owner(run);
     let repository = format!("longshore/{owner}:");
-    let is_of = |snapshot: &SnapshotId, execution: &ExecutionId| {
-        snapshot.as_str()[repository.len()..].starts_with(&execution.to_hex())
-    };
     let mut temporary: Vec<_> = all.iter().filter(|snapshot| snapshot.as_str().starts_with(&repository)).collect();
-    temporary.retain(|snapshot| !note.keeps.iter().any(|kept| is_of(snapshot, kept)));
+    leave_out(&mut temporary, &note.keeps);
     if temporary.is_empty() {
         return temporary;
     }
     // The lock was written before any matrix was computed.
     match longshore_coordinator::past(&state.store(run), run, &owner).await {
-        Ok(Some(past)) => temporary.retain(|snapshot| !past.kept.iter().any(|kept| is_of(snapshot, kept))),
+        Ok(Some(past)) => leave_out(&mut temporary, &past.kept),
         Ok(None) | Err(StoreError::Missing(_)) => {}
         Err(error) => {
             tracing::warn!(%run, %error, "cannot read a run, so its snapshots stay until it is deleted");
@@ -94,4 +93,13 @@ async fn temporary<'a>(state: &StateDir, run: RunId, note: &LockNote, all: &'a [
         }
     }
     temporary
+}
+
+/// Takes the snapshots of these executions out of a list of ephemeral ones, whose tags are `<execution>-<attempt>`.
+fn leave_out<'a>(snapshots: &mut Vec<&SnapshotId>, executions: impl IntoIterator<Item = &'a ExecutionId>) {
+    let executions: HashSet<String> = executions.into_iter().map(|execution| execution.to_hex()).collect();
+    snapshots.retain(|snapshot| {
+        let tag = snapshot.as_str().rsplit_once(':').and_then(|(_, tag)| tag.split_once('-'));
+        tag.is_none_or(|(execution, _)| !executions.contains(execution))
+    });
 }
