@@ -267,6 +267,11 @@ async fn p9_steps_that_end_at_once_wait_until_their_values_fit_into_a_heartbeat(
     for _ in 0..FIT {
         unsettled.push(fleet.finished().await);
     }
+    // Only the two that wait write to their logs, in either order.
+    let waiting = [fleet.output().await, fleet.output().await];
+    for message in &waiting {
+        assert!(String::from_utf8_lossy(&message.runs[0].bytes).contains("the result waits"), "{message:?}");
+    }
     fleet.wait_for_heartbeats(2).await;
     let attempts = fleet.heartbeat().await.attempts;
     assert_eq!(attempts.iter().filter(|record| matches!(record.phase, Phase::Finished(_))).count(), FIT);
@@ -274,7 +279,7 @@ async fn p9_steps_that_end_at_once_wait_until_their_values_fit_into_a_heartbeat(
         fleet.control(&worker, Control::Settled { claim: finished.claim.clone() }).await;
         let late = fleet.finished().await;
         assert_eq!(late.result.outputs, finished.result.outputs);
-        assert!(log_of(&mut fleet, &late).await.1.contains("the result waits"));
+        assert!(waiting.iter().any(|message| message.claim == late.claim));
     }
     worker.stop().await;
 }
