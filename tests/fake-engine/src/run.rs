@@ -254,7 +254,7 @@ impl Run {
                 },
             }
         });
-        Running { output, exit, spooled }
+        Running { exit, output, spooled }
     }
 
     async fn take_acknowledgements(&self, mut acknowledged: watch::Receiver<Offsets>) {

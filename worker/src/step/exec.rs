@@ -153,7 +153,7 @@ async fn write_output_until_end<E: Engine>(
     started: Started,
     deadline: Instant,
 ) -> std::io::Result<(Ended, bool)> {
-    let Running { output, exit, spooled: acked } = running;
+    let Running { exit, output, spooled: acked } = running;
     let stop_reading = CancellationToken::new();
     // P15: once nothing of the command runs, its last output is written even if there is no space.
     let over = stop_reading.child_token();

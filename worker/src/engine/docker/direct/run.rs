@@ -56,7 +56,7 @@ pub(crate) async fn start(api: &Api, container: &ContainerName, provided: &Provi
     // The Engine keeps no output, so it does not matter what is spooled.
     let (spooled, _) = watch::channel(Offsets::default());
     tokio::spawn(follow(api.clone(), container.clone(), attached.output, output_tx, exit_tx));
-    Ok(Running { output, exit, spooled })
+    Ok(Running { exit, output, spooled })
 }
 
 /// It replaces that of an earlier step. Everybody may write it: a script may switch users.
