@@ -113,11 +113,33 @@ pub struct InvalidName {
     pub len_max: usize,
 }
 
+/// Orders an id as its UUID is ordered, but without a call of `memcmp`: these ids are the keys of most of the
+/// coordinator's maps.
+macro_rules! ordered_as_number {
+    ($id:ty) => {
+        impl Ord for $id {
+            #[inline]
+            fn cmp(&self, other: &Self) -> std::cmp::Ordering {
+                self.0.as_u128().cmp(&other.0.as_u128())
+            }
+        }
+
+        impl PartialOrd for $id {
+            #[inline]
+            fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
+                Some(self.cmp(other))
+            }
+        }
+    };
+}
+
 /// One submitted pipeline. The client chooses the id (UUID v7) and sends the same one when it repeats the request, so
 /// that one submission is one run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub struct RunId(pub Uuid);
+
+ordered_as_number!(RunId);
 
 impl RunId {
     /// A new id, ordered by time.
@@ -149,9 +171,11 @@ impl FromStr for RunId {
 /// One step's command on one parent's files. Attempts, output and snapshots belong to it.
 ///
 /// Each step of each run has its own, also a step that follows an equal one (P26).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub struct ExecutionId(pub Uuid);
+
+ordered_as_number!(ExecutionId);
 
 impl ExecutionId {
     /// The execution of a step. Derived, not random, so that every replay of the journal gives the same id.
@@ -360,5 +384,14 @@ mod tests {
         assert_eq!(id("build"), id("build"));
         assert_ne!(id("build"), id("test"));
         assert_ne!(id("build"), ExecutionId::of_step(RunId::new(), &"build".into()));
+    }
+
+    #[test]
+    fn ids_are_ordered_as_their_uuids() {
+        let uuids = [0, 0xff, 0x100, 1 << 63, 1 << 64, 0xff << 112, 1 << 120, u128::MAX].map(Uuid::from_u128);
+        for (a, b) in uuids.into_iter().flat_map(|a| uuids.map(|b| (a, b))) {
+            assert_eq!(RunId(a).cmp(&RunId(b)), a.cmp(&b));
+            assert_eq!(ExecutionId(a).partial_cmp(&ExecutionId(b)), Some(a.cmp(&b)));
+        }
     }
 }
