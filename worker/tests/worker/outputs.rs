@@ -10,6 +10,7 @@ use longshore_protocol::control::Control;
 use longshore_protocol::event::{Event, Finished, Phase};
 use longshore_protocol::job::{Job, Keep};
 use longshore_protocol::outcome::{CancelledBy, InfraCause};
+use longshore_protocol::output::Stream;
 use longshore_protocol::{InfraStage, Outcome, SnapshotId};
 use longshore_worker::{BlobSource, Config};
 use serde_json::json;
@@ -270,6 +271,7 @@ async fn p9_steps_that_end_at_once_wait_until_their_values_fit_into_a_heartbeat(
     // Only the two that wait write to their logs, in either order.
     let waiting = [fleet.output().await, fleet.output().await];
     for message in &waiting {
+        assert_eq!(message.runs[0].stream, Stream::Stderr);
         assert!(String::from_utf8_lossy(&message.runs[0].bytes).contains("the result waits"), "{message:?}");
     }
     fleet.wait_for_heartbeats(2).await;
