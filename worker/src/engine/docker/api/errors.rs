@@ -108,6 +108,11 @@ pub(crate) fn lacks_layer(error: &EngineError) -> bool {
         if reason.contains("overlay") && reason.contains("no such file or directory"))
 }
 
+/// Whether an image is being removed. Engine 20.10 answers so to one in a hundred questions right after an `untag` event.
+pub(super) fn is_being_removed(error: &EngineError) -> bool {
+    matches!(error, EngineError::Refused { status: 500, reason, .. } if reason.ends_with("layer does not exist"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

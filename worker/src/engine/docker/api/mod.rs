@@ -104,10 +104,7 @@ impl Api {
         match self.limited("inspect image", QUESTION, self.client.inspect_image(reference)).await {
             Ok(image) => Ok(Some(image)),
             Err(EngineError::Refused { status: 404, .. }) => Ok(None),
-            // It is being removed: Engine 20.10 answered so to one in a hundred questions right after an `untag` event.
-            Err(EngineError::Refused { status: 500, reason, .. }) if reason.ends_with("layer does not exist") => {
-                Ok(None)
-            }
+            Err(error) if errors::is_being_removed(&error) => Ok(None),
             Err(error) => Err(error),
         }
     }
