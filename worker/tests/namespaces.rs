@@ -7,10 +7,11 @@
 mod services;
 
 use std::collections::HashMap;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use bollard::query_parameters::{KillContainerOptions, ListContainersOptionsBuilder};
+use bollard::query_parameters::{EventsOptionsBuilder, KillContainerOptions, ListContainersOptionsBuilder};
 use bollard::{API_DEFAULT_VERSION, Docker};
+use futures_util::{Stream, StreamExt, future};
 use longshore_protocol::extras::Shape;
 use longshore_protocol::job::{Network, Resources};
 use longshore_protocol::output::Offsets;
@@ -28,8 +29,9 @@ const IMAGE: &str = "longshore-test/busybox:latest";
 /// of a second, and a holder is ready after three tenths.
 const TRIES: usize = 100;
 
-/// A worker that keeps one namespace.
+/// A worker that keeps namespaces.
 struct Rig {
+    namespaces: usize,
     engine: DockerEngine,
     docker: Docker,
     worker: WorkerId,
@@ -42,18 +44,22 @@ async fn address() -> String {
 
 impl Rig {
     async fn new() -> Self {
+        Self::keeping(1).await
+    }
+
+    async fn keeping(namespaces: usize) -> Self {
         let docker = Docker::connect_with_unix(&address().await, 60, API_DEFAULT_VERSION).unwrap();
         let worker: WorkerId = format!("Net-{}", Uuid::new_v4().simple()).parse().unwrap();
         let dir = tempfile::tempdir().unwrap();
         let engine = DockerEngine::connect(Some(&address().await)).await.unwrap();
-        let rig = Self { engine, docker: docker.negotiate_version().await.unwrap(), worker, dir };
+        let rig = Self { namespaces, engine, docker: docker.negotiate_version().await.unwrap(), worker, dir };
         rig.begin().await;
         rig
     }
 
     async fn begin(&self) {
-        let (worker, dir) = (self.worker.clone(), self.dir.path().to_owned());
-        let duty = WorkerSetup { worker, dir, namespaces: 1, direct: false, orphan: Duration::from_mins(10) };
+        let (worker, dir, namespaces) = (self.worker.clone(), self.dir.path().to_owned(), self.namespaces);
+        let duty = WorkerSetup { worker, dir, namespaces, direct: false, orphan: Duration::from_mins(10) };
         self.engine.begin(duty).await.unwrap();
         // The first holder finds this out.
         assert_eq!(self.engine.exec_mode().await.unwrap(), ExecMode::Supervised);
@@ -126,6 +132,19 @@ impl Rig {
         let found = self.docker.list_containers(Some(options)).await.unwrap();
         let name = |names: Option<Vec<String>>| names.unwrap().remove(0);
         found.into_iter().map(|container| (container.id.unwrap(), name(container.names))).collect()
+    }
+
+    /// Each `start`, `die` and `destroy` of the worker's holders since a time, as they happen.
+    fn holder_events(&self, since: SystemTime) -> impl Stream<Item = String> + use<> {
+        let prefix = format!("longshore.{}.net.", self.worker);
+        let filters = HashMap::from([("type", vec!["container"]), ("event", vec!["start", "die", "destroy"])]);
+        let since = since.duration_since(UNIX_EPOCH).unwrap().as_secs().to_string();
+        let options = EventsOptionsBuilder::new().since(&since).filters(&filters).build();
+        self.docker.events(Some(options)).filter_map(move |event| {
+            let event = event.unwrap();
+            let is_ours = event.actor.unwrap().attributes.unwrap()["name"].starts_with(&prefix);
+            future::ready(event.action.filter(|_| is_ours))
+        })
     }
 
     /// Removes the containers and stops the worker in order.
@@ -267,4 +286,22 @@ async fn p10_the_next_process_adopts_free_namespaces_and_replaces_used_ones() {
     let (_, new_holder) = rig.until_joined("a").await;
     assert_ne!(new_holder, holder, "its tenant is not known any more");
     rig.clean().await;
+}
+
+/// Engine 20.10 can deadlock if they end together. Newer ones may take them in any order.
+#[tokio::test]
+async fn on_engine_20_10_holders_end_one_after_the_other() {
+    const KEPT: usize = 4;
+    let since = SystemTime::now();
+    let rig = Rig::keeping(KEPT).await;
+    let is_20_10 = rig.engine.info().await.unwrap().api_version == "1.41";
+    let mut events = Box::pin(rig.holder_events(since));
+    assert_eq!(events.by_ref().take(KEPT).collect::<Vec<_>>().await, ["start"; KEPT]);
+
+    rig.clean().await;
+    let ends: Vec<_> = events.take(2 * KEPT).collect().await;
+    assert_eq!(ends.iter().filter(|action| *action == "destroy").count(), KEPT, "{ends:?}");
+    if is_20_10 {
+        assert_eq!(ends, ["die", "destroy"].repeat(KEPT));
+    }
 }

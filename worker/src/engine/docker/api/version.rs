@@ -12,6 +12,9 @@ use crate::engine::EngineError;
 /// Docker 20.10's version, the oldest that the tests run against. It has all that Longshore needs.
 const OLDEST: ClientVersion = ClientVersion { major_version: 1, minor_version: 41 };
 
+/// Docker 23's version.
+const DOCKER_23: ClientVersion = ClientVersion { major_version: 1, minor_version: 42 };
+
 /// What Podman calls itself among the components of its version.
 const PODMAN: &str = "Podman Engine";
 
@@ -33,6 +36,12 @@ impl Client {
     ) -> Self {
         let version = self.0.client_version();
         Self(self.0.with_request_modifier(move |request| versioned(change(request), version)))
+    }
+
+    /// Whether the Engine can hang for good when two containers leave one network at the same moment. Docker 20.10 takes
+    /// two locks in opposite orders there (moby/moby#46661); `none` is a network too.
+    pub(crate) fn may_deadlock_on_parallel_exits(&self) -> bool {
+        self.0.client_version() < DOCKER_23
     }
 }
 

@@ -194,19 +194,26 @@ impl Namespaces {
         let _working = self.working.lock().await;
         self.state().holders.clear();
         self.count();
-        let removed = async {
-            // Listed, not remembered: so this also removes those that could not be removed earlier.
-            let found = self.containers.list(&duty.worker).await?;
-            let names = found.iter().map(|found| name(&duty.worker, found.number));
-            let removing: Vec<_> = names.map(|name| async move { self.containers.remove(&name).await }).collect();
-            join_all(removing).await.into_iter().collect::<Result<(), _>>()
-        };
-        if let Err(error) = removed.await {
+        if let Err(error) = self.remove_all(duty).await {
             // P17: without a worker they end by themselves.
             tracing::warn!(%error, "kept network namespaces could not be removed");
         }
         let records = duty.dir.join("net");
         let erased = blocking(move || record::erase_all(&records)).await;
         let _ = erased.inspect_err(|error| tracing::debug!(%error, "the records of namespaces could not be removed"));
+    }
+
+    /// Removes every holder that the Engine lists, also those that could not be removed earlier.
+    async fn remove_all(&self, duty: &WorkerSetup) -> Result<(), EngineError> {
+        let found = self.containers.list(&duty.worker).await?;
+        let names: Vec<String> = found.iter().map(|found| name(&duty.worker, found.number)).collect();
+        if !self.containers.api.client().may_deadlock_on_parallel_exits() {
+            return join_all(names.iter().map(|name| self.containers.remove(name))).await.into_iter().collect();
+        }
+        for name in &names {
+            // The first error ends it: an Engine that does not answer would cost its time limit for each.
+            self.containers.remove(name).await?;
+        }
+        Ok(())
     }
 }
