@@ -296,7 +296,9 @@ async fn on_engine_20_10_holders_end_one_after_the_other() {
     let rig = Rig::keeping(KEPT).await;
     let is_20_10 = rig.engine.info().await.unwrap().api_version == "1.41";
     let mut events = Box::pin(rig.holder_events(since));
-    assert_eq!(events.by_ref().take(KEPT).collect::<Vec<_>>().await, ["start"; KEPT]);
+    // On a kernel without IPv6 the first holder does not start, and is replaced.
+    let starts = events.by_ref().filter(|action| future::ready(action == "start"));
+    assert_eq!(starts.take(KEPT).count().await, KEPT);
 
     rig.clean().await;
     let ends: Vec<_> = events.take(2 * KEPT).collect().await;
