@@ -1,7 +1,7 @@
 # The commands for developers. Each says what it installs first, can be repeated, and leaves nothing running.
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-chaos test-fleet test-sim test-released bench lint fmt clean-services
+.PHONY: help build demo test test-chaos test-fleet test-web test-sim test-released bench lint fmt clean-services
 
 help: ## this list
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -21,6 +21,9 @@ test-chaos: ## faults on a real fleet; ROWS=kill-worker,... selects some (`scrip
 test-fleet: ## snapshots, cache, cleanup, secrets and examples/ci.yaml on three hosts; ROWS=short or ROWS=fan-out,... (`scripts/test-fleet.sh --list`)
 	@scripts/test-fleet.sh $(ROWS)
 
+test-web: ## the page in headless Chromium, `longshore up`, and the API; SCREENSHOTS=docs/screenshots renews the pictures
+	@scripts/test-web.sh
+
 test-sim: ## 100,000 random schedules of faults in the simulator; SEED=n shows one
 	@scripts/test-sim.sh $(SEED)
 
@@ -30,7 +33,7 @@ test-released: ## the last release's worker and client with today's coordinator
 bench: ## compares Longshore with Celery, BuildKit and docker; ROWS=chain10,idle RUNS=5
 	@scripts/bench.sh $(if $(ROWS),--rows $(ROWS)) $(if $(RUNS),--runs $(RUNS))
 
-lint: ## rustfmt, clippy, cargo-deny and shellcheck, as in CI
+lint: ## rustfmt, clippy, cargo-deny, shellcheck, Biome and Ruff, as in CI
 	@scripts/lint.sh
 
 fmt: ## formats the Rust code

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs fmt, clippy, shellcheck and cargo deny. Advisories need a database from the network. Without it the last line
-# says so, and CI_ADVISORIES=required makes this fail.
+# Runs fmt, clippy, shellcheck, Biome, Ruff and cargo deny. Advisories need a database from the network. Without it the
+# last line says so, and CI_ADVISORIES=required makes this fail.
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"
@@ -60,6 +60,9 @@ set -x
 cargo fmt --all --check
 cargo clippy --workspace --all-targets --locked -- -D warnings
 shellcheck -x -a scripts/*.sh .ci/run ./*/tests/*/make.sh
+biome ci --error-on-warnings
+ruff check --quiet
+ruff format --check --quiet
 cargo deny --color never check bans licenses sources
 { set +x; } 2>/dev/null
 simulated_sources

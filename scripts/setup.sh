@@ -7,12 +7,16 @@
 #   setup.sh fleet   what demo needs, an image registry, moto as an S3 server, and what examples/ci.yaml needs:
 #                    postgres, crane and some Python packages
 #   setup.sh bench   what demo needs, an image registry, Python with venv, and perf
-#   setup.sh lint    rustfmt, clippy, shellcheck, cargo-deny
+#   setup.sh web     what demo needs, Chromium, and the Python packages of tests/web
+#   setup.sh lint    rustfmt, clippy, shellcheck, cargo-deny, Biome, Ruff
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"
 
 cargo_deny_version=0.20.2
+cargo_deny_built_version=0.19.0 # of conda-forge
+biome_version=2.6.11
+ruff_version=0.17.8
 moto_version=5.2.5
 crane_version=v0.15.2 # Debian 12's Go can build it
 pg8000_version=1.31.8 # as in examples/ci.yaml
@@ -43,7 +47,8 @@ have curl           | curl
 END
     if [[ $1 =~ ^(test|chaos|fleet)$ ]]; then echo 'have_postgres       | postgresql'; fi
     if [[ $1 =~ ^(test|fleet|bench)$ ]]; then echo 'have docker-registry| docker-registry'; fi
-    if [ "$1" = fleet ] || [ "$1" = bench ]; then echo 'python_venv         | python3-venv'; fi
+    if [[ $1 =~ ^(fleet|bench|web)$ ]]; then echo 'python_venv         | python3-venv'; fi
+    if [ "$1" = web ]; then echo 'have chromium       | chromium fonts-dejavu-core'; fi
     if [ "$1" = test ]; then cat <<'END'
 have prometheus     | prometheus
 have pgbouncer      | pgbouncer
@@ -61,6 +66,8 @@ lint_needs() {
     cat <<'END'
 have shellcheck     | shellcheck
 have patch          | patch
+have npm            | npm
+python_venv         | python3-venv
 have gcc            | gcc libc6-dev
 END
 }
@@ -138,8 +145,18 @@ install_packages() {
 
 # ---- tools that Debian lacks ---------------------------------------------------------
 
+# from_conda PACKAGE VERSION PROGRAM: takes conda-forge's build where there is micromamba, which saves minutes.
+from_conda() {
+    have micromamba || return 1
+    say "installing $1 $2 from conda-forge into $cache/$1"
+    micromamba create --quiet --yes --prefix "$cache/$1" --channel conda-forge "$1=$2" >/dev/null || return 1
+    mkdir -p "$cache/bin"
+    ln -sf "$cache/$1/bin/$3" "$cache/bin/$3"
+}
+
 install_cargo_deny() {
     if have cargo-deny || [ -x "$cache/bin/cargo-deny" ]; then return; fi
+    if from_conda cargo-deny "$cargo_deny_built_version" cargo-deny; then return; fi
     say "building cargo-deny $cargo_deny_version into $cache/bin (some minutes)"
     cargo install --quiet --locked --root "$cache" --target-dir "$cache/cargo-deny-target" \
         cargo-deny --version "$cargo_deny_version"
@@ -167,6 +184,7 @@ helm_for_go() {
 # docs/decisions/dependencies.md
 install_helm() {
     if have helm || [ -x "$cache/bin/helm" ]; then return; fi
+    if from_conda kubernetes-helm "${helm_version#v}" helm; then return; fi
     have go || install_packages golang-go
     say "building helm $(helm_for_go) into $cache/bin (some minutes)"
     GOBIN=$cache/bin GOFLAGS=-trimpath go install "helm.sh/helm/v3/cmd/helm@$(helm_for_go)"
@@ -202,22 +220,45 @@ download_ci_packages() {
     mv "$dir.new" "$dir"
 }
 
+install_web_packages() {
+    local venv=$cache/web wanted=$root/tests/web/requirements.txt
+    if cmp -s "$wanted" "$venv/wanted"; then return; fi
+    say "installing the packages of $wanted from PyPI into $venv"
+    python3 -m venv --clear "$venv"
+    "$venv/bin/pip" install --quiet --disable-pip-version-check --no-compile --requirement "$wanted"
+    cp "$wanted" "$venv/wanted"
+}
+
+# They check the page's scripts and the tests in Python.
+install_web_linters() {
+    local dir=$cache/linters-$biome_version-$ruff_version
+    if [ "$cache/bin/ruff" -ef "$dir/bin/ruff" ]; then return; fi
+    say "installing Biome $biome_version from npm and Ruff $ruff_version from PyPI into $dir"
+    python3 -m venv --clear "$dir"
+    npm install --silent --no-audit --no-fund --prefix "$dir" "@biomejs/biome@$biome_version"
+    "$dir/bin/pip" install --quiet --disable-pip-version-check "ruff==$ruff_version"
+    mkdir -p "$cache/bin"
+    ln -sf "$dir/node_modules/.bin/biome" "$dir/bin/ruff" "$cache/bin"
+}
+
 # ---- command line -------------------------------------------------------------------
 
 have cargo || die "needs cargo: install Rust first"
 have apt-get || die "needs Debian: it installs with apt-get"
 case ${1:-} in
-    demo | test | bench | chaos | fleet)
+    demo | test | bench | chaos | fleet | web)
         # shellcheck disable=SC2046  # a list of package names
         install_packages $(needs "$1" | missing_packages)
         if [ "$1" = test ]; then install_helm; fi
         if [ "$1" = fleet ]; then install_moto; install_crane; download_ci_packages; fi
+        if [ "$1" = web ]; then install_web_packages; fi
         ;;
     lint)
         # shellcheck disable=SC2046
         install_packages $(lint_needs | missing_packages)
         install_rust_components
         install_cargo_deny
+        install_web_linters
         ;;
     *) usage ;;
 esac

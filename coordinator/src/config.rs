@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use metrics_exporter_prometheus::PrometheusHandle;
 
-use crate::api::Tokens;
+use crate::accounts::{TenantLimits, Tokens};
 use crate::blobs::Bucket;
 use crate::core::CoreConfig;
 use crate::error::CoordinatorError;
@@ -49,6 +49,10 @@ pub struct Config {
     pub advertise: Option<String>,
     /// Who may use the API.
     pub tokens: Tokens,
+    /// How much each tenant may have open.
+    pub limits: TenantLimits,
+    /// Whether the deliveries of webhooks are sent. If not, they stay in their queues.
+    pub deliver_webhooks: bool,
     /// Where the secrets of steps are.
     pub secrets: SecretSource,
     /// Limits of the core.
@@ -73,6 +77,8 @@ impl Config {
             listen: None,
             advertise: None,
             tokens: Tokens::default(),
+            limits: TenantLimits::default(),
+            deliver_webhooks: false,
             secrets: SecretSource::None,
             core: CoreConfig::default(),
             tick: TICK,

@@ -29,6 +29,7 @@ use crate::driver::request::{REQUESTS_MAX, Request};
 use crate::driver::{self, Shared, TermError};
 use crate::error::CoordinatorError;
 use crate::logs::chunks::ChunkFiles;
+use crate::page;
 use crate::retention::Collector;
 use crate::store::epoch::RENEW;
 
@@ -84,9 +85,22 @@ impl Coordinator {
         let connection = broker.clone();
         let lease = config.lease();
         let topology = Topology::new(config.prefix, lease);
-        let Config { core, tick, local_cache, .. } = config;
+        let Config { core, tick, local_cache, deliver_webhooks, .. } = config;
         let secrets = Arc::new(config.secrets);
-        let driver = Shared { broker, topology, store, chunks, local_cache, secrets, feed, core, tick, lease, workers };
+        let driver = Shared {
+            broker,
+            topology,
+            store,
+            chunks,
+            local_cache,
+            secrets,
+            feed,
+            core,
+            tick,
+            lease,
+            deliver_webhooks,
+            workers,
+        };
         let collector = config.retention.map(|retention| {
             Arc::new(Collector::new(
                 retention,
@@ -108,17 +122,18 @@ impl Coordinator {
         };
         let api = ApiState::new(driver.store.clone(), blobs, driver.chunks.clone())
             .with_live(live)
-            .with_tokens(config.tokens)
+            .with_accounts(config.tokens, config.limits)
             .with_secrets(Arc::clone(&driver.secrets))
             .with_metrics(config.metrics);
         let holder = config.advertise.unwrap_or_else(|| format!("process {}", std::process::id()));
         Ok(Self { driver, api, collector, commands, leading, listener, holder, closing })
     }
 
-    /// The whole HTTP API, which can also be called in process. Requests that change something wait until this
+    /// The HTTP API and the page, which can also be called in process. Requests that change something wait until this
     /// coordinator [runs](Self::run) and leads.
     pub fn router(&self) -> Router {
-        api::router(self.api.clone())
+        let state = Arc::new(self.api.clone());
+        api::router(Arc::clone(&state)).merge(page::router(state))
     }
 
     /// The address it listens on, if it has a port.

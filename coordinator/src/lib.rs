@@ -9,14 +9,16 @@
 //!    (P14); [`blobs`] source directories, outputs and layers; [`secrets`] seals secrets for the store;
 //!    [`retention`] deletes what is old.
 //!
-//! [`coordinator`] is the process that runs the API and the driver. [`why`] explains from the journal why a step is in
-//! its state, and [`replay`] checks the read tables against the journal.
+//! [`coordinator`] is the process that runs the API, the [`page`] and the driver. [`accounts`] says who may do what,
+//! and [`webhooks`] tell others what has settled. [`why`] explains from the journal why a step is in its state, and
+//! [`replay`] checks the read tables against the journal.
 //!
 //! Modules form layers, from `coordinator` down to `pipeline`: lower ones do not import higher ones. Time is a value
-//! that only [`driver`] and [`api`] read from a clock.
+//! that the core never reads from a clock.
 
 #![allow(rustdoc::private_intra_doc_links, reason = "this page is the map for readers of the source")]
 
+pub mod accounts;
 pub mod api;
 pub mod blobs;
 mod config;
@@ -24,18 +26,22 @@ mod coordinator;
 pub mod core;
 mod driver;
 mod error;
+pub mod format;
 pub mod logs;
 pub mod metrics;
+mod page;
 mod past;
 pub mod pipeline;
+pub mod random;
 pub mod replay;
 pub mod retention;
 mod secrets;
 mod shared_dir;
 pub mod store;
+pub mod webhooks;
 pub mod why;
 
-pub use api::Tokens;
+pub use accounts::Tokens;
 pub use config::{BLOB_BYTES_MAX, Config, StateLocation};
 pub use coordinator::Coordinator;
 pub use error::CoordinatorError;

@@ -91,5 +91,5 @@ fn kept_executions(entries: &[Entry]) -> BTreeSet<ExecutionId> {
 pub fn reader(store_file: &Path, blob_dir: &Path) -> Result<axum::Router, StoreError> {
     let store = Arc::new(SqliteStore::open_to_read(store_file)?);
     let state = ApiState::new(store, Blobs::without_uploads(blob_dir), ChunkFiles::in_blobs(blob_dir));
-    Ok(api::router(state))
+    Ok(api::router(Arc::new(state)))
 }

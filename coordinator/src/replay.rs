@@ -14,6 +14,7 @@ use serde_json::{Map, Value, json};
 use crate::core::view::RunView;
 use crate::core::{Core, CoreConfig};
 use crate::store::recover::JournalRow;
+use crate::store::runs::{Cursor, RunFilter};
 use crate::store::sqlite::SqliteStore;
 use crate::store::{Store, StoreError};
 
@@ -87,9 +88,10 @@ impl Replay {
 
     /// All runs, newest first.
     pub async fn runs(&self) -> Result<Vec<RunId>, StoreError> {
-        let mut runs: Vec<RunId> = Vec::new();
+        let (mut runs, mut filter) = (Vec::new(), RunFilter::default());
         loop {
-            let page = self.store.list_runs(None, runs.last().copied(), PAGE).await?;
+            let page = self.store.list_runs(&filter, PAGE).await?;
+            filter.before = page.last().map(Cursor::at);
             let last = page.len() < PAGE as usize;
             runs.extend(page.into_iter().map(|summary| summary.run));
             if last {

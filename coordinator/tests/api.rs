@@ -116,7 +116,7 @@ async fn without_a_token_only_health_answers() {
     });
     fleet.restart().await;
     assert!(!format!("{:?}", tokens()).contains("s3cret"), "secrets are not printed");
-    assert_eq!(tokens().tenant("other"), Some("bob"));
+    assert_eq!(tokens().grant("other").unwrap().tenant, "bob");
     let ask = async |token: Option<&str>, path: &str| {
         let mut request = Request::get(path);
         if let Some(token) = token {
@@ -191,7 +191,7 @@ async fn without_tokens_a_request_with_another_host_name_is_rejected() {
 fn an_empty_token_lets_nobody_in() {
     let tokens = Tokens::new([(String::new(), "a".to_owned()), (" ".to_owned(), "b".to_owned())]);
     assert!(tokens.is_empty());
-    assert_eq!(tokens.tenant(""), None);
+    assert_eq!(tokens.grant(""), None);
 }
 
 #[tokio::test]

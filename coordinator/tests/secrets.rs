@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use axum::body::Body;
 use axum::http::{Method, Request, StatusCode};
+use longshore_coordinator::accounts::{Grant, Scope};
 use longshore_coordinator::{Config, SecretSource, SecretsKey, Tokens};
 use longshore_protocol::control::Control;
 use longshore_protocol::secret::{SECRET_BYTES_MAX, SecretsAnswer};
@@ -59,7 +60,9 @@ async fn p29_the_owner_gets_the_last_value_sealed_or_learns_why_there_is_none() 
 async fn a_tenant_sees_and_removes_only_its_own_secrets_and_never_a_value() {
     let fleet = Fleet::start_with(|config| {
         with_key(config);
-        config.tokens = Tokens::new(["one", "two"].map(|name| (name.to_owned(), name.to_owned())));
+        config.tokens = ["one", "two"]
+            .into_iter()
+            .fold(Tokens::default(), |all, name| all.with(name, Grant::new(name, [Scope::Secrets])));
     })
     .await;
     send(&fleet, "one", Method::PUT, "/TOKEN", b"hunter2").await;

@@ -3,7 +3,7 @@
 //! From top to bottom:
 //! - [`cli`] is the command line, [`commands`] has a file for each command.
 //! - [`follow`] shows a run until it is settled.
-//! - [`embedded`] is the coordinator and the worker of `longshore run`, over the [`state_dir`].
+//! - [`embedded`] is the coordinator and the worker of `longshore run` and `up`, over the [`state_dir`].
 //! - [`daemon`] is what `longshore coordinator` and `longshore worker` share.
 //! - [`runs`] finds runs on a fleet or in the state directory.
 //! - [`pipeline_file`] reads a pipeline in its [`checkout`], and packs its [`sources`].

@@ -1,5 +1,7 @@
 //! Finds runs: on a fleet, or those that ran on this machine.
 
+use std::cmp::Reverse;
+
 use longshore_coordinator::core::view::RunSummary;
 use longshore_protocol::RunId;
 
@@ -24,36 +26,105 @@ pub(crate) struct ListedRun {
     pub(crate) interrupted: bool,
 }
 
-/// The coordinator that the command line or the environment names.
+/// The coordinator that the command line or the environment names, else that of `longshore up`.
 pub(crate) fn fleet(remote: &Remote) -> Result<Client, Failure> {
-    fleet_if_named(remote)?.ok_or_else(|| {
+    fleet_if_any(remote)?.ok_or_else(|| {
         Failure::input("no coordinator is named")
-            .hint("give its address with --coordinator or LONGSHORE_COORDINATOR, or use `longshore run`")
+            .hint("give its address with --coordinator or LONGSHORE_COORDINATOR, start `longshore up`, or use `longshore run`")
     })
 }
 
-/// The same, or `None` if neither names one.
-pub(crate) fn fleet_if_named(remote: &Remote) -> Result<Option<Client>, Failure> {
-    // An empty variable counts as unset.
-    let Some(address) = remote.coordinator.as_deref().filter(|address| !address.is_empty()) else {
-        return Ok(None);
-    };
+/// The same, or `None` if there is none.
+pub(crate) fn fleet_if_any(remote: &Remote) -> Result<Option<Client>, Failure> {
+    let of_up = || StateDir::up_in(&StateDir::path().ok()?).address();
+    named(remote).map(str::to_owned).or_else(of_up).map(|address| connect(&address, remote)).transpose()
+}
+
+/// An empty variable counts as unset.
+fn named(remote: &Remote) -> Option<&str> {
+    remote.coordinator.as_deref().filter(|address| !address.is_empty())
+}
+
+fn connect(address: &str, remote: &Remote) -> Result<Client, Failure> {
     let token = remote.token.as_deref().filter(|token| !token.is_empty());
-    let transport = Transport::http(address, token).map_err(|error| Failure::input(error.to_string()))?;
-    Ok(Some(Client::new(transport)))
+    Ok(Client::new(Transport::http(address, token).map_err(|error| Failure::input(error.to_string()))?))
+}
+
+/// Finds a run, and where it is. Without a named coordinator that is among those of `longshore run` and `longshore up`.
+pub(crate) async fn find(remote: &Remote, name: &str) -> Result<(Runs, RunId), Failure> {
+    let runs = Runs::open(remote)?;
+    let (Runs::OnThisMachine(state), Some(up)) = (&runs, runs.of_up(remote)?) else {
+        let run = runs.find(name).await?;
+        return Ok((runs, run));
+    };
+    let run = if let Ok(run) = name.parse() {
+        run
+    } else {
+        // The id of a run on this machine begins with its time.
+        let here = state.runs().map_err(|error| unusable(state.root(), &error))?;
+        let mut all: Vec<_> = here.into_iter().map(|run| (run.0.as_u64_pair().0 >> 16, run)).collect();
+        all.extend(
+            runs_of_up(&up, SEARCHED_MAX).await.into_iter().map(|summary| (summary.submitted_at_ms, summary.run)),
+        );
+        all.sort_unstable_by(|a, b| b.cmp(a));
+        pick(name, &all.into_iter().map(|(_, run)| run).collect::<Vec<_>>())?
+    };
+    Ok((if state.store(run).exists() { runs } else { Runs::OnFleet(up) }, run))
+}
+
+/// The same for a command that needs a coordinator at work. `last` must be the run that `show last` shows.
+pub(crate) async fn find_on_fleet(remote: &Remote, name: &str) -> Result<(Client, RunId), Failure> {
+    let client = fleet(remote)?;
+    match find(remote, name).await? {
+        (Runs::OnFleet(_), run) => Ok((client, run)),
+        (Runs::OnThisMachine(_), run) => Err(Failure::input(format!("run {run} is one of `longshore run`"))
+            .hint("its own terminal shows it, and Ctrl-C cancels it there")),
+    }
+}
+
+/// A `longshore up` that wants a token, or whose store is damaged, does not hide the other runs.
+async fn runs_of_up(up: &Client, limit: u32) -> Vec<RunSummary> {
+    up.runs(limit).await.unwrap_or_else(|error| {
+        tracing::warn!(%error, "the runs of `longshore up` are left out");
+        Vec::new()
+    })
+}
+
+/// The newest runs of the same places, newest first.
+pub(crate) async fn list(remote: &Remote, limit: u32) -> Result<Vec<ListedRun>, Failure> {
+    let runs = Runs::open(remote)?;
+    let mut listed = runs.list(limit).await?;
+    if let Some(up) = runs.of_up(remote)? {
+        let of_up = runs_of_up(&up, limit).await.into_iter();
+        listed.extend(of_up.map(|summary| ListedRun { summary, interrupted: false }));
+        listed.sort_by_key(|run| Reverse(run.summary.submitted_at_ms));
+        listed.truncate(limit as usize);
+    }
+    Ok(listed)
 }
 
 impl Runs {
-    /// The fleet's runs if a coordinator is named, else those of this machine.
+    /// The fleet's runs if a coordinator is named, else those of `longshore run` on this machine.
     pub(crate) fn open(remote: &Remote) -> Result<Self, Failure> {
-        match fleet_if_named(remote)? {
-            Some(client) => Ok(Self::OnFleet(client)),
+        match named(remote) {
+            Some(address) => connect(address, remote).map(Self::OnFleet),
             None => StateDir::open().map(Self::OnThisMachine),
         }
     }
 
+    /// Beside the runs of this machine: `longshore up`, or its store while it does not run.
+    fn of_up(&self, remote: &Remote) -> Result<Option<Client>, Failure> {
+        let Self::OnThisMachine(state) = self else { return Ok(None) };
+        let up = state.up();
+        if let Some(address) = up.address() {
+            return connect(&address, remote).map(Some);
+        }
+        let router = longshore_coordinator::reader(&up.store(), &up.blobs()).ok(); // fails only if there is none
+        Ok(router.map(|router| Client::new(Transport::Local(router))))
+    }
+
     /// Finds a run by its id, a unique prefix of it, or `last`.
-    pub(crate) async fn find(&self, name: &str) -> Result<RunId, Failure> {
+    async fn find(&self, name: &str) -> Result<RunId, Failure> {
         if let Ok(run) = name.parse() {
             return Ok(run);
         }
@@ -81,7 +152,7 @@ impl Runs {
     }
 
     /// Newest first.
-    pub(crate) async fn list(&self, limit: u32) -> Result<Vec<ListedRun>, Failure> {
+    async fn list(&self, limit: u32) -> Result<Vec<ListedRun>, Failure> {
         let summaries = match self {
             Self::OnFleet(client) => client.runs(limit).await?,
             Self::OnThisMachine(state) => past_runs(state, limit).await?,

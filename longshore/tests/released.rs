@@ -65,3 +65,11 @@ fn format_3_has_its_outputs_its_values_and_its_computed_instances() {
     assert_eq!(std::fs::read_to_string(sandbox.path("part=b/result")).unwrap(), "built b\n");
     assert!(printed(&sandbox, &["replay", "last"]).contains("format-3  same"));
 }
+
+#[test]
+fn format_4_has_the_run_of_longshore_up_with_its_label() {
+    let sandbox = opened("format-4");
+    assert!(printed(&sandbox, &["ls", "--output", "json"]).contains(r#""labels":{"branch":"main"}"#));
+    assert_eq!(printed(&sandbox, &["logs", "last", "test"]), "built\n");
+    assert!(printed(&sandbox, &["replay", "last"]).contains("format-4  same"));
+}

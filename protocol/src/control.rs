@@ -121,6 +121,11 @@ pub enum Control {
         /// Least recently used first.
         snapshots: Vec<SnapshotId>,
     },
+    /// An operator drains the worker, or no longer (P30). The worker keeps this on its disk, and its heartbeats say it.
+    Drain {
+        /// Whether it takes no more jobs.
+        draining: bool,
+    },
     /// The coordinator rejects the incarnation, because another one has the same start number and another nonce: a
     /// cloned disk (P10). The worker stops.
     Refused {

@@ -66,6 +66,9 @@ pub struct Heartbeat {
     /// The disk is nearly full, so the worker takes no jobs and fetches nothing (P27).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub disk_full: bool,
+    /// An operator has drained it, so it takes no jobs (P30).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub draining: bool,
     /// From when the disk passes its high mark until it is below the low one: the snapshots that were used least
     /// recently, in that order, at most [`EVICTABLE_MAX`]. The coordinator answers with
     /// [`Control::Evict`](crate::control::Control::Evict) (P27).

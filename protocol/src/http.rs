@@ -1,8 +1,9 @@
 //! HTTP clients. Every one begins here: by itself, reqwest has no TLS provider and panics.
 
 use std::io;
+use std::net::IpAddr;
 
-use reqwest::ClientBuilder;
+use reqwest::{ClientBuilder, Url};
 use tokio_rustls::rustls::RootCertStore;
 
 use crate::tls;
@@ -16,4 +17,20 @@ pub fn plain() -> ClientBuilder {
 /// milliseconds.
 pub fn with_tls(pem: &[u8]) -> io::Result<ClientBuilder> {
     Ok(ClientBuilder::new().tls_backend_preconfigured(tls::trusting_also(pem)?))
+}
+
+/// Whether a URL leads to this machine's loopback, which no proxy can reach.
+pub fn is_loopback(url: &Url) -> bool {
+    let host = url.host_str().unwrap_or_default();
+    let literal = host.trim_start_matches('[').trim_end_matches(']');
+    host == "localhost" || literal.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+}
+
+/// The first cause says most: `Connection refused`, where the outer errors say that a request failed.
+pub fn first_cause(error: &dyn std::error::Error) -> String {
+    let mut cause = error;
+    while let Some(next) = cause.source() {
+        cause = next;
+    }
+    cause.to_string()
 }

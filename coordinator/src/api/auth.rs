@@ -1,100 +1,159 @@
-//! Who sends a request: the tenant of its bearer token.
+//! Who sends a request, by its bearer token or its session's cookie, and what they may do.
 
 use std::sync::Arc;
 
-use axum::extract::{Request, State};
+use axum::extract::{Query, Request, State};
 use axum::http::HeaderMap;
-use axum::http::header::{AUTHORIZATION, HOST};
-use axum::http::uri::Authority;
+use axum::http::header::{AUTHORIZATION, COOKIE, ORIGIN};
+use axum::http::request::Parts;
 use axum::middleware::Next;
 use axum::response::Response;
 use longshore_protocol::RunId;
+use longshore_protocol::process::wall_ms;
+use serde::Deserialize;
 
 use super::error::ApiError;
+use super::origin::{Sender, names_this_machine, sender};
 use super::state::ApiState;
+use crate::accounts::{DEFAULT_TENANT, Grant, Scope, Session, StoredToken};
 use crate::core::view::RunSummary;
 
-/// The tenant of all runs if no tokens are set.
-const DEFAULT_TENANT: &str = "default";
+pub(crate) const SESSION_COOKIE: &str = "longshore_session";
 
 /// Who sends a request.
 #[derive(Clone, Debug)]
-pub(super) struct Caller {
-    /// The tenant that the caller's runs are charged to.
-    pub(super) tenant: String,
-    /// True if no tokens are set: then everybody who reaches the API may use all of it.
-    sees_all: bool,
+pub(crate) struct Caller {
+    pub(crate) grant: Grant,
+    pub(crate) known_by: KnownBy,
+    /// The only tenant whose runs the request is about; `None` for all.
+    only: Option<String>,
+}
+
+/// How a caller is known.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum KnownBy {
+    /// No tokens are set: everybody who reaches the API may use all of it.
+    Nothing,
+    Token,
+    Session,
+}
+
+/// In the query of any request.
+#[derive(Default, Deserialize)]
+struct Tenant {
+    tenant: Option<String>,
 }
 
 impl Caller {
-    /// The only tenant whose runs the caller sees; `None` for all.
-    pub(super) fn only(&self) -> Option<&str> {
-        (!self.sees_all).then_some(self.tenant.as_str())
+    /// An admin's program sees other tenants only if it asks: `longshore cancel last` must not hit their runs.
+    fn new(grant: Grant, known_by: KnownBy, asked: Option<String>) -> Result<Self, ApiError> {
+        let is_admin = grant.allows(Scope::Admin);
+        let only = match asked.filter(|tenant| !tenant.is_empty()) {
+            Some(other) if other != grant.tenant && !is_admin => return Err(ApiError::Forbidden(Scope::Admin)),
+            Some(tenant) => Some(tenant).filter(|tenant| tenant != "*" || !is_admin),
+            None if is_admin && known_by != KnownBy::Token => None,
+            None => Some(grant.tenant.clone()),
+        };
+        Ok(Self { grant, known_by, only })
     }
 
-    pub(super) fn sees(&self, run: &RunSummary) -> bool {
-        self.only().is_none_or(|tenant| tenant == run.tenant)
+    pub(crate) fn only(&self) -> Option<&str> {
+        self.only.as_deref()
+    }
+
+    pub(crate) fn sees(&self, tenant: &str) -> bool {
+        self.only().is_none_or(|only| only == tenant)
+    }
+
+    /// The tenant for which it submits and keeps secrets. Ignoring that it asked for another would change the wrong one's.
+    pub(super) fn own_tenant(self) -> Result<String, ApiError> {
+        if self.sees(&self.grant.tenant) {
+            return Ok(self.grant.tenant);
+        }
+        Err(ApiError::BadRequest("this route acts for the token's own tenant; use a token of the other one".to_owned()))
+    }
+
+    pub(crate) fn require(&self, scope: Scope) -> Result<(), ApiError> {
+        if self.grant.allows(scope) { Ok(()) } else { Err(ApiError::Forbidden(scope)) }
     }
 }
 
 impl ApiState {
     /// A run's summary, and whether it is done. A run of another tenant does not exist for the caller. Call this before
     /// anything of a run is read or changed.
-    pub(super) async fn run_of(&self, caller: &Caller, run: RunId) -> Result<(RunSummary, bool), ApiError> {
+    pub(crate) async fn run_of(&self, caller: &Caller, run: RunId) -> Result<(RunSummary, bool), ApiError> {
         let found = self.store.summary(run).await?;
-        found.filter(|(run, _)| caller.sees(run)).ok_or(ApiError::NotFound("run"))
+        found.filter(|(run, _)| caller.sees(&run.tenant)).ok_or(ApiError::NotFound("run"))
+    }
+
+    /// Refuses a request without a valid token or session, and one that another page has forged.
+    pub(crate) async fn caller(&self, request: &Parts) -> Result<Caller, ApiError> {
+        let (headers, changes) = (&request.headers, !request.method.is_safe());
+        let (grant, known_by) = if self.tokens.is_empty() {
+            if !names_this_machine(headers) {
+                return Err(ApiError::ForeignHost);
+            }
+            // A link from another page has no `Origin`.
+            if sender(headers) == Sender::Foreign && (changes || headers.contains_key(ORIGIN)) {
+                return Err(ApiError::ForeignOrigin);
+            }
+            (Some(Grant::new(DEFAULT_TENANT, [Scope::Admin])), KnownBy::Nothing)
+        } else if let Some(token) = bearer(headers) {
+            (self.grant_of(token).await?, KnownBy::Token)
+        } else if let Some(secret) = session_cookie(headers) {
+            if changes && sender(headers) != Sender::Own {
+                return Err(ApiError::ForeignOrigin);
+            }
+            (Session::grant(&*self.store, &self.tokens, secret, wall_ms()).await?, KnownBy::Session)
+        } else {
+            return Err(ApiError::Unauthorized);
+        };
+        let asked = Query::<Tenant>::try_from_uri(&request.uri).map(|query| query.0).unwrap_or_default();
+        Caller::new(grant.ok_or(ApiError::Unauthorized)?, known_by, asked.tenant)
+    }
+
+    async fn grant_of(&self, token: &str) -> Result<Option<Grant>, ApiError> {
+        Ok(match self.tokens.grant(token) {
+            Some(grant) => Some(grant.clone()),
+            None => StoredToken::find(&*self.store, token).await?.map(|info| info.grant),
+        })
     }
 }
 
-/// Rejects requests without a valid token, and adds the [`Caller`] to the others.
+/// Adds the [`Caller`] to a request, or refuses it.
 pub(super) async fn authenticate(
     State(state): State<Arc<ApiState>>,
-    mut request: Request,
+    request: Request,
     next: Next,
 ) -> Result<Response, ApiError> {
-    let caller = if state.tokens.is_empty() {
-        if !names_this_machine(request.headers()) {
-            return Err(ApiError::ForeignHost);
-        }
-        Caller { tenant: DEFAULT_TENANT.to_owned(), sees_all: true }
-    } else {
-        let token = request.headers().get(AUTHORIZATION).and_then(|value| value.to_str().ok()).and_then(bearer);
-        let tenant = token.and_then(|token| state.tokens.tenant(token)).ok_or(ApiError::Unauthorized)?;
-        Caller { tenant: tenant.to_owned(), sees_all: false }
-    };
-    request.extensions_mut().insert(caller);
+    let (mut parts, body) = request.into_parts();
+    let caller = state.caller(&parts).await?;
+    parts.extensions.insert(caller);
+    Ok(next.run(Request::from_parts(parts, body)).await)
+}
+
+/// Refuses a caller who has none of a route's scopes.
+pub(super) async fn check_scopes(
+    State(scopes): State<&'static [Scope]>,
+    request: Request,
+    next: Next,
+) -> Result<Response, ApiError> {
+    let caller: &Caller = request.extensions().get().ok_or(ApiError::Unauthorized)?;
+    if !scopes.iter().any(|scope| caller.grant.allows(*scope)) {
+        return Err(ApiError::Forbidden(scopes[0]));
+    }
     Ok(next.run(request).await)
 }
 
 /// The scheme's name may have any case (RFC 9110, 11.1).
-fn bearer(value: &str) -> Option<&str> {
-    let (scheme, token) = value.split_once(' ')?;
+fn bearer(headers: &HeaderMap) -> Option<&str> {
+    let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then_some(token.trim())
 }
 
-/// Guards against DNS rebinding. Without tokens, only loopback is open. But a web page in the user's browser reaches it
-/// too, if the page's own name resolves to 127.0.0.1; `Host` still has that name then. Addresses cannot be rebound, and
-/// calls within the process have no such header.
-fn names_this_machine(headers: &HeaderMap) -> bool {
-    let Some(host) = headers.get(HOST) else { return true };
-    let Some(authority) = host.to_str().ok().and_then(|host| host.parse::<Authority>().ok()) else { return false };
-    let name = authority.host().trim_start_matches('[').trim_end_matches(']');
-    name.eq_ignore_ascii_case("localhost") || name.parse::<std::net::IpAddr>().is_ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_localhost_and_addresses_name_this_machine() {
-        let names = |host: &'static str| names_this_machine(&[(HOST, host.parse().unwrap())].into_iter().collect());
-        for ours in ["localhost", "LocalHost:7420", "127.0.0.1:7420", "[::1]:7420", "10.0.0.1"] {
-            assert!(names(ours), "{ours}");
-        }
-        for foreign in ["evil.example", "evil.example:7420", "localhost.evil.example", "127.0.0.1.evil.example", ""] {
-            assert!(!names(foreign), "{foreign}");
-        }
-        assert!(names_this_machine(&HeaderMap::new()));
-    }
+/// The secret of the browser's session. Other servers of the host may have set cookies that are not even text.
+pub(crate) fn session_cookie(headers: &HeaderMap) -> Option<&str> {
+    let cookies = headers.get_all(COOKIE).iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b';'));
+    let mut texts = cookies.filter_map(|cookie| str::from_utf8(cookie).ok());
+    texts.find_map(|cookie| cookie.trim().strip_prefix(SESSION_COOKIE)?.strip_prefix('='))
 }

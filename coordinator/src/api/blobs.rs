@@ -12,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt as _;
 use longshore_protocol::BlobHash;
 use longshore_protocol::process::spawn;
+use schemars::JsonSchema;
 use serde::Deserialize;
 use tokio::time::timeout;
 
@@ -22,7 +23,7 @@ use crate::blobs::BlobKind;
 /// How long a refused layer is still read. Closing the connection at once would lose the answer, which says why.
 const LINGER: Duration = Duration::from_secs(2);
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 pub(super) struct Options {
     /// The client got other bytes than the name says. If the stored ones are damaged, they are removed first.
     #[serde(default)]

@@ -8,6 +8,7 @@ use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 use longshore_protocol::RunId;
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::auth::Caller;
@@ -23,7 +24,8 @@ pub(super) async fn snapshots(
     Extension(caller): Extension<Caller>,
 ) -> Result<Json<SnapshotList>, ApiError> {
     let views = state.command(|reply| Request::Snapshots { reply }).await?;
-    let oldest_first = collector(&state)?.runs().await?.into_iter().rev().filter(|run| caller.sees(&run.summary));
+    let oldest_first =
+        collector(&state)?.runs().await?.into_iter().rev().filter(|run| caller.sees(&run.summary.tenant));
     let mut kept: BTreeMap<_, _> = oldest_first.flat_map(|run| run.snapshots).collect();
     let snapshots = views.into_iter().map(|view| ListedSnapshot { kept_by: kept.remove(&view.snapshot), view });
     let snapshots = snapshots.filter(|listed| listed.kept_by.is_some() || caller.only().is_none()).collect();
@@ -31,14 +33,18 @@ pub(super) async fn snapshots(
 }
 
 /// A misspelt `dry_run` must not delete anything.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Options {
+    /// Only say what would be deleted.
     #[serde(default)]
     dry_run: bool,
+    /// For an admin: another tenant whose runs the answer names, or `*` for all.
+    #[serde(rename = "tenant")]
+    _tenant: Option<String>,
 }
 
-/// Does now what the coordinator would do by itself within minutes, so every token may ask for it.
+/// Does now what the coordinator would do by itself within minutes, so it needs no admin.
 pub(super) async fn gc(
     State(state): State<Arc<ApiState>>,
     Extension(caller): Extension<Caller>,
@@ -48,8 +54,8 @@ pub(super) async fn gc(
     // A task of its own, so that it ends its work when the client goes away.
     let cleanup = longshore_protocol::process::spawn(async move { collector.collect(dry_run).await });
     let mut garbage = cleanup.await.map_err(|error| ApiError::Internal(error.to_string()))??;
-    garbage.runs.retain(|run| caller.sees(run));
-    garbage.pinned.retain(|run| caller.sees(run));
+    garbage.runs.retain(|run| caller.sees(&run.tenant));
+    garbage.pinned.retain(|run| caller.sees(&run.tenant));
     let own: BTreeSet<RunId> = garbage.runs.iter().map(|run| run.run).collect();
     garbage.snapshots.retain(|_, kept| own.contains(&kept.run));
     Ok(Json(garbage))

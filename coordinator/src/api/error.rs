@@ -1,19 +1,23 @@
 //! Errors of the API: their status, code, message and hint.
 
 use axum::Json;
-use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
+use axum::extract::rejection::{FormRejection, JsonRejection, PathRejection, QueryRejection};
 use axum::http::StatusCode;
-use axum::http::header::{HeaderValue, WWW_AUTHENTICATE};
+use axum::http::header::{CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::response::{IntoResponse, Response};
 use longshore_protocol::{BlobHash, RunId};
 
-use super::types::{ErrorBody, ErrorDetail};
+use super::types::{ErrorBody, ErrorDetail, Problem};
+use crate::accounts::Scope;
 use crate::blobs::BlobError;
 use crate::logs::chunks::ChunkError;
 use crate::store::StoreError;
 
 /// How many missing blobs a message names: enough to see what is wrong.
 const MISSING_NAMED: usize = 20;
+
+/// Nobody knows when a run ends. Asking this often costs little, and leaves the fleet idle for no longer.
+const RETRY_AFTER_SECS: u16 = 5;
 
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
@@ -27,6 +31,27 @@ pub enum ApiError {
     /// `foreign_host` (403): no token is set, and the `Host` header names another machine.
     #[error("without a token, this coordinator only answers requests to an IP address or to `localhost`")]
     ForeignHost,
+    /// `foreign_origin` (403): a page of another origin has sent the request.
+    #[error("the request comes from another web page than this coordinator's own")]
+    ForeignOrigin,
+    /// `forbidden` (403).
+    #[error("the token lacks the scope `{0}`")]
+    Forbidden(Scope),
+    /// `method_not_allowed` (405).
+    #[error("this path has no such method")]
+    MethodNotAllowed,
+    /// `key_reused` (409).
+    #[error("the idempotency key was used for run {0}, with another pipeline")]
+    KeyReused(RunId),
+    /// `no_tokens` (409).
+    #[error("this coordinator asks for no token, so another one would restrict nobody")]
+    NoTokens,
+    /// `cannot_drain` (409).
+    #[error("the worker is lost, or of a version that cannot be drained from here")]
+    CannotDrain,
+    /// `over_limit` (429).
+    #[error("{0}")]
+    OverLimit(String),
     /// `not_found` (404).
     #[error("there is no such {0}")]
     NotFound(&'static str),
@@ -75,16 +100,20 @@ fn named(hashes: &[BlobHash]) -> String {
 }
 
 impl ApiError {
-    fn status(&self) -> StatusCode {
+    pub(crate) fn status(&self) -> StatusCode {
         match self {
             Self::BadRequest(_) => StatusCode::BAD_REQUEST,
             Self::Unauthorized => StatusCode::UNAUTHORIZED,
-            Self::ForeignHost => StatusCode::FORBIDDEN,
+            Self::ForeignHost | Self::ForeignOrigin | Self::Forbidden(_) => StatusCode::FORBIDDEN,
+            Self::OverLimit(_) => StatusCode::TOO_MANY_REQUESTS,
             Self::NotFound(_) => StatusCode::NOT_FOUND,
-            Self::ReadOnly => StatusCode::METHOD_NOT_ALLOWED,
+            Self::ReadOnly | Self::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
             Self::RunExists(_)
             | Self::BlobsMissing(_)
             | Self::RunOpen
+            | Self::KeyReused(_)
+            | Self::NoTokens
+            | Self::CannotDrain
             | Self::NothingToRetry(_)
             | Self::NoSecretsKey => StatusCode::CONFLICT,
             Self::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
@@ -101,6 +130,13 @@ impl ApiError {
             Self::BadRequest(_) => "bad_request",
             Self::Unauthorized => "unauthorized",
             Self::ForeignHost => "foreign_host",
+            Self::ForeignOrigin => "foreign_origin",
+            Self::Forbidden(_) => "forbidden",
+            Self::MethodNotAllowed => "method_not_allowed",
+            Self::KeyReused(_) => "key_reused",
+            Self::NoTokens => "no_tokens",
+            Self::CannotDrain => "cannot_drain",
+            Self::OverLimit(_) => "over_limit",
             Self::NotFound(_) => "not_found",
             Self::RunExists(_) => "run_exists",
             Self::RunOpen => "run_open",
@@ -117,11 +153,17 @@ impl ApiError {
         }
     }
 
-    fn hint(&self) -> Option<&'static str> {
+    pub(crate) fn hint(&self) -> Option<&'static str> {
         match self {
             Self::Unauthorized => Some("send the header `Authorization: Bearer TOKEN`"),
             Self::ForeignHost => Some("use http://127.0.0.1:PORT, or start the coordinator with a token"),
             Self::RunExists(_) => Some("choose a new id, or repeat the submit with the same pipeline"),
+            Self::ForeignOrigin => Some("use the coordinator's own page; a proxy before it must pass on `Host`"),
+            Self::Forbidden(_) => Some("an admin adds one that has it with `longshore token add`"),
+            Self::KeyReused(_) => Some("choose a new key, or repeat the submit with the same pipeline"),
+            Self::NoTokens => Some("start it with --token or LONGSHORE_TOKEN: that token is the first admin's"),
+            Self::CannotDrain => Some("send SIGTERM to its process"),
+            Self::OverLimit(_) => Some("wait until runs of the tenant have ended, or cancel some"),
             Self::RunOpen => Some("wait until it ends or cancel it, then retry"),
             Self::NothingToRetry(_) => {
                 Some("`longshore show` says how each step ended; without --only, all that did not pass are retried")
@@ -146,10 +188,20 @@ impl IntoResponse for ApiError {
             message: self.to_string(),
             hint: self.hint().map(str::to_owned),
         };
-        let mut response = (self.status(), Json(ErrorBody { error: detail })).into_response();
-        if matches!(self, Self::Unauthorized) {
-            response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
-        }
+        let status = self.status();
+        let problem = Problem {
+            kind: "about:blank".to_owned(),
+            title: status.canonical_reason().unwrap_or_default().to_owned(),
+            status: status.as_u16(),
+            detail: detail.message.clone(),
+            body: ErrorBody { error: detail },
+        };
+        let mut response = (status, [(CONTENT_TYPE, Problem::MEDIA_TYPE)], Json(problem)).into_response();
+        match self {
+            Self::Unauthorized => response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer")),
+            Self::OverLimit(_) => response.headers_mut().insert(RETRY_AFTER, RETRY_AFTER_SECS.into()),
+            _ => None,
+        };
         response
     }
 }
@@ -196,6 +248,12 @@ impl From<PathRejection> for ApiError {
 
 impl From<QueryRejection> for ApiError {
     fn from(rejection: QueryRejection) -> Self {
+        Self::BadRequest(rejection.body_text())
+    }
+}
+
+impl From<FormRejection> for ApiError {
+    fn from(rejection: FormRejection) -> Self {
         Self::BadRequest(rejection.body_text())
     }
 }

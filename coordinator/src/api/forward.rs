@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
-use axum::http::Method;
-use axum::http::header::CONTENT_TYPE;
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, LOCATION, RETRY_AFTER, SET_COOKIE};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
@@ -14,13 +13,15 @@ use super::forwarder::{ANSWER_MAX, FORWARDED, SendError};
 use super::state::ApiState;
 use super::types::BODY_BYTES_MAX;
 
+/// The headers of the leader's answer that are not about its connection, and that the standby does not add itself.
+const RELAYED: [HeaderName; 5] = [CACHE_CONTROL, CONTENT_TYPE, LOCATION, RETRY_AFTER, SET_COOKIE];
+
 /// Runs after authentication, so that no body is read without a valid token. The leader checks the token again.
-pub(super) async fn forward(State(state): State<Arc<ApiState>>, request: Request, next: Next) -> Response {
+pub(crate) async fn forward(State(state): State<Arc<ApiState>>, request: Request, next: Next) -> Response {
     let needs_leader = match request.uri().path() {
-        "/v1/workers" | "/v1/snapshots" => true,
-        "/v1/blobs/layers" => false,
-        path if path.starts_with("/v1/secrets/") => true,
-        _ => request.method() == Method::POST,
+        "/v1/workers" | "/v1/snapshots" | "/workers" => true,
+        path if path.starts_with("/v1/blobs/") => false,
+        _ => !request.method().is_safe(),
     };
     if !needs_leader || request.headers().contains_key(FORWARDED) {
         return next.run(request).await;
@@ -62,8 +63,8 @@ async fn until_replaced(state: &ApiState, leader: &str) {
 
 fn relay(answer: reqwest::Response) -> Response {
     let mut response = Response::builder().status(answer.status());
-    if let Some(kind) = answer.headers().get(CONTENT_TYPE) {
-        response = response.header(CONTENT_TYPE, kind);
+    for (name, value) in answer.headers().iter().filter(|(name, _)| RELAYED.contains(name)) {
+        response = response.header(name, value);
     }
     response.body(Body::from_stream(answer.bytes_stream())).expect("status and header come from a response")
 }

@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::http::HeaderName;
-use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, COOKIE, ORIGIN};
 use axum::http::request::Parts;
 
+use super::origin::FETCH_SITE;
+use super::submit::IDEMPOTENCY_KEY;
 use super::types::answer_timeout;
 
 /// Marks a forwarded request, which is not forwarded again: two standbys that take each other for the leader would send
@@ -14,7 +16,7 @@ use super::types::answer_timeout;
 pub(super) const FORWARDED: HeaderName = HeaderName::from_static("x-longshore-passed-on");
 
 /// The headers that are forwarded: who sends the request, and what the body is.
-const KEPT: [HeaderName; 2] = [AUTHORIZATION, CONTENT_TYPE];
+const KEPT: [HeaderName; 5] = [AUTHORIZATION, COOKIE, ORIGIN, CONTENT_TYPE, IDEMPOTENCY_KEY];
 
 /// On a working network, a leader accepts a connection at once.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
@@ -52,7 +54,8 @@ impl Forwarder {
                 request = request.header(name, value);
             }
         }
-        let sent = request.header(FORWARDED, "1").body(body).send();
+        // The standby has refused forged requests. The leader could not tell: it sees another `Host`.
+        let sent = request.header(FETCH_SITE, "same-origin").header(FORWARDED, "1").body(body).send();
         match tokio::time::timeout(answer_timeout(path, ANSWER_MAX), sent).await {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(error)) if error.is_connect() => Err(SendError::NoConnection(error)),

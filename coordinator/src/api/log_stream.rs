@@ -97,14 +97,14 @@ impl Followed {
 }
 
 /// The log of a step or rebuild.
-pub(super) struct NamedLog {
-    pub(super) execution: ExecutionId,
-    phase: StepPhase,
-    pub(super) attempts: Vec<AttemptView>,
+pub(crate) struct NamedLog {
+    pub(crate) execution: ExecutionId,
+    pub(super) phase: StepPhase,
+    pub(crate) attempts: Vec<AttemptView>,
 }
 
 /// Finds a log by the name of its step, or of its rebuild, such as `build~1` (P20).
-pub(super) async fn find_log(store: &dyn Store, run: RunId, name: &StepName) -> Result<Option<NamedLog>, StoreError> {
+pub(crate) async fn find_log(store: &dyn Store, run: RunId, name: &StepName) -> Result<Option<NamedLog>, StoreError> {
     if let Some(view) = store.step(run, name).await? {
         let StepView { execution, phase, attempts, .. } = view;
         return Ok(Some(NamedLog { execution, phase, attempts }));

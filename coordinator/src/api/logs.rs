@@ -15,6 +15,7 @@ use axum::response::{IntoResponse, Response, Sse};
 use bytes::Bytes;
 use futures_util::stream;
 use longshore_protocol::{Attempt, RunId, StepName};
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::auth::Caller;
@@ -34,7 +35,7 @@ use crate::store::log_rows::Selection;
 const PIECE_BYTES: usize = 64 * 1024;
 
 /// Which lines the client wants.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, JsonSchema)]
 pub(super) struct Wanted {
     /// Lines of this step or rebuild. Without it, of all steps.
     step: Option<StepName>,

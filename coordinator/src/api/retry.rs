@@ -13,6 +13,7 @@ use super::error::ApiError;
 use super::state::ApiState;
 use super::types::RetryRequest;
 use crate::core::NotRetried;
+use crate::core::journal::NotPassed;
 use crate::core::view::RunSummary;
 use crate::driver::request::Request;
 
@@ -24,16 +25,26 @@ pub(super) async fn retry(
     request: Result<Json<RetryRequest>, JsonRejection>,
 ) -> Result<(StatusCode, Json<RunSummary>), ApiError> {
     let (Path(run), Json(RetryRequest { only })) = (run?, request?);
-    state.run_of(&caller, run).await?;
-    state.command(|reply| Request::Retry { run, only, reply }).await?.map_err(|refused| match refused {
-        NotRetried::Open => ApiError::RunOpen,
-        NotRetried::AllPassed => ApiError::NothingToRetry("every step of the run passed"),
-        NotRetried::Nothing => ApiError::NothingToRetry(
-            "no step ended in that way, or each one that did needs a step that would not be retried",
-        ),
-        // The store has the run, or it would not have been found. So its journal is unreadable, which was logged.
-        NotRetried::Unknown => ApiError::Internal("the run's journal cannot be read".to_owned()),
-    })?;
-    let (summary, _) = state.run_of(&caller, run).await?;
-    Ok((StatusCode::ACCEPTED, Json(summary)))
+    Ok((StatusCode::ACCEPTED, Json(state.retry(&caller, run, only).await?)))
+}
+
+impl ApiState {
+    pub(crate) async fn retry(
+        &self,
+        caller: &Caller,
+        run: RunId,
+        only: Vec<NotPassed>,
+    ) -> Result<RunSummary, ApiError> {
+        self.run_of(caller, run).await?;
+        self.command(|reply| Request::Retry { run, only, reply }).await?.map_err(|refused| match refused {
+            NotRetried::Open => ApiError::RunOpen,
+            NotRetried::AllPassed => ApiError::NothingToRetry("every step of the run passed"),
+            NotRetried::Nothing => ApiError::NothingToRetry(
+                "no step ended in that way, or each one that did needs a step that would not be retried",
+            ),
+            // The store has the run, or it would not have been found. So its journal is unreadable, which was logged.
+            NotRetried::Unknown => ApiError::Internal("the run's journal cannot be read".to_owned()),
+        })?;
+        Ok(self.run_of(caller, run).await?.0)
+    }
 }

@@ -1,4 +1,4 @@
-//! Runs and workers: list, show, cancel.
+//! Runs: list, show, cancel.
 
 use std::sync::Arc;
 
@@ -8,14 +8,16 @@ use axum::http::StatusCode;
 use axum::{Extension, Json};
 use longshore_protocol::RunId;
 use longshore_protocol::outcome::CancelledBy;
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::auth::Caller;
 use super::error::ApiError;
 use super::state::ApiState;
-use super::types::{RunList, WorkerList};
+use super::types::RunList;
 use crate::core::view::{RunSummary, RunView};
 use crate::driver::request::Request;
+use crate::store::runs::{Cursor, RunFilter, RunPhase};
 
 /// Runs on a page by default: more than a screen.
 const PAGE: u32 = 50;
@@ -23,25 +25,63 @@ const PAGE: u32 = 50;
 /// Most runs on a page: half a MiB of JSON.
 const PAGE_MAX: u32 = 1_000;
 
-#[derive(Debug, Deserialize)]
-pub(super) struct Page {
-    limit: Option<u32>,
-    before: Option<RunId>,
+/// Which runs the client wants.
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+pub(crate) struct Wanted {
+    /// Only runs of this name.
+    pub(crate) name: Option<String>,
+    /// Only runs in this state.
+    pub(crate) state: Option<RunPhase>,
+    /// Only runs with this label, `key=value`.
+    pub(crate) label: Option<String>,
+    /// How many at most: 50, or up to 1,000.
+    pub(crate) limit: Option<u32>,
+    /// The `next_cursor` of the page before.
+    pub(crate) cursor: Option<String>,
+    /// Instead of `cursor`: only runs older than this one.
+    pub(crate) before: Option<RunId>,
 }
 
-/// The caller's runs, newest first.
+/// The size of a page that was asked for with this `limit`.
+pub(super) fn page_size(limit: Option<u32>) -> u32 {
+    limit.unwrap_or(PAGE).clamp(1, PAGE_MAX)
+}
+
+impl ApiState {
+    /// The caller's runs, newest first.
+    pub(crate) async fn runs(&self, caller: &Caller, wanted: Wanted) -> Result<RunList, ApiError> {
+        let Wanted { name, state, label, limit, cursor, before } = wanted;
+        let before = match (cursor, before) {
+            (Some(cursor), _) => Some(cursor.parse().map_err(ApiError::BadRequest)?),
+            (None, Some(run)) => match self.store.summary(run).await? {
+                Some((run, _)) => Some(Cursor::at(&run)),
+                None => return Ok(RunList { runs: Vec::new(), next: None, next_cursor: None }),
+            },
+            (None, None) => None,
+        };
+        let filter = RunFilter { tenant: caller.only().map(str::to_owned), name, state, label, before };
+        let limit = page_size(limit);
+        let mut runs = self.store.list_runs(&filter, limit + 1).await?;
+        let more = runs.len() > limit as usize;
+        runs.truncate(limit as usize);
+        let last = runs.last().filter(|_| more).map(Cursor::at);
+        Ok(RunList { runs, next: last.map(|last| last.run), next_cursor: last.map(|last| last.to_string()) })
+    }
+
+    /// Claimed attempts end when their workers report it (P11). A settled run stays as it is.
+    pub(crate) async fn cancel(&self, caller: &Caller, run: RunId) -> Result<RunSummary, ApiError> {
+        self.run_of(caller, run).await?;
+        self.command(|reply| Request::Cancel { run, by: CancelledBy::User, reply }).await?;
+        Ok(self.run_of(caller, run).await?.0)
+    }
+}
+
 pub(super) async fn list(
     State(state): State<Arc<ApiState>>,
     Extension(caller): Extension<Caller>,
-    page: Result<Query<Page>, QueryRejection>,
+    wanted: Result<Query<Wanted>, QueryRejection>,
 ) -> Result<Json<RunList>, ApiError> {
-    let Query(Page { limit, before }) = page?;
-    let limit = limit.unwrap_or(PAGE).clamp(1, PAGE_MAX);
-    let mut runs = state.store.list_runs(caller.only(), before, limit + 1).await?;
-    let more = runs.len() > limit as usize;
-    runs.truncate(limit as usize);
-    let next = if more { runs.last().map(|run| run.run) } else { None };
-    Ok(Json(RunList { runs, next }))
+    state.runs(&caller, wanted?.0).await.map(Json)
 }
 
 /// A run with its steps.
@@ -56,21 +96,10 @@ pub(super) async fn show(
     Ok(Json(found.view))
 }
 
-/// 202: cancelling. Claimed attempts end when their workers report it (P11). A settled run stays as it is.
 pub(super) async fn cancel(
     State(state): State<Arc<ApiState>>,
     Extension(caller): Extension<Caller>,
     run: Result<Path<RunId>, PathRejection>,
 ) -> Result<(StatusCode, Json<RunSummary>), ApiError> {
-    let Path(run) = run?;
-    state.run_of(&caller, run).await?;
-    state.command(|reply| Request::Cancel { run, by: CancelledBy::User, reply }).await?;
-    let (summary, _) = state.run_of(&caller, run).await?;
-    Ok((StatusCode::ACCEPTED, Json(summary)))
-}
-
-/// The workers that this coordinator knows. A standby and a past run's file know none.
-pub(super) async fn workers(State(state): State<Arc<ApiState>>) -> Json<WorkerList> {
-    let workers = state.live.as_ref().map(|live| live.workers.borrow().clone()).unwrap_or_default();
-    Json(WorkerList { workers })
+    Ok((StatusCode::ACCEPTED, Json(state.cancel(&caller, run?.0).await?)))
 }

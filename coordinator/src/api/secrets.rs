@@ -22,10 +22,11 @@ const SECRETS_MAX: usize = 1_000;
 /// 204. The body is the value, which replaces an earlier one.
 pub(super) async fn set(
     State(state): State<Arc<ApiState>>,
-    Extension(Caller { tenant, .. }): Extension<Caller>,
+    Extension(caller): Extension<Caller>,
     name: Result<Path<String>, PathRejection>,
     body: Body,
 ) -> Result<StatusCode, ApiError> {
+    let tenant = caller.own_tenant()?;
     let (Path(name), key) = (name?, key(&state)?);
     check_secret_name(&name).map_err(ApiError::BadRequest)?;
     let too_large = |_| ApiError::TooLarge(format!("a secret has at most {SECRET_BYTES_MAX} bytes"));
@@ -44,8 +45,9 @@ pub(super) async fn set(
 
 pub(super) async fn list(
     State(state): State<Arc<ApiState>>,
-    Extension(Caller { tenant, .. }): Extension<Caller>,
+    Extension(caller): Extension<Caller>,
 ) -> Result<Json<SecretList>, ApiError> {
+    let tenant = caller.own_tenant()?;
     key(&state)?;
     let names = state.store.secret_names(&tenant).await?.into_iter();
     Ok(Json(SecretList { secrets: names.map(|(name, set_at_ms)| SecretInfo { name, set_at_ms }).collect() }))
@@ -54,9 +56,10 @@ pub(super) async fn list(
 /// 204. Steps that have the secret already keep it.
 pub(super) async fn remove(
     State(state): State<Arc<ApiState>>,
-    Extension(Caller { tenant, .. }): Extension<Caller>,
+    Extension(caller): Extension<Caller>,
     name: Result<Path<String>, PathRejection>,
 ) -> Result<StatusCode, ApiError> {
+    let tenant = caller.own_tenant()?;
     let (Path(name), _) = (name?, key(&state)?);
     if !state.store.secret_names(&tenant).await?.contains_key(&name) {
         return Err(ApiError::NotFound("secret"));

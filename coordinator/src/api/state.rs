@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::error::ApiError;
 use super::forwarder::Forwarder;
-use super::tokens::Tokens;
+use crate::accounts::{TenantLimits, Tokens};
 use crate::blobs::Blobs;
 use crate::core::view::WorkerView;
 use crate::driver::feed::Feed;
@@ -18,14 +18,16 @@ use crate::logs::chunks::ChunkFiles;
 use crate::retention::Collector;
 use crate::secrets::SecretSource;
 use crate::store::Store;
+use crate::store::documents::DocumentChanges;
 
 /// What the handlers share.
 #[derive(Clone)]
 pub(crate) struct ApiState {
-    pub(super) store: Arc<dyn Store>,
+    pub(crate) store: Arc<dyn Store>,
     pub(super) blobs: Blobs,
-    pub(super) chunks: ChunkFiles,
-    pub(super) tokens: Arc<Tokens>,
+    pub(crate) chunks: ChunkFiles,
+    pub(crate) tokens: Arc<Tokens>,
+    pub(super) limits: Arc<TenantLimits>,
     pub(super) secrets: Arc<SecretSource>,
     pub(super) metrics: Option<PrometheusHandle>,
     /// `None` for a past run's file, which nobody writes.
@@ -50,7 +52,16 @@ pub(crate) struct Live {
 
 impl ApiState {
     pub(crate) fn new(store: Arc<dyn Store>, blobs: Blobs, chunks: ChunkFiles) -> Self {
-        Self { store, blobs, chunks, tokens: Arc::default(), secrets: Arc::default(), metrics: None, live: None }
+        Self {
+            store,
+            blobs,
+            chunks,
+            tokens: Arc::default(),
+            limits: Arc::default(),
+            secrets: Arc::default(),
+            metrics: None,
+            live: None,
+        }
     }
 
     pub(crate) fn with_live(mut self, live: Live) -> Self {
@@ -58,8 +69,8 @@ impl ApiState {
         self
     }
 
-    pub(crate) fn with_tokens(mut self, tokens: Tokens) -> Self {
-        self.tokens = Arc::new(tokens);
+    pub(crate) fn with_accounts(mut self, tokens: Tokens, limits: TenantLimits) -> Self {
+        (self.tokens, self.limits) = (Arc::new(tokens), Arc::new(limits));
         self
     }
 
@@ -88,8 +99,13 @@ impl ApiState {
         (leader.starts_with("http://") && !forwarder.is_own(&leader)).then_some((forwarder, leader))
     }
 
+    /// Stores or removes documents.
+    pub(crate) async fn save(&self, changes: DocumentChanges) -> Result<(), ApiError> {
+        self.command(|reply| Request::Documents { changes, reply }).await
+    }
+
     /// Sends a command to the driver and waits until its transaction is saved.
-    pub(super) async fn command<T>(
+    pub(crate) async fn command<T>(
         &self,
         command: impl FnOnce(oneshot::Sender<T>) -> Request + Send,
     ) -> Result<T, ApiError> {

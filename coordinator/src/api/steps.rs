@@ -35,25 +35,36 @@ pub(super) async fn cancel(
     Ok((StatusCode::ACCEPTED, Json(StepList { steps: selected_steps(&state, run, &typed).await? })))
 }
 
-/// Explains one step from the journal and, if this process leads, from the core.
 pub(super) async fn why(
     State(state): State<Arc<ApiState>>,
     Extension(caller): Extension<Caller>,
     path: Result<Path<(RunId, StepName)>, PathRejection>,
 ) -> Result<Json<Why>, ApiError> {
     let Path((run, step)) = path?;
-    let (step, view) = step_of(&state, &caller, run, step).await?;
-    // The core is asked before the journal is read, so that its answer is never newer than the journal.
-    let leads = state.live.as_ref().is_some_and(|live| *live.leading.borrow());
-    let present = if leads && view.outcome.is_none() {
-        let execution = view.execution;
-        state.command(|reply| Request::LiveStep { run, execution, reply }).await?
-    } else {
-        None
-    };
-    let entries = state.store.entries_to_recall(run).await?;
-    let why = crate::why::why(run, &step, &entries, present.as_ref()).ok_or(ApiError::NotFound("step"))?;
-    Ok(Json(why))
+    Ok(Json(state.explain(&caller, run, step).await?.1))
+}
+
+impl ApiState {
+    /// Explains one step from the journal and, if this process leads, from the core.
+    pub(crate) async fn explain(
+        &self,
+        caller: &Caller,
+        run: RunId,
+        step: StepName,
+    ) -> Result<(StepView, Why), ApiError> {
+        let (step, view) = step_of(self, caller, run, step).await?;
+        // The core is asked before the journal is read, so that its answer is never newer than the journal.
+        let leads = self.live.as_ref().is_some_and(|live| *live.leading.borrow());
+        let present = if leads && view.outcome.is_none() {
+            let execution = view.execution;
+            self.command(|reply| Request::LiveStep { run, execution, reply }).await?
+        } else {
+            None
+        };
+        let entries = self.store.entries_to_recall(run).await?;
+        let why = crate::why::why(run, &step, &entries, present.as_ref()).ok_or(ApiError::NotFound("step"))?;
+        Ok((view, why))
+    }
 }
 
 /// The files that a settled step handed out, as a tar.

@@ -1,46 +1,93 @@
-//! Takes a run, once per id.
+//! Takes a run, once per id and per idempotency key.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::State;
 use axum::extract::rejection::JsonRejection;
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::{Extension, Json};
-use longshore_protocol::BlobHash;
+use longshore_protocol::{BlobHash, RunId};
 
 use super::auth::Caller;
 use super::error::ApiError;
 use super::state::ApiState;
 use super::types::SubmitRequest;
+use crate::accounts::Usage;
 use crate::core::view::RunSummary;
-use crate::driver::request::{Request, SubmitReply};
+use crate::driver::request::{Request, Submit, SubmitReply};
 use crate::pipeline::{Pipeline, validate};
+use crate::store::documents::Kind;
 use crate::store::runs::Submitted;
 
-/// 201 for a new run, 200 for a repeat, 409 if the id belongs to another pipeline or tenant.
+pub(super) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+
+/// As other APIs have it.
+const KEY_BYTES_MAX: usize = 255;
+
+/// 201 for a new run, 200 for a repeat, 409 if the id or the key belongs to another pipeline.
 pub(super) async fn submit(
     State(state): State<Arc<ApiState>>,
-    Extension(Caller { tenant, .. }): Extension<Caller>,
+    Extension(caller): Extension<Caller>,
+    headers: HeaderMap,
     request: Result<Json<SubmitRequest>, JsonRejection>,
 ) -> Result<(StatusCode, Json<RunSummary>), ApiError> {
     let Json(SubmitRequest { run, pipeline }) = request?;
-    let submitted = Submitted { pipeline_hash: hash(&pipeline)?, tenant };
-    // Clients other than ours may send anything.
-    validate(&pipeline).map_err(ApiError::InvalidPipeline)?;
-    // A repeat succeeds even if the run's blobs are gone.
-    if state.store.submitted(run).await?.is_none() {
-        check_blobs(&state, &pipeline).await?;
+    let tenant = caller.own_tenant()?;
+    let key = headers.get(IDEMPOTENCY_KEY).map(|key| key_id(&tenant, key.as_bytes())).transpose()?;
+    let (is_new, summary) = state.submit(tenant, run.unwrap_or_default(), key, pipeline).await?;
+    Ok((if is_new { StatusCode::CREATED } else { StatusCode::OK }, Json(summary)))
+}
+
+impl ApiState {
+    /// Returns whether the run is new. If the key is known, the run is the one that came with it first.
+    pub(crate) async fn submit(
+        &self,
+        tenant: String,
+        run: RunId,
+        key: Option<String>,
+        pipeline: Pipeline,
+    ) -> Result<(bool, RunSummary), ApiError> {
+        let submitted = Submitted { pipeline_hash: hash(&pipeline)?, tenant: tenant.clone() };
+        // Clients other than ours may send anything.
+        validate(&pipeline).map_err(ApiError::InvalidPipeline)?;
+        let limits = self.limits.of(&tenant);
+        let of_key = match &key {
+            Some(key) => self.store.read(Kind::SubmitKey, key).await?,
+            None => None,
+        };
+        // A repeat succeeds even if the run's blobs are gone.
+        if self.store.submitted(of_key.unwrap_or(run)).await?.is_none() {
+            // Waiting would not help, so this is no 429.
+            let alone = |exceeded| ApiError::TooLarge(format!("this run alone gives tenant {tenant} {exceeded}"));
+            limits.check(Usage::of(&pipeline)).map_err(alone)?;
+            check_blobs(self, &pipeline).await?;
+        }
+        let pipeline_hash = submitted.pipeline_hash.clone();
+        let submit = Box::new(Submit { run, key, tenant, pipeline, pipeline_hash, limits });
+        let (is_new, taken) = match self.command(|reply| Request::Submit { submit, reply }).await? {
+            SubmitReply::New => (true, run),
+            SubmitReply::Known(known) => (false, known),
+            SubmitReply::OverLimit(exceeded) => {
+                return Err(ApiError::OverLimit(format!(
+                    "with this run tenant {} would have {exceeded}",
+                    submitted.tenant
+                )));
+            }
+        };
+        if self.store.submitted(taken).await?.as_ref() != Some(&submitted) {
+            return Err(if taken == run { ApiError::RunExists(run) } else { ApiError::KeyReused(taken) });
+        }
+        Ok((is_new, self.store.summary(taken).await?.ok_or(ApiError::NotFound("run"))?.0))
     }
-    let (tenant, pipeline_hash) = (submitted.tenant.clone(), submitted.pipeline_hash.clone());
-    let pipeline = Box::new(pipeline);
-    let answer = state.command(|reply| Request::Submit { run, tenant, pipeline, pipeline_hash, reply }).await?;
-    if state.store.submitted(run).await?.as_ref() != Some(&submitted) {
-        return Err(ApiError::RunExists(run));
+}
+
+/// The id of a key's document. Each tenant has its own keys.
+fn key_id(tenant: &str, key: &[u8]) -> Result<String, ApiError> {
+    if !(1..=KEY_BYTES_MAX).contains(&key.len()) {
+        return Err(ApiError::BadRequest(format!("an Idempotency-Key has 1 to {KEY_BYTES_MAX} bytes")));
     }
-    let (summary, _) = state.store.summary(run).await?.ok_or(ApiError::NotFound("run"))?;
-    let status = if answer == SubmitReply::New { StatusCode::CREATED } else { StatusCode::OK };
-    Ok((status, Json(summary)))
+    Ok(blake3::keyed_hash(blake3::hash(tenant.as_bytes()).as_bytes(), key).to_string())
 }
 
 /// The hash of the parsed pipeline: spaces and unknown keys make no difference.

@@ -1,5 +1,6 @@
 //! What the HTTP API takes and answers: one set of types for the server, the clients and the tests.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use longshore_protocol::RunId;
@@ -7,11 +8,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use crate::logs::event::{LogEvent, LogLine, Missing, PartialLine};
+pub use crate::logs::scan::{LogMark, LogMatches, LogOutline};
 
+use crate::accounts::{Scope, TokenInfo};
 use crate::core::journal::NotPassed;
 use crate::core::view::{RunSummary, RunView, SnapshotView, StepView, WorkerView};
 use crate::pipeline::Pipeline;
 use crate::retention::KeptSnapshot;
+use crate::webhooks::{Delivery, Webhook, WebhookEvent};
 
 /// The largest JSON body. The texts of a pipeline have at most 32 MiB, and JSON may double them.
 pub(super) const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -28,8 +32,8 @@ pub fn answer_timeout(path: &str, usual: Duration) -> Duration {
 /// The body of `POST /v1/runs`. Sending it again with the same id and pipeline gets the same answer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SubmitRequest {
-    /// A UUID v7 that the client chooses.
-    pub run: RunId,
+    /// A UUID v7 that the client chooses. Without it, the coordinator does.
+    pub run: Option<RunId>,
     /// The resolved pipeline, with the blobs of its uploaded sources.
     pub pipeline: Pipeline,
 }
@@ -49,6 +53,9 @@ pub struct RunList {
     pub runs: Vec<RunSummary>,
     /// If there are older runs: the `before` of the next page.
     pub next: Option<RunId>,
+    /// If there are older runs: the `cursor` of the next page. Unlike `next`, it stays valid when a run is deleted.
+    #[serde(default)]
+    pub next_cursor: Option<String>,
 }
 
 /// The answer to `POST /v1/runs/{run}/steps/{step}/cancel`.
@@ -89,7 +96,29 @@ pub enum RunEvent {
     End,
 }
 
-/// The body of every answer that is not 2xx.
+/// The body of every answer that is not 2xx: problem details as in RFC 9457.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Problem {
+    /// Always `about:blank`: programs look at `error.code`.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// The name of the status.
+    pub title: String,
+    /// The status.
+    pub status: u16,
+    /// The same as `error.message`.
+    pub detail: String,
+    /// The error.
+    #[serde(flatten)]
+    pub body: ErrorBody,
+}
+
+impl Problem {
+    /// Its `Content-Type`.
+    pub const MEDIA_TYPE: &str = "application/problem+json";
+}
+
+/// The part of a problem that coordinators of every version send.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ErrorBody {
     /// The error.
@@ -99,7 +128,7 @@ pub struct ErrorBody {
 /// An error, for programs and for people.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ErrorDetail {
-    /// For programs: one of [`ApiError`](super::ApiError)'s codes.
+    /// For programs: a word that does not change, such as `not_found`.
     pub code: String,
     /// For people.
     pub message: String,
@@ -138,4 +167,82 @@ pub struct ListedSnapshot {
     pub view: SnapshotView,
     /// The caller's newest run that made or reused it.
     pub kept_by: Option<KeptSnapshot>,
+}
+
+/// Some lines of one attempt's log.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct LogLines {
+    /// Lines, and what is missing between or after them. Fewer than were asked for if they are long.
+    pub events: Vec<LogEvent>,
+    /// How many lines the log has now.
+    pub total: u64,
+    /// Whether it will not grow any more.
+    pub closed: bool,
+}
+
+/// The body of `POST /v1/tokens`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TokenRequest {
+    /// What the token is for, for people.
+    pub name: String,
+    /// Its tenant; without it, the caller's.
+    pub tenant: Option<String>,
+    /// What it allows: at least one.
+    pub scopes: BTreeSet<Scope>,
+}
+
+/// The answer to `POST /v1/tokens`.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NewToken {
+    /// As in the list.
+    #[serde(flatten)]
+    pub info: TokenInfo,
+    /// The token. No other answer has it.
+    pub token: String,
+}
+
+/// The answer to `GET /v1/tokens`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TokenList {
+    /// The oldest first. Those of `--token` and `--tokens` are not among them.
+    pub tokens: Vec<TokenInfo>,
+}
+
+/// The body of `POST /v1/webhooks`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct WebhookRequest {
+    /// Where the events are posted: `http://` or `https://`.
+    pub url: String,
+    /// Which events it gets: at least one.
+    pub events: BTreeSet<WebhookEvent>,
+    /// Only those of this tenant's runs; without it, of all.
+    pub tenant: Option<String>,
+}
+
+/// The answer to `POST /v1/webhooks`.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NewWebhook {
+    /// As in the list.
+    #[serde(flatten)]
+    pub webhook: Webhook,
+    /// The key of its signatures: `whsec_` and base64. No other answer has it.
+    pub secret: String,
+}
+
+/// The answer to `GET /v1/webhooks`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct WebhookList {
+    /// By id.
+    pub webhooks: Vec<Webhook>,
+}
+
+/// The answer to `GET /v1/webhooks/{webhook}/deliveries`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DeliveryList {
+    /// Newest first.
+    pub deliveries: Vec<Delivery>,
+    /// If there are older ones: the `cursor` of the next page.
+    pub next_cursor: Option<String>,
 }

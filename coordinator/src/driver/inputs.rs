@@ -5,7 +5,7 @@ use std::time::Duration;
 use longshore_protocol::broker::Delivery;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::Segment;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tokio::time::{Interval, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
@@ -15,6 +15,7 @@ use crate::core::journal::JobQueue;
 use crate::logs::chunks::{ChunkError, Sealed};
 use crate::pipeline::STEPS_MAX;
 use crate::store::batch::{ChunkRow, OutboxAbout};
+use crate::store::documents::DocumentChanges;
 use crate::store::epoch::RENEW;
 
 /// Reports that wait for the writer. A published batch of the outbox is reported at once.
@@ -49,6 +50,8 @@ pub(super) enum TaskResult {
     Sealed { claim: AttemptId, chunks: Result<Vec<(ChunkRow, Sealed)>, ChunkError> },
     /// Some of a log was read for a follower.
     Copied(LogPiece),
+    /// Deliveries of a webhook were tried. The reply comes once that is saved.
+    Documents { changes: DocumentChanges, reply: oneshot::Sender<()> },
 }
 
 /// The next lines of the log that an attempt follows (P26).

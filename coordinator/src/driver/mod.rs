@@ -6,7 +6,8 @@
 //! 2. [`inputs`] collects a batch: API [`request`]s, worker [`deliveries`], results of the tasks;
 //! 3. [`writer`] passes each input to the core, saves what follows in one transaction, then publishes and acks;
 //! 4. around it, [`outbox`] publishes messages (P3), [`lease_clock`] sends ticks (P8), [`job_queues`] looks for lost
-//!    jobs (P6), [`log_copies`] reads logs for followers (P26), and [`feed`] wakes the streams of the API.
+//!    jobs (P6), [`log_copies`] reads logs for followers (P26), [`webhook_sender`] posts events, and
+//!    [`feed`] wakes the streams of the API.
 
 mod deliveries;
 mod error;
@@ -21,7 +22,9 @@ mod recover;
 pub(crate) mod request;
 mod tasks;
 mod term;
+mod usage;
 mod wall_clock;
+mod webhook_sender;
 mod writer;
 
 use std::sync::Arc;
@@ -59,5 +62,6 @@ pub(crate) struct Shared {
     pub(crate) core: CoreConfig,
     pub(crate) tick: Duration,
     pub(crate) lease: Duration,
+    pub(crate) deliver_webhooks: bool,
     pub(crate) workers: watch::Sender<Vec<WorkerView>>,
 }

@@ -6,13 +6,16 @@ use longshore_protocol::RunId;
 
 use super::job_queues::JobCounts;
 use super::open_steps::OpenSteps;
+use super::usage::TenantUsage;
 use super::{Shared, TermError};
 use crate::core::Core;
 use crate::core::journal::Millis;
 use crate::logs::open_logs::OpenLogs;
 use crate::store::StoreError;
 use crate::store::batch::OutboxAbout;
+use crate::store::documents::{DocumentRange, Kind};
 use crate::store::recover::Counters;
+use crate::webhooks::StoredWebhook;
 
 /// Rows of the outbox read at a time.
 const OUTBOX_PAGE: u32 = 1_000;
@@ -26,6 +29,8 @@ pub(super) struct Recovered {
     pub(super) outbox: Outbox,
     pub(super) logs: OpenLogs,
     pub(super) open_steps: OpenSteps,
+    pub(super) usage: TenantUsage,
+    pub(super) webhooks: Vec<StoredWebhook>,
 }
 
 /// The messages that no broker has confirmed yet.
@@ -38,11 +43,12 @@ pub(super) struct Outbox {
 pub(super) async fn recover(shared: &Shared) -> Result<Recovered, TermError> {
     let mut core = Core::new(shared.core.clone());
     let mut newest = 0;
-    let mut runs = BTreeSet::new();
+    let (mut runs, mut usage) = (BTreeSet::new(), TenantUsage::default());
     for (at, entry) in shared.store.entries_to_replay().await? {
         core.replay(&entry, at).map_err(|illegal| TermError::Replay(illegal.to_string()))?;
         newest = at;
         runs.extend(entry.run());
+        usage.note(&entry);
         // The replay has no await of its own, and other tasks share this thread.
         tokio::task::consume_budget().await;
     }
@@ -50,7 +56,8 @@ pub(super) async fn recover(shared: &Shared) -> Result<Recovered, TermError> {
     let outbox = read_outbox(shared).await?;
     let logs = OpenLogs::recovered(shared.store.open_logs().await?);
     let open_steps = open_steps(&core, runs);
-    Ok(Recovered { core, newest, counters, outbox, logs, open_steps })
+    let webhooks = shared.store.read_all(DocumentRange::first(Kind::Webhook, u32::MAX)).await?;
+    Ok(Recovered { core, newest, counters, outbox, logs, open_steps, usage, webhooks })
 }
 
 async fn read_outbox(shared: &Shared) -> Result<Outbox, StoreError> {

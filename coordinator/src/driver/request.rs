@@ -6,13 +6,15 @@ use std::time::Duration;
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::process::watch;
 use longshore_protocol::secret::Sealed;
-use longshore_protocol::{BlobHash, EngineId, ExecutionId, RunId, SnapshotId};
+use longshore_protocol::{BlobHash, EngineId, ExecutionId, RunId, SnapshotId, WorkerId};
 use tokio::sync::{mpsc, oneshot};
 
+use crate::accounts::{Exceeded, Limits};
 use crate::core::NotRetried;
 use crate::core::journal::NotPassed;
-use crate::core::view::{LiveStep, SnapshotView};
+use crate::core::view::{LiveStep, RunningStep, SnapshotView};
 use crate::pipeline::{Pipeline, STEPS_MAX};
+use crate::store::documents::DocumentChanges;
 
 /// Commands that wait for the next transaction, which takes milliseconds. Further callers wait to send theirs.
 pub(crate) const REQUESTS_MAX: usize = 64;
@@ -25,13 +27,7 @@ const LEADER_WAIT: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(crate) enum Request {
     /// Take a run.
-    Submit {
-        run: RunId,
-        tenant: String,
-        pipeline: Box<Pipeline>,
-        pipeline_hash: String,
-        reply: oneshot::Sender<SubmitReply>,
-    },
+    Submit { submit: Box<Submit>, reply: oneshot::Sender<SubmitReply> },
     /// Cancel a run.
     Cancel { run: RunId, by: CancelledBy, reply: oneshot::Sender<()> },
     /// Cancel some steps of a run.
@@ -48,18 +44,38 @@ pub(crate) enum Request {
     Pin { run: RunId, pinned: bool, reply: oneshot::Sender<()> },
     /// Store a secret, or remove it.
     Secret { tenant: String, name: String, sealed: Option<Sealed>, reply: oneshot::Sender<()> },
+    /// Store or remove documents.
+    Documents { changes: DocumentChanges, reply: oneshot::Sender<()> },
+    /// Drain a worker, or no longer. `false` if it is lost, or too old for that.
+    Drain { worker: WorkerId, draining: bool, reply: oneshot::Sender<bool> },
+    /// List at most so many of the steps that workers have.
+    Running { limit: usize, reply: oneshot::Sender<Vec<RunningStep>> },
     /// Delete a run from the store. `false` if it is in use.
     Delete { run: RunId, reply: oneshot::Sender<bool> },
     /// Remove the snapshots of deleted runs from the hosts.
     RemoveSnapshots { snapshots: Vec<(SnapshotId, EngineId)>, reply: oneshot::Sender<()> },
 }
 
-/// Whether a submitted run is new.
+/// A run to be taken.
+#[derive(Debug)]
+pub(crate) struct Submit {
+    pub(crate) run: RunId,
+    /// The document id of its idempotency key.
+    pub(crate) key: Option<String>,
+    pub(crate) tenant: String,
+    pub(crate) pipeline: Pipeline,
+    pub(crate) pipeline_hash: String,
+    /// Those of the tenant.
+    pub(crate) limits: Limits,
+}
+
+/// Whether a submitted run was taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SubmitReply {
     New,
-    /// A run of this id exists.
-    Known,
+    /// This run has the same id or key.
+    Known(RunId),
+    OverLimit(Exceeded),
 }
 
 impl Request {
@@ -71,10 +87,12 @@ impl Request {
             | Self::CancelSteps { reply, .. }
             | Self::Pin { reply, .. }
             | Self::Secret { reply, .. }
+            | Self::Documents { reply, .. }
             | Self::RemoveSnapshots { reply, .. } => reply.is_closed(),
             Self::Snapshots { reply } => reply.is_closed(),
             Self::BlobsInUse { reply } => reply.is_closed(),
-            Self::Delete { reply, .. } => reply.is_closed(),
+            Self::Running { reply, .. } => reply.is_closed(),
+            Self::Delete { reply, .. } | Self::Drain { reply, .. } => reply.is_closed(),
             Self::LiveStep { reply, .. } => reply.is_closed(),
             Self::Retry { reply, .. } => reply.is_closed(),
         }
@@ -83,12 +101,15 @@ impl Request {
     /// How many steps it may change, at least 1. The sum bounds a batch.
     pub(super) fn steps(&self) -> usize {
         match self {
-            Self::Submit { pipeline, .. } => pipeline.steps.len().max(1),
+            Self::Submit { submit, .. } => submit.pipeline.steps.len().max(1),
             Self::Cancel { .. }
             | Self::LiveStep { .. }
             | Self::Snapshots { .. }
             | Self::BlobsInUse { .. }
             | Self::Secret { .. }
+            | Self::Documents { .. }
+            | Self::Drain { .. }
+            | Self::Running { .. }
             | Self::Pin { .. } => 1,
             Self::RemoveSnapshots { snapshots, .. } => snapshots.len().max(1),
             // The run's size is not known here, so count the largest. So no retry follows a deletion in its batch.

@@ -14,8 +14,10 @@ use super::deliveries::{Deliveries, consume};
 use super::inputs::{REPORTS_MAX, TaskResult};
 use super::job_queues::{LengthRequest, report_lengths};
 use super::outbox::{NewestRows, Publisher};
+use super::webhook_sender::WebhookSender;
 use super::{Shared, lease_clock};
 use crate::store::epoch::RENEW;
+use crate::webhooks::StoredWebhook;
 
 /// The writer's side of the channels to the tasks, and what it needs to start more.
 pub(super) struct TaskHandles {
@@ -31,6 +33,9 @@ pub(super) struct TaskHandles {
     pub(super) tick_returned: watch::Sender<u64>,
     /// Orders to look at job queues (P6).
     pub(super) length_requests: mpsc::Sender<Vec<LengthRequest>>,
+    /// The webhooks, and a sign that their queues have grown, for their sender.
+    pub(super) webhooks: watch::Sender<Vec<StoredWebhook>>,
+    pub(super) deliveries_queued: watch::Sender<()>,
 }
 
 /// The running tasks.
@@ -71,6 +76,13 @@ pub(super) fn start(
     spawn(Box::pin(consume_and_tick(shared.clone(), epoch, begins, connected, tick_returned_seen)));
     let (broker, topology) = (shared.broker.clone(), shared.topology.clone());
     spawn(Box::pin(report_lengths(broker, topology, looks_ordered, reports.clone())));
+    let (webhooks, webhooks_seen) = watch::channel(Vec::new());
+    let (deliveries_queued, queued) = watch::channel(());
+    if shared.deliver_webhooks {
+        // Need not wait for the first transaction: a delivery may be sent twice.
+        let sender = WebhookSender { store: shared.store.clone(), queued, reports: reports.clone() };
+        spawn(Box::pin(sender.run(webhooks_seen)));
+    }
     let handles = TaskHandles {
         tracker: tracker.clone(),
         stop: stop.clone(),
@@ -79,6 +91,8 @@ pub(super) fn start(
         renewed,
         tick_returned,
         length_requests,
+        webhooks,
+        deliveries_queued,
     };
     Started { handles, deliveries: Deliveries::new(connecting), reports: reports_received, begun }
 }

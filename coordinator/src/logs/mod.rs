@@ -6,11 +6,12 @@
 //! * [`chunks`] seals the open end into chunks of about 1 MiB, so that any line of a million opens at once;
 //! * [`reader`] reads by line number, from the end, or from where a client was;
 //! * [`event`] and [`parts`] what readers get: line by line, or many packed lines at a time;
-//! * [`text`] logs as people read them.
+//! * [`text`] logs as people read them; [`scan`] searches one, and finds its groups and its first error.
 
 pub mod chunks;
 pub mod event;
 pub mod open_logs;
 pub mod parts;
 pub mod reader;
+pub mod scan;
 pub mod text;

@@ -11,7 +11,7 @@
 //! * [`model`] a resolved pipeline, and [`retry`] its rule for retries;
 //! * [`submission`] what templates know beyond the file, [`expression`] their syntax, [`matrix`] a step's instances;
 //! * [`deferred`] what depends on other steps, and [`scope`] how the core evaluates it, within a [`budget`];
-//! * [`limits`] and [`extra_limits`] the limits of every value, [`units`] durations and sizes;
+//! * [`limits`], [`extra_limits`] and [`labels`] the limits of every value, [`units`] durations and sizes;
 //! * [`normalize`] one spelling for each name, [`select`] the steps that a typed name selects;
 //! * [`diagnostic`] errors with their place in the file and a hint; [`show`] what `longshore plan` prints.
 
@@ -23,6 +23,7 @@ mod diagnostic;
 mod expression;
 mod extra_limits;
 mod file;
+mod labels;
 mod limits;
 mod matrix;
 mod model;
@@ -39,6 +40,7 @@ mod validate;
 pub use deferred::{Axis, ComputedMatrix, Deferred, Known, Part, Template};
 pub use diagnostic::{Diagnostic, PipelineErrors};
 pub use file::json_schema;
+pub use labels::check_labels;
 pub use limits::{FILE_BYTES_MAX, STEPS_MAX, TEXT_BYTES_MAX};
 pub(crate) use matrix::instance_target;
 pub use matrix::{Values, instance_dir};

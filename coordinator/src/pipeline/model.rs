@@ -1,5 +1,7 @@
 //! A resolved pipeline: what is submitted, journalled and executed.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use longshore_protocol::extras::{Build, Extras};
 use longshore_protocol::job::StepSpec;
 use longshore_protocol::{BlobHash, StepName};
@@ -14,6 +16,9 @@ use super::retry::Retry;
 pub struct Pipeline {
     /// For people. Runs are identified by their ids.
     pub name: String,
+    /// Whatever the submitter wants to find the run by, such as `branch=main`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
     /// How long the run may take after its submission, ms. `None`: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
@@ -199,6 +204,14 @@ impl Pipeline {
     /// Whether it has something that 0.1.0 does not know. No worker or coordinator of that version may get it (P28).
     pub fn is_extended(&self) -> bool {
         self.concurrency.is_some() || self.steps.iter().any(|step| step.is_evaluated() || !step.spec.extras.is_empty())
+    }
+
+    /// The size of its commands, environments and uploaded directories. Each directory counts once.
+    pub fn bytes(&self) -> u64 {
+        let sources = self.steps.iter().flat_map(|step| &step.sources).map(|source| &source.blob);
+        let blobs: BTreeSet<&Blob> = sources.chain(self.builds().map(|build| &build.blob)).flatten().collect();
+        let texts = self.steps.iter().map(|step| step.text_bytes() as u64);
+        texts.chain(blobs.into_iter().map(|(_, bytes)| *bytes)).fold(0, u64::saturating_add)
     }
 
     /// The images that its steps and their services build.

@@ -7,6 +7,7 @@ use longshore_protocol::job::Command;
 
 use super::deferred::{self, Deferred};
 use super::extra_limits;
+use super::labels::check_labels;
 use super::limits::{self, EDGES_MAX, MATRIX_NAMES_MAX, STEPS_MAX, TEXT_BYTES_MAX};
 use super::matrix::ADJUSTMENTS_MAX;
 use super::model::{Parent, Pipeline, PlannedStep};
@@ -17,6 +18,7 @@ use super::model::{Parent, Pipeline, PlannedStep};
 /// The first thing that is wrong, for the submitter.
 pub fn validate(pipeline: &Pipeline) -> Result<(), String> {
     limits::name(&pipeline.name)?;
+    check_labels(&pipeline.labels)?;
     pipeline.timeout_ms.map_or(Ok(()), limits::timeout_ms)?;
     pipeline.concurrency.as_ref().map_or(Ok(()), |concurrency| limits::group(&concurrency.group))?;
     let count = pipeline.steps.len();

@@ -17,6 +17,7 @@ use crate::core::view::RunSummary;
 use crate::driver::Shared;
 use crate::driver::request::{Request, ask};
 use crate::store::StoreError;
+use crate::store::runs::{Cursor, RunFilter};
 
 /// The time between two cleanups, unless things are kept for less. Each one lists all runs and blobs.
 const INTERVAL_MS: u64 = 10 * 60 * 1000;
@@ -147,14 +148,14 @@ impl Collector {
             layers.entry(record.log.run).or_default().extend(record.pushed.iter().flat_map(Location::blobs));
         }
         let engines = Engines::read(store).await?;
-        let (mut runs, mut last, mut all_read) = (Vec::new(), None, true);
+        let (mut runs, mut filter, mut all_read) = (Vec::new(), RunFilter::default(), true);
         loop {
-            let page = store.list_runs(None, last, PAGE).await?;
+            let page = store.list_runs(&filter, PAGE).await?;
             if page.is_empty() {
                 break;
             }
             for summary in page {
-                let id = *last.insert(summary.run);
+                let id = filter.before.insert(Cursor::at(&summary)).run;
                 let mut run = match self.read(known, summary, &engines).await {
                     Err(error @ StoreError::Unreadable { .. }) => {
                         tracing::warn!(run = %id, %error, "no blob is deleted while this run cannot be read");

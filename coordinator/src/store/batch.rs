@@ -9,6 +9,7 @@ use longshore_protocol::topology::Address;
 use longshore_protocol::{RunId, StepName};
 use serde::{Deserialize, Serialize};
 
+use super::documents::DocumentChanges;
 use crate::core::journal::{CacheKey, CacheRecord, Entry, JobQueue, LogGap, Millis};
 use crate::core::view::{RunSummary, StepView};
 
@@ -40,6 +41,10 @@ pub struct Batch {
     pub pins: BTreeMap<RunId, bool>,
     /// Secrets by tenant and name; `None` removes one.
     pub secrets: BTreeMap<(String, String), Option<SecretRow>>,
+    /// Documents that are new, changed or removed.
+    pub documents: DocumentChanges,
+    /// Deletes documents that have expired at this time, or many of them, before those above are written.
+    pub expire_documents: Option<Millis>,
     /// Runs that are deleted, after all of the above: journal entries, views, logs, and the cache records of those logs.
     /// One with very long logs may only lose its records and some rows: delete it again until it is unknown.
     pub deleted: Vec<RunId>,

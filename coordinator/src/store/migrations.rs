@@ -12,12 +12,14 @@ pub(super) const SQLITE: &[(&str, &str)] = &[
     ("epoch of entry", include_str!("../../migrations/sqlite/0003_epoch_of_entry.sql")),
     ("cache and pins", include_str!("../../migrations/sqlite/0004_cache_and_pins.sql")),
     ("secrets", include_str!("../../migrations/sqlite/0005_secrets.sql")),
+    ("service", include_str!("../../migrations/sqlite/0006_service.sql")),
 ];
 
 pub(super) const POSTGRES: &[(&str, &str)] = &[
     ("spine", include_str!("../../migrations/postgres/0001_spine.sql")),
     ("cache and pins", include_str!("../../migrations/postgres/0002_cache_and_pins.sql")),
     ("secrets", include_str!("../../migrations/postgres/0003_secrets.sql")),
+    ("service", include_str!("../../migrations/postgres/0004_service.sql")),
 ];
 
 pub(super) fn migrator(steps: &'static [(&str, &str)]) -> Migrator {

@@ -5,11 +5,13 @@
 //! * [`epoch`] who leads (P21): a row that is taken by compare-and-set, and renewed by every transaction;
 //! * [`batch`] the only way to write: everything that follows from a batch of inputs, in one transaction (P3);
 //! * [`recover`] what a new leader reads: entries of open runs, messages in the outbox, open logs;
-//! * [`runs`] and [`log_rows`] what the API reads; [`packed`] how lines are stored.
+//! * [`runs`] and [`log_rows`] what the API reads; [`packed`] how lines are stored;
+//! * [`documents`] what the service keeps beside runs.
 //!
 //! All databases share the SQL statements in `sql/`. Each has a folder of migrations.
 
 pub mod batch;
+pub mod documents;
 pub mod epoch;
 pub mod local_cache;
 pub mod log_rows;
@@ -28,13 +30,15 @@ use futures_util::future::BoxFuture;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::secret::Sealed;
 use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, StepName};
+use serde::de::DeserializeOwned;
 
 use crate::core::journal::{CacheKey, CacheRecord, Entry, Millis};
 use crate::core::view::{RunSummary, StepView};
 use batch::{Batch, OutboxRow};
+use documents::{DocumentRange, Kind};
 use log_rows::{RowPlace, Selection, StoredRow};
 use recover::{Counters, JournalRow, OpenLog};
-use runs::{Changed, RunState, Submitted};
+use runs::{Changed, RunFilter, RunState, Submitted};
 
 /// The future that a store's methods return.
 pub type Answer<'a, T> = BoxFuture<'a, Result<T, StoreError>>;
@@ -102,13 +106,8 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// [packed](packed::pack).
     fn open_rows<'a>(&'a self, claim: &'a AttemptId, from: u64, before: u64) -> Answer<'a, Vec<Vec<u8>>>;
 
-    /// At most `limit` runs, newest first: of one tenant or of all, from those older than `before`.
-    fn list_runs<'a>(
-        &'a self,
-        tenant: Option<&'a str>,
-        before: Option<RunId>,
-        limit: u32,
-    ) -> Answer<'a, Vec<RunSummary>>;
+    /// At most `limit` runs, newest first.
+    fn list_runs<'a>(&'a self, filter: &'a RunFilter, limit: u32) -> Answer<'a, Vec<RunSummary>>;
 
     /// A run with its steps, as of one moment.
     fn run(&self, run: RunId) -> Answer<'_, Option<RunState>>;
@@ -156,6 +155,18 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// The names of a tenant's secrets, each with the time at which it was set.
     fn secret_names<'a>(&'a self, tenant: &'a str) -> Answer<'a, BTreeMap<String, Millis>>;
 
+    /// The first journal entry of a run, which has its pipeline.
+    fn first_entry(&self, run: RunId) -> Answer<'_, Option<Entry>>;
+
+    /// The content of a document.
+    fn document<'a>(&'a self, kind: Kind, id: &'a str) -> Answer<'a, Option<String>>;
+
+    /// The same for the writer, which must not wait for readers.
+    fn document_for_writer<'a>(&'a self, kind: Kind, id: &'a str) -> Answer<'a, Option<String>>;
+
+    /// The contents of some documents, by id.
+    fn documents<'a>(&'a self, range: DocumentRange<'a>) -> Answer<'a, Vec<String>>;
+
     /// Whether a log exists and may still grow.
     fn is_log_open<'a>(&'a self, claim: &'a AttemptId) -> Answer<'a, bool>;
 
@@ -174,6 +185,18 @@ pub trait Store: std::fmt::Debug + Send + Sync {
 
     /// Closes the store. Its methods fail afterwards.
     fn close(&self) -> BoxFuture<'_, ()>;
+}
+
+impl dyn Store + '_ {
+    /// A document as the type of its kind.
+    pub async fn read<T: DeserializeOwned>(&self, kind: Kind, id: &str) -> Result<Option<T>, StoreError> {
+        self.document(kind, id).await?.map(|json| from_json(kind.word(), &json)).transpose()
+    }
+
+    /// Some documents as the type of their kind.
+    pub async fn read_all<T: DeserializeOwned>(&self, range: DocumentRange<'_>) -> Result<Vec<T>, StoreError> {
+        self.documents(range).await?.iter().map(|json| from_json(range.kind.word(), json)).collect()
+    }
 }
 
 /// Why the store could not do something.
@@ -238,7 +261,7 @@ fn to_json<T: serde::Serialize>(value: &T) -> String {
     serde_json::to_string(value).expect("our types have string keys and no failing serializers")
 }
 
-fn from_json<T: serde::de::DeserializeOwned>(what: &'static str, text: &str) -> Result<T, StoreError> {
+fn from_json<T: DeserializeOwned>(what: &'static str, text: &str) -> Result<T, StoreError> {
     serde_json::from_str(text).map_err(|error| StoreError::Unreadable { what, why: error.to_string() })
 }
 

@@ -1,6 +1,108 @@
 //! What readers get of runs.
 
-use crate::core::view::{RunSummary, RunView, StepView};
+use std::fmt;
+use std::str::FromStr;
+
+use longshore_protocol::RunId;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::core::journal::Millis;
+use crate::core::view::{RunOutcome, RunSummary, RunView, StepView};
+
+/// Which runs to list. The default is all.
+#[derive(Clone, Debug, Default)]
+pub struct RunFilter {
+    /// Those of this tenant.
+    pub tenant: Option<String>,
+    /// Those of this name.
+    pub name: Option<String>,
+    /// Those in this state.
+    pub state: Option<RunPhase>,
+    /// Those with this label, `key=value`.
+    pub label: Option<String>,
+    /// Those that come after this place in a list: older ones.
+    pub before: Option<Cursor>,
+}
+
+/// Whether a run is open, or how it ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum RunPhase {
+    /// It is not settled.
+    Open,
+    /// Every step passed.
+    Passed,
+    /// A step failed by the user's fault.
+    Failed,
+    /// It took longer than its timeout.
+    TimedOut,
+    /// The fleet could not run a step.
+    Infra,
+    /// The user cancelled it.
+    Cancelled,
+}
+
+impl RunPhase {
+    /// Every state.
+    pub const ALL: [Self; 6] = [Self::Open, Self::Passed, Self::Failed, Self::TimedOut, Self::Infra, Self::Cancelled];
+
+    /// The state of a run.
+    pub fn of(run: &RunSummary) -> Self {
+        match run.outcome {
+            None => Self::Open,
+            Some(RunOutcome::Passed) => Self::Passed,
+            Some(RunOutcome::Failed) => Self::Failed,
+            Some(RunOutcome::TimedOut) => Self::TimedOut,
+            Some(RunOutcome::Infra) => Self::Infra,
+            Some(RunOutcome::Cancelled) => Self::Cancelled,
+        }
+    }
+
+    /// As in JSON, and in the store.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Open => "open",
+            Self::Passed => "passed",
+            Self::Failed => "failed",
+            Self::TimedOut => "timed_out",
+            Self::Infra => "infra",
+            Self::Cancelled => "cancelled",
+        }
+    }
+}
+
+/// A place in the list of runs. It stays valid when its run is deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Cursor {
+    /// When the run was submitted.
+    pub submitted_at_ms: Millis,
+    /// The run.
+    pub run: RunId,
+}
+
+impl Cursor {
+    /// The place of a run.
+    pub fn at(run: &RunSummary) -> Self {
+        Self { submitted_at_ms: run.submitted_at_ms, run: run.run }
+    }
+}
+
+impl fmt::Display for Cursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.submitted_at_ms, self.run)
+    }
+}
+
+impl FromStr for Cursor {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let parts = text.split_once('.').and_then(|(at, run)| Some((at.parse().ok()?, run.parse().ok()?)));
+        let (submitted_at_ms, run) = parts.ok_or("`cursor` is not the `next_cursor` of a list of runs")?;
+        Ok(Self { submitted_at_ms, run })
+    }
+}
 
 /// A run, and where its next changes begin.
 #[derive(Debug)]

@@ -170,3 +170,16 @@ fn p27_a_chain_leaves_a_host_whose_disk_is_full() {
     assert_eq!(core.wake().queues(), [pool_queue()]);
     assert_eq!(core.view(run, "s").rebuilds[0].because.as_deref(), Some("the disk of worker a is nearly full"));
 }
+
+#[test]
+fn p30_a_chain_leaves_a_worker_once_it_says_that_it_is_drained() {
+    let mut core = TestCore::with_two_hosts(1);
+    let (run, _) = core.submit(vec![step("s"), child("c", "s")]);
+    core.park("a", &claim(run, "s", 1), "container");
+    core.input(&Input::Drain { worker: "a".parse().unwrap(), draining: true });
+    assert_eq!(core.view(run, "s").rebuilds, []);
+    let heartbeat = Heartbeat { draining: true, slots_free: 0, ..core.new_heartbeat("a", Vec::new()) };
+    core.input(&Input::Heartbeat(heartbeat));
+    assert_eq!(core.wake().queues(), [pool_queue()]);
+    assert_eq!(core.view(run, "s").rebuilds[0].because.as_deref(), Some("worker a is drained"));
+}

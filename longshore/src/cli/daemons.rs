@@ -100,7 +100,7 @@ pub(crate) struct CoordinatorArgs {
     #[arg(long, env = "LONGSHORE_ADVERTISE", value_name = "URL", value_parser = advertised)]
     pub(crate) advertise: Option<String>,
 
-    /// Bearer token that clients and workers must send
+    /// Bearer token that clients and workers must send; it has every scope
     #[arg(long, env = "LONGSHORE_TOKEN", hide_env_values = true, value_name = "TOKEN")]
     pub(crate) token: Option<String>,
 
@@ -108,6 +108,15 @@ pub(crate) struct CoordinatorArgs {
     /// share of slot time while others wait
     #[arg(long, env = "LONGSHORE_TOKENS", value_name = "FILE")]
     pub(crate) tokens: Option<PathBuf>,
+
+    /// Most that a tenant may have open, for example runs=100,steps=20000,bytes=10GiB; with tenant=NAME for that one
+    /// alone; may be repeated, or separated by ; [default: no limit]
+    #[arg(long, env = "LONGSHORE_LIMIT", value_name = "RULE", value_delimiter = ';')]
+    pub(crate) limit: Vec<String>,
+
+    /// Send no deliveries of webhooks; they stay in their queues
+    #[arg(long, env = "LONGSHORE_PAUSE_WEBHOOKS", value_parser = super::switch)]
+    pub(crate) pause_webhooks: bool,
 
     /// File with 32 or more random bytes that encrypt the secrets; the same for all coordinators [default: no secrets]
     #[arg(long, env = "LONGSHORE_SECRETS_KEY", value_name = "FILE", value_parser = OsStringValueParser::new().map(PathBuf::from))]

@@ -6,6 +6,7 @@
 mod cleanup;
 mod daemons;
 mod secrets;
+mod service;
 
 use std::path::PathBuf;
 
@@ -17,6 +18,7 @@ pub(crate) use self::cleanup::{GcArgs, KeepArgs, PinArgs, SnapshotsArgs};
 use self::daemons::SLOTS_MAX;
 pub(crate) use self::daemons::{CoordinatorArgs, FleetArgs, LogFormat, WorkerArgs};
 pub(crate) use self::secrets::{SecretArgs, SecretCommand};
+pub(crate) use self::service::{DrainArgs, TokenArgs, TokenCommand, UpArgs};
 
 /// Runs steps in containers, on this machine or on a fleet of Docker hosts.
 #[derive(Parser, Debug)]
@@ -45,11 +47,13 @@ pub(crate) enum Output {
 pub(crate) enum Command {
     /// Run a pipeline on this machine; needs only a Docker Engine
     Run(RunArgs),
+    /// Start a coordinator, a worker and the web page on this machine; needs only a Docker Engine
+    Up(UpArgs),
     /// Print the steps of a pipeline file without running them
     Plan(PlanArgs),
     /// Print the JSON Schema of pipeline files
     Schema,
-    /// Submit a pipeline to a fleet
+    /// Submit a pipeline to a fleet, or to `longshore up`
     Submit(SubmitArgs),
     /// Follow a run on a fleet until it is settled
     Watch(WatchArgs),
@@ -73,6 +77,10 @@ pub(crate) enum Command {
     Secret(SecretArgs),
     /// List a fleet's workers
     Workers(WorkersArgs),
+    /// Let a worker finish its steps and take no more
+    Drain(DrainArgs),
+    /// Add, list or revoke a fleet's tokens
+    Token(TokenArgs),
     /// List the snapshots on the hosts, and the runs that keep them
     Snapshots(SnapshotsArgs),
     /// Delete old runs now, and the snapshots and blobs that nothing refers to
@@ -92,7 +100,7 @@ pub(crate) enum Command {
 /// Which coordinator to talk to.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Remote {
-    /// Address of the fleet's coordinator, for example http://127.0.0.1:7420
+    /// Address of the fleet's coordinator, for example http://ci:7420 [default: that of `longshore up`, if it runs]
     #[arg(long, global = true, env = "LONGSHORE_COORDINATOR", hide_env_values = true, value_name = "URL")]
     pub(crate) coordinator: Option<String>,
 
@@ -203,6 +211,10 @@ pub(crate) struct SubmitArgs {
     /// Name of the run [default: the pipeline's name]
     #[arg(long)]
     pub(crate) name: Option<String>,
+
+    /// Give the run a label to find it by; may be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parameter)]
+    pub(crate) label: Vec<(String, String)>,
 
     #[command(flatten)]
     pub(crate) remote: Remote,

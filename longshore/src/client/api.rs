@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt as _};
+use longshore_coordinator::accounts::TokenInfo;
 use longshore_coordinator::api::types::{
-    ListedSnapshot, RetryRequest, RunList, SecretInfo, SecretList, SnapshotList, StepList, SubmitRequest, WorkerList,
+    ListedSnapshot, NewToken, RetryRequest, RunList, SecretInfo, SecretList, SnapshotList, StepList, SubmitRequest,
+    TokenList, TokenRequest, WorkerList,
 };
 use longshore_coordinator::core::journal::NotPassed;
 use longshore_coordinator::core::view::{RunSummary, RunView, StepView, WorkerView};
@@ -15,7 +17,7 @@ use longshore_coordinator::pipeline::Pipeline;
 use longshore_coordinator::retention::Garbage;
 use longshore_coordinator::why::Why;
 use longshore_protocol::secret::SecretValue;
-use longshore_protocol::{Attempt, BlobHash, RunId, StepName};
+use longshore_protocol::{Attempt, BlobHash, RunId, StepName, WorkerId};
 use reqwest::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 use tokio::fs::File;
@@ -54,10 +56,11 @@ impl Client {
 
     /// Submits a resolved pipeline whose blobs are uploaded. Retries under the same id until the coordinator answers.
     pub(crate) async fn submit(&self, run: RunId, pipeline: &Pipeline) -> Result<(), ClientError> {
-        let request = SubmitRequest { run, pipeline: pipeline.clone() };
+        let request = SubmitRequest { run: Some(run), pipeline: pipeline.clone() };
         let body = serde_json::to_vec(&request).expect("a pipeline has string keys and no failing serializers");
         // An older coordinator would ignore the keys that it does not know. It does not have this path.
-        let path = if pipeline.is_extended() { "/v2/runs" } else { "/v1/runs" };
+        let is_extended = pipeline.is_extended() || !pipeline.labels.is_empty();
+        let path = if is_extended { "/v2/runs" } else { "/v1/runs" };
         let deadline = Instant::now() + SUBMIT_TIMEOUT;
         let mut wait = SUBMIT_BACKOFF_FIRST;
         loop {
@@ -69,7 +72,7 @@ impl Client {
                     tokio::time::sleep(wait).await;
                     wait = (wait * 2).min(SUBMIT_BACKOFF_MAX);
                 }
-                Err(error) if pipeline.is_extended() => return Err(error.or_too_old("keys that this pipeline uses")),
+                Err(error) if is_extended => return Err(error.or_too_old("keys that this pipeline uses")),
                 Err(error) => return Err(error),
             }
         }
@@ -141,6 +144,28 @@ impl Client {
     pub(crate) async fn workers(&self) -> Result<Vec<WorkerView>, ClientError> {
         let WorkerList { workers } = self.get("/v1/workers".to_owned()).await?;
         Ok(workers)
+    }
+
+    /// Drains a worker, or no longer. Returns it as it is a moment later.
+    pub(crate) async fn drain(&self, worker: &WorkerId, draining: bool) -> Result<WorkerView, ClientError> {
+        let verb = if draining { "drain" } else { "undrain" };
+        read(self.send(Request::new(Method::POST, format!("/v1/workers/{worker}/{verb}"))).await?).await
+    }
+
+    pub(crate) async fn add_token(&self, token: &TokenRequest) -> Result<NewToken, ClientError> {
+        let body = serde_json::to_vec(token).expect("words have no failing serializers");
+        let added = self.send(Request::new(Method::POST, "/v1/tokens").payload(Payload::Json(body))).await;
+        read(added.map_err(|error| error.or_too_old("stored tokens"))?).await
+    }
+
+    pub(crate) async fn tokens(&self) -> Result<Vec<TokenInfo>, ClientError> {
+        let listed = self.get("/v1/tokens".to_owned()).await;
+        listed.map(|TokenList { tokens }| tokens).map_err(|error| error.or_too_old("stored tokens"))
+    }
+
+    /// The id must be hex digits.
+    pub(crate) async fn revoke_token(&self, id: &str) -> Result<(), ClientError> {
+        self.send(Request::new(Method::DELETE, format!("/v1/tokens/{id}"))).await.map(drop)
     }
 
     /// The snapshots on the fleet's hosts.

@@ -1,6 +1,5 @@
 //! Sends requests to the API: over HTTP, or to a router in this process.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use axum::Router;
@@ -8,6 +7,7 @@ use axum::body::Body;
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{BoxStream, StreamExt};
 use longshore_coordinator::api::types::answer_timeout;
+use longshore_protocol::http::{first_cause, is_loopback};
 use longshore_protocol::secret::SecretValue;
 use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Method, StatusCode, Url};
@@ -108,7 +108,6 @@ impl Transport {
         let token = token.map(bearer).transpose()?;
         let mut builder = longshore_protocol::http::plain().connect_timeout(CONNECT_TIMEOUT);
         if is_loopback(&base) {
-            // A proxy cannot reach this machine's loopback.
             builder = builder.no_proxy();
         }
         let client = builder.build().map_err(|error| wrong(error.to_string()))?;
@@ -153,12 +152,6 @@ fn without_userinfo(address: &str) -> String {
     }
 }
 
-fn is_loopback(base: &Url) -> bool {
-    let host = base.host_str().unwrap_or_default();
-    let literal = host.trim_start_matches('[').trim_end_matches(']');
-    host == "localhost" || literal.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
-}
-
 async fn send_http(
     client: &reqwest::Client,
     base: &Url,
@@ -191,10 +184,10 @@ async fn send_http(
         let sent = tokio::time::timeout(limit, builder.send()).await;
         sent.map_err(|_| unreachable(format!("no response within {} s", limit.as_secs())))?
     };
-    let response = response.map_err(|error| unreachable(innermost(&error)))?;
+    let response = response.map_err(|error| unreachable(first_cause(&error)))?;
     let status = response.status();
     let content_type = content_type(response.headers());
-    let body = response.bytes_stream().map(|piece| piece.map_err(|error| innermost(&error))).boxed();
+    let body = response.bytes_stream().map(|piece| piece.map_err(|error| first_cause(&error))).boxed();
     Ok(Response { status, content_type, body })
 }
 
@@ -223,15 +216,6 @@ async fn send_local(router: Router, request: Request) -> Response {
 
 fn content_type(headers: &HeaderMap) -> Option<String> {
     headers.get(CONTENT_TYPE)?.to_str().ok().map(str::to_owned)
-}
-
-/// The first cause says most: `Connection refused`, where the outer errors say that a request failed.
-fn innermost(error: &dyn std::error::Error) -> String {
-    let mut cause = error;
-    while let Some(next) = cause.source() {
-        cause = next;
-    }
-    cause.to_string()
 }
 
 #[cfg(test)]

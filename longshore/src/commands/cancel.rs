@@ -10,11 +10,10 @@ use crate::cli::{CancelArgs, Output};
 use crate::client::{Client, ClientError};
 use crate::failure::Failure;
 use crate::render::{json, screen};
-use crate::runs::{self, Runs};
+use crate::runs;
 
 pub(super) async fn run(args: &CancelArgs, output: Output) -> Result<u8, Failure> {
-    let client = runs::fleet(&args.remote)?;
-    let run = Runs::OnFleet(client.clone()).find(&args.run).await?;
+    let (client, run) = runs::find_on_fleet(&args.remote, &args.run).await?;
     match &args.step {
         None => cancel_run(&client, run, output).await?,
         Some(step) => cancel_steps(&client, run, step, output).await?,

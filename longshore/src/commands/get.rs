@@ -14,12 +14,11 @@ use crate::outputs::{self, Unpacked};
 use crate::render::format::{bytes, counted};
 use crate::render::steps::{computed_instances, printable};
 use crate::render::{json, screen};
-use crate::runs::Runs;
+use crate::runs;
 
 pub(super) async fn run(args: &GetArgs, output: Output) -> Result<u8, Failure> {
     let wanted = name_among_outputs(args.path.as_deref())?;
-    let runs = Runs::open(&args.remote)?;
-    let run = runs.find(&args.run).await?;
+    let (runs, run) = runs::find(&args.remote, &args.run).await?;
     let client = runs.client(run)?;
     let view = client.run(run).await?;
     let steps = select(&args.step, &view)?;

@@ -10,14 +10,13 @@ use crate::failure::Failure;
 use crate::render::json;
 use crate::render::lines::LinePrinter;
 use crate::render::style::{Colour, Style};
-use crate::runs::Runs;
+use crate::runs;
 
 /// As much as a pipe takes at once.
 const WRITE_BYTES: usize = 64 * 1024;
 
 pub(super) async fn run(args: LogsArgs, output: Output) -> Result<u8, Failure> {
-    let runs = Runs::open(&args.remote)?;
-    let run = runs.find(&args.run).await?;
+    let (runs, run) = runs::find(&args.remote, &args.run).await?;
     let client = runs.client(run)?;
     let step = match &args.step {
         Some(typed) => Some(known_name(typed, &client.run(run).await?)?.to_owned()),

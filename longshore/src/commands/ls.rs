@@ -6,10 +6,10 @@ use crate::render::format::{duration, local_time};
 use crate::render::style::Style;
 use crate::render::table::{Align, Table};
 use crate::render::{json, screen};
-use crate::runs::{ListedRun, Runs};
+use crate::runs::{self, ListedRun};
 
 pub(super) async fn run(args: &LsArgs, output: Output) -> Result<u8, Failure> {
-    let listed = Runs::open(&args.remote)?.list(args.limit).await?;
+    let listed = runs::list(&args.remote, args.limit).await?;
     let text = match output {
         Output::Json => listed.iter().map(|run| json::run(&run.summary, run.interrupted)).collect(),
         Output::Text if listed.is_empty() => "no runs yet; start one with `longshore run FILE`\n".to_owned(),

@@ -3,6 +3,7 @@
 mod cancel;
 mod coordinator;
 mod doctor;
+mod drain;
 mod gc;
 mod get;
 mod log_tail;
@@ -19,6 +20,8 @@ mod show;
 mod snapshots;
 mod step_name;
 mod submit;
+mod token;
+mod up;
 mod watch;
 mod why;
 mod worker;
@@ -32,6 +35,7 @@ pub(crate) async fn run(cli: Cli) -> Result<u8, Failure> {
     let output = cli.output;
     match cli.command {
         Command::Run(args) => Box::pin(run::run(args, output)).await,
+        Command::Up(args) => Box::pin(up::run(args, output)).await,
         Command::Plan(args) => plan::run(&args, output),
         Command::Schema => schema::run(),
         Command::Submit(args) => submit::run(args, output).await,
@@ -46,6 +50,8 @@ pub(crate) async fn run(cli: Cli) -> Result<u8, Failure> {
         Command::Replay(args) => replay::run(&args, output).await,
         Command::Secret(args) => secret::run(&args, output).await,
         Command::Workers(args) => workers::run(&args, output).await,
+        Command::Drain(args) => drain::run(&args, output).await,
+        Command::Token(args) => token::run(args, output).await,
         Command::Snapshots(args) => Box::pin(snapshots::run(&args, output)).await,
         Command::Gc(args) => Box::pin(gc::run(&args, output)).await,
         Command::Pin(args) => pin::run(&args, true, output).await,

@@ -5,12 +5,11 @@ use serde_json::json;
 use crate::cli::{Output, PinArgs};
 use crate::failure::Failure;
 use crate::render::{json, screen};
-use crate::runs::Runs;
+use crate::runs::{self, Runs};
 use crate::state_dir::unusable;
 
 pub(super) async fn run(args: &PinArgs, pinned: bool, output: Output) -> Result<u8, Failure> {
-    let runs = Runs::open(&args.remote)?;
-    let run = runs.find(&args.run).await?;
+    let (runs, run) = runs::find(&args.remote, &args.run).await?;
     let client = runs.client(run)?;
     match &runs {
         Runs::OnFleet(_) => client.pin(run, pinned).await?,

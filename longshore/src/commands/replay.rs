@@ -41,7 +41,7 @@ pub(super) async fn run(args: &ReplayArgs, output: Output) -> Result<u8, Failure
 /// The stores below a directory: a coordinator has one, a run on this machine has its own. With a name only those that
 /// may hold this run.
 fn stores(dir: &Path, run: Option<&str>) -> Result<Vec<PathBuf>, Failure> {
-    let coordinators = [dir.join("coordinator.db"), dir.join("coordinator").join("coordinator.db")];
+    let coordinators = ["", "coordinator", "up"].map(|below| dir.join(below).join("coordinator.db"));
     let mut found: Vec<PathBuf> = coordinators.into_iter().filter(|store| store.is_file()).collect();
     let runs = runs_with_store(dir);
     let is_empty = found.is_empty() && runs.is_empty();

@@ -13,13 +13,12 @@ use crate::failure::{EXIT_CANCELLED, Failure};
 use crate::follow::{Host, close, follow};
 use crate::render::format::counted;
 use crate::render::{json, screen};
-use crate::runs::Runs;
+use crate::runs::{self, Runs};
 use crate::signals::Interrupts;
 use crate::state_dir::StateDir;
 
 pub(super) async fn run(args: RetryArgs, output: Output) -> Result<u8, Failure> {
-    let runs = Runs::open(&args.remote)?;
-    let run = runs.find(&args.run).await?;
+    let (runs, run) = runs::find(&args.remote, &args.run).await?;
     let client = runs.client(run)?;
     match runs {
         Runs::OnFleet(_) => retry_on_fleet(&client, run, &args, output).await,

@@ -15,7 +15,7 @@ use crate::render::{json, screen};
 use crate::runs;
 
 pub(super) async fn run(args: &SecretArgs, output: Output) -> Result<u8, Failure> {
-    let client = runs::fleet_if_named(&args.remote)?.ok_or_else(|| {
+    let client = runs::fleet_if_any(&args.remote)?.ok_or_else(|| {
         Failure::input("no coordinator is named").hint(
             "give its address with --coordinator or LONGSHORE_COORDINATOR; `longshore run` takes secrets from the \
              environment or --secrets-file",

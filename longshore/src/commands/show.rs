@@ -13,14 +13,13 @@ use crate::render::steps::{failed_steps, failure, has_log, printable, rebuild_re
 use crate::render::style::{Colour, Style};
 use crate::render::table::{Align, Table};
 use crate::render::{json, screen};
-use crate::runs::Runs;
+use crate::runs;
 
 /// A value fits a line of a terminal. `--output json` has all of it.
 const VALUE_CHARS_MAX: usize = 72;
 
 pub(super) async fn run(args: &ShowArgs, output: Output) -> Result<u8, Failure> {
-    let runs = Runs::open(&args.remote)?;
-    let run = runs.find(&args.run).await?;
+    let (runs, run) = runs::find(&args.remote, &args.run).await?;
     let client = runs.client(run)?;
     let view = client.run(run).await?;
     let interrupted = runs.is_interrupted(&view.summary);
@@ -202,6 +201,7 @@ mod tests {
             run,
             name: "p".to_owned(),
             tenant: "default".to_owned(),
+            labels: [].into(),
             submitted_at_ms: 0,
             settled_at_ms: None,
             retried_at_ms: None,

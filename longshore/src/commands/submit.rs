@@ -1,6 +1,6 @@
 //! `longshore submit FILE`: submits a pipeline to a fleet.
 
-use longshore_coordinator::pipeline::Pipeline;
+use longshore_coordinator::pipeline::{Pipeline, check_labels};
 use serde_json::json;
 
 use crate::cli::{Output, SubmitArgs};
@@ -13,7 +13,8 @@ use crate::{pipeline_file, runs};
 pub(super) async fn run(args: SubmitArgs, output: Output) -> Result<u8, Failure> {
     let run = args.run_id.unwrap_or_default();
     let pipeline = pipeline_file::read(&args.pipeline, Some(run), args.name.as_deref())?;
-    let pipeline = Pipeline { no_cache: args.no_cache, ..pipeline };
+    let pipeline = Pipeline { no_cache: args.no_cache, labels: args.label.into_iter().collect(), ..pipeline };
+    check_labels(&pipeline.labels).map_err(|reason| Failure::input(format!("--label: {reason}")))?;
     let client = runs::fleet(&args.remote)?;
     let prepared = pipeline_file::prepare(pipeline, &args.pipeline.file).await?;
     let pipeline = prepared.upload(&client).await?;

@@ -3,11 +3,10 @@
 use crate::cli::{Output, WatchArgs};
 use crate::failure::Failure;
 use crate::follow::{Host, follow};
-use crate::runs::{self, Runs};
+use crate::runs;
 use crate::signals::Interrupts;
 
 pub(super) async fn run(args: &WatchArgs, output: Output) -> Result<u8, Failure> {
-    let client = runs::fleet(&args.remote)?;
-    let run = Runs::OnFleet(client.clone()).find(&args.run).await?;
+    let (client, run) = runs::find_on_fleet(&args.remote, &args.run).await?;
     follow(run, Host::Fleet(&client), None, output, &mut Interrupts::catch()?).await
 }

@@ -14,7 +14,7 @@ use crate::render::format::{counted, local_date_and_time};
 use crate::render::steps::{is_failure, phase_word, printable};
 use crate::render::style::{Colour, Style};
 use crate::render::{json, screen};
-use crate::runs::Runs;
+use crate::runs;
 
 /// How many steps are explained if none is named: a few screens.
 const STEPS_MAX: usize = 10;
@@ -23,8 +23,7 @@ const STEPS_MAX: usize = 10;
 const EVENTS_MAX: usize = 3;
 
 pub(super) async fn run(args: &WhyArgs, output: Output) -> Result<u8, Failure> {
-    let runs = Runs::open(&args.remote)?;
-    let run = runs.find(&args.run).await?;
+    let (runs, run) = runs::find(&args.remote, &args.run).await?;
     let client = runs.client(run)?;
     let view = client.run(run).await?;
     let interrupted = runs.is_interrupted(&view.summary);

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use longshore_protocol::broker::Broker;
 use longshore_protocol::process::watch;
-use longshore_worker::{BlobSource, Config, Worker, WorkerError};
+use longshore_worker::{BlobSource, Config, Worker};
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::cli::WorkerArgs;
-use crate::daemon::{self, metrics};
+use crate::daemon::{self, metrics, worker_failure};
 use crate::embedded::{FoundEngine, default_slots, find_engine};
 use crate::failure::Failure;
 use crate::render::screen;
@@ -99,14 +99,4 @@ async fn when_ready(mut ready: watch::Receiver<bool>, details: String) -> String
         pending::<()>().await;
     }
     details
-}
-
-/// The error's text says what to do.
-fn worker_failure(error: &WorkerError) -> Failure {
-    match error {
-        WorkerError::NoSlots | WorkerError::Registry { .. } | WorkerError::Listen { .. } => {
-            Failure::input(error.to_string())
-        }
-        _ => Failure::infra(error.to_string()),
-    }
 }

@@ -36,6 +36,8 @@ fn table(workers: &[WorkerView], style: Style) -> String {
     for worker in workers {
         let state = if worker.alive && worker.disk_full {
             style.paint(Colour::Yellow, "disk nearly full")
+        } else if worker.alive && worker.draining {
+            style.paint(Colour::Yellow, "drained")
         } else if worker.alive {
             style.paint(Colour::Green, "alive")
         } else {

@@ -1,10 +1,12 @@
-//! What `longshore coordinator` and `longshore worker` share: [`metrics`], the broker, and signals.
+//! What `longshore coordinator`, `worker` and `up` share: [`metrics`], the broker, signals, and why they fail.
 
 pub(crate) mod metrics;
 
 use std::time::Duration;
 
+use longshore_coordinator::CoordinatorError;
 use longshore_protocol::broker::amqp::{AmqpBroker, shown_address};
+use longshore_worker::WorkerError;
 use tokio_util::sync::CancellationToken;
 
 use crate::cli::FleetArgs;
@@ -67,4 +69,25 @@ pub(crate) fn shutdown_on_signals(hurry: Option<CancellationToken>) -> Result<Ca
         std::process::exit(i32::from(EXIT_CANCELLED));
     });
     Ok(shutdown)
+}
+
+/// The error's text says what to do.
+pub(crate) fn coordinator_failure(error: &CoordinatorError) -> Failure {
+    match error {
+        CoordinatorError::OpenToAnybody { .. }
+        | CoordinatorError::Listen { .. }
+        | CoordinatorError::OtherBucket { .. }
+        | CoordinatorError::OtherDirectory { .. } => Failure::input(error.to_string()),
+        _ => Failure::infra(error.to_string()),
+    }
+}
+
+/// The error's text says what to do.
+pub(crate) fn worker_failure(error: &WorkerError) -> Failure {
+    match error {
+        WorkerError::NoSlots | WorkerError::Registry { .. } | WorkerError::Listen { .. } => {
+            Failure::input(error.to_string())
+        }
+        _ => Failure::infra(error.to_string()),
+    }
 }

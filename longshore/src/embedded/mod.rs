@@ -1,9 +1,11 @@
-//! Coordinator and worker in this process, over the in-memory broker: `longshore run` needs only Docker beside them.
+//! Coordinator and worker in this process, over the in-memory broker: `longshore run` and `up` need only Docker
+//! beside them.
 
 mod cleanup;
 mod engine;
 mod kept;
 pub(crate) mod retention;
+mod service;
 mod session;
 
 use std::num::NonZero;
@@ -21,6 +23,7 @@ use tokio::task::{JoinError, JoinHandle};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::engine::{FoundEngine, find_engine};
+pub(crate) use self::service::Service;
 pub(crate) use self::session::{Session, still_running};
 use crate::cli::GrantArgs;
 use crate::client::{Client, Transport};
@@ -120,10 +123,7 @@ impl Embedded {
 
     /// Returns only if coordinator or worker ends before [`close`](Self::close).
     pub(crate) async fn failed(&mut self) -> Failure {
-        tokio::select! {
-            end = &mut self.coordinator.task => ended_early("coordinator", end),
-            end = &mut self.worker.task => ended_early("worker", end),
-        }
+        first_failure(&mut self.coordinator, &mut self.worker).await
     }
 
     /// Kills cancelled steps without their grace period, now and later. The worker must do it: if anybody else killed a
@@ -183,7 +183,7 @@ impl<E: std::fmt::Display> Part<E> {
     }
 
     async fn wait(self) {
-        // `Embedded::failed` has awaited and reported a task that ended early. It must not be awaited again.
+        // `first_failure` has awaited and reported a task that ended early. It must not be awaited again.
         if self.task.is_finished() {
             return;
         }
@@ -196,9 +196,16 @@ impl<E: std::fmt::Display> Part<E> {
     }
 }
 
+async fn first_failure(coordinator: &mut Part<CoordinatorError>, worker: &mut Part<WorkerError>) -> Failure {
+    tokio::select! {
+        end = &mut coordinator.task => ended_early("coordinator", end),
+        end = &mut worker.task => ended_early("worker", end),
+    }
+}
+
 fn ended_early<E: std::fmt::Display>(name: &str, end: Result<Result<(), E>, JoinError>) -> Failure {
     match end {
-        Ok(Ok(())) => Failure::infra(format!("the {name} ended before the run")),
+        Ok(Ok(())) => Failure::infra(format!("the {name} ended early")),
         Ok(Err(error)) => Failure::infra(format!("the {name} failed: {error}")),
         Err(error) => Failure::infra(format!("the {name} failed: {error}")),
     }

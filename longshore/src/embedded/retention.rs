@@ -22,9 +22,9 @@ use crate::failure::Failure;
 use crate::state_dir::{StateDir, unusable};
 
 /// A month covers a holiday.
-const KEEP_MS: u64 = 30 * 24 * 60 * 60 * 1000;
+pub(super) const KEEP_MS: u64 = 30 * 24 * 60 * 60 * 1000;
 /// A hundred versions of large sources, or ten of a large cached build.
-const KEEP_BYTES: u64 = 10 << 30;
+pub(super) const KEEP_BYTES: u64 = 10 << 30;
 /// A cleanup opens every store, about a millisecond each.
 const INTERVAL_MS: u64 = 60 * 60 * 1000;
 

@@ -54,6 +54,7 @@ fn run_view(steps: Vec<StepView>) -> RunView {
         run: run(),
         name: "hello".to_owned(),
         tenant: "default".to_owned(),
+        labels: [].into(),
         submitted_at_ms: 900,
         settled_at_ms: None,
         retried_at_ms: None,

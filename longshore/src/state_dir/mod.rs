@@ -10,6 +10,7 @@
 //! blobs/          sources and logs, shared by all runs
 //! locks/RUN       the run's lock; holds the Engine's id
 //! workers/RUN/    what the run's worker keeps on disk
+//! up/             everything of `longshore up`
 //! ```
 //!
 //! Containers are cleaned up only if a [lock](RunLock) proves that their process is dead. Where no lock can be seen,
@@ -17,6 +18,7 @@
 
 mod kept;
 mod lock;
+mod up;
 
 use std::env;
 use std::fs::{self, DirBuilder};
@@ -28,6 +30,7 @@ use longshore_coordinator::store::local_cache::LocalCache;
 use longshore_protocol::{EngineId, RunId, WorkerId};
 
 pub(crate) use self::lock::{LockNote, RunLock};
+pub(crate) use self::up::{UpDir, UpLock};
 use crate::failure::Failure;
 
 /// The directory exists and is writable.
@@ -88,6 +91,15 @@ impl StateDir {
 
     pub(crate) fn blobs(&self) -> PathBuf {
         self.root.join("blobs")
+    }
+
+    pub(crate) fn up(&self) -> UpDir {
+        Self::up_in(&self.root)
+    }
+
+    /// The same without creating anything.
+    pub(crate) fn up_in(root: &Path) -> UpDir {
+        UpDir(root.join("up"))
     }
 
     /// The store of one run.

@@ -1,8 +1,9 @@
-//! Cache records (P25), secrets (P29), pins, and the deletion of runs (P27).
+//! Cache records (P25), secrets (P29), documents, pins, and the deletion of runs (P27).
 
 use longshore_coordinator::core::journal::{CacheKey, CacheRecord, Origin, SharedResult};
 use longshore_coordinator::core::view::StepPhase;
 use longshore_coordinator::store::batch::{Batch, ChunkRow, SecretRow};
+use longshore_coordinator::store::documents::{Document, DocumentRange, Kind};
 use longshore_protocol::event::{AttemptId, AttemptResult};
 use longshore_protocol::output::Offsets;
 use longshore_protocol::secret::Sealed;
@@ -91,10 +92,11 @@ pub async fn p27_a_deleted_run_leaves_nothing_and_others_stay_whole(database: &i
         let found = [
             store.run(run).await.unwrap().is_some(),
             !store.entries_of(run).await.unwrap().is_empty(),
+            store.first_entry(run).await.unwrap().is_some(),
             store.is_log_open(&log).await.unwrap(),
             !store.chunks(log.execution, log.attempt).await.unwrap().is_empty(),
         ];
-        assert_eq!(found, [exists; 4]);
+        assert_eq!(found, [exists; 5]);
     }
     assert_eq!(store.run_bytes(gone).await.unwrap(), 0);
     assert!(store.run_bytes(stays).await.unwrap() > 5_000);
@@ -119,4 +121,24 @@ pub async fn p29_a_tenant_has_its_own_secrets(database: &impl TestDatabase) {
         assert_eq!(store.secret(tenant, kept).await.unwrap(), Some(sealed(at)));
         assert_eq!(store.secret(tenant, removed).await.unwrap(), None);
     }
+}
+
+/// Each kind has its own ids, in the order of bytes.
+pub async fn documents_are_read_by_range_until_they_are_removed_or_expire(database: &impl TestDatabase) {
+    let store = database.open().await;
+    let epoch = store.take_epoch("t").await.unwrap().unwrap();
+    let set = |id: &str, expires_at_ms| {
+        ((Kind::Delivery, id.to_owned()), Some(Document { json: id.to_owned(), expires_at_ms }))
+    };
+    let documents = [set("a/2", Some(10)), set("a/1", None), set("a/3", Some(20)), set("a/4", None), set("b/1", None)];
+    store.save(epoch, &Batch { documents: documents.into(), ..Batch::default() }).await.unwrap();
+    let range = DocumentRange { kind: Kind::Delivery, prefix: "a/", after: "", limit: 9 };
+    assert_eq!(store.documents(DocumentRange { after: "1", limit: 2, ..range }).await.unwrap(), ["a/2", "a/3"]);
+    assert_eq!(store.document_for_writer(Kind::Delivery, "b/1").await.unwrap().as_deref(), Some("b/1"));
+    for (kind, id) in [(Kind::Token, "b/1"), (Kind::Delivery, "\0")] {
+        assert_eq!(store.document(kind, id).await.unwrap(), None);
+    }
+    let documents = [((Kind::Delivery, "a/4".to_owned()), None)].into();
+    store.save(epoch, &Batch { documents, expire_documents: Some(15), ..Batch::default() }).await.unwrap();
+    assert_eq!(store.documents(range).await.unwrap(), ["a/1", "a/3"]);
 }

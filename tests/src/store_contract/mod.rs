@@ -4,7 +4,7 @@
 //! * [`writing`]: a batch is saved whole or not at all, and survives a crash (P3);
 //! * [`recovering`]: what a new leader reads;
 //! * [`reading`]: what the API reads about runs; [`logs`]: about logs;
-//! * [`keeping`]: cache records, secrets, pins, and the deletion of runs.
+//! * [`keeping`]: cache records, secrets, documents, pins, and the deletion of runs.
 //!
 //! [`store_contract!`](crate::store_contract) makes a test of each rule.
 
@@ -67,12 +67,14 @@ macro_rules! store_contract {
             recovering::p14_open_logs_are_returned_with_their_stored_length,
             reading::runs_are_listed_newest_first_page_by_page,
             reading::a_run_is_returned_with_its_steps_and_later_changes,
+            reading::runs_are_found_by_name_state_and_label,
             reading::a_repeated_submit_is_recognized,
             logs::p14_log_rows_of_a_run_are_returned_in_storage_order,
             logs::p14_a_sealed_chunk_replaces_its_rows,
             logs::a_log_row_is_found_by_its_line_number,
             keeping::p25_a_key_leads_to_its_newest_record,
             keeping::p29_a_tenant_has_its_own_secrets,
+            keeping::documents_are_read_by_range_until_they_are_removed_or_expire,
             keeping::p27_a_pin_stays_until_it_is_removed,
             keeping::p27_a_deleted_run_leaves_nothing_and_others_stay_whole,
         );

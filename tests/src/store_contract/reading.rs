@@ -1,8 +1,8 @@
 //! What the API reads about runs.
 
-use longshore_coordinator::core::view::StepPhase;
+use longshore_coordinator::core::view::{RunOutcome, StepPhase};
 use longshore_coordinator::store::batch::{Batch, RunRow};
-use longshore_coordinator::store::runs::{Changed, Submitted};
+use longshore_coordinator::store::runs::{Changed, Cursor, RunFilter, RunPhase, Submitted};
 use longshore_protocol::RunId;
 
 use super::TestDatabase;
@@ -22,14 +22,50 @@ pub async fn runs_are_listed_newest_first_page_by_page(database: &impl TestDatab
     let runs: Vec<RunRow> = (1..=5).map(row).collect();
     let ids: Vec<RunId> = runs.iter().rev().map(|row| row.summary.run).collect();
     store.save(epoch, &Batch { runs, ..Batch::default() }).await.unwrap();
-    let of_tenant = async |tenant| store.list_runs(Some(tenant), None, 10).await.unwrap().len();
+    let of_tenant = async |tenant: &str| {
+        store.list_runs(&RunFilter { tenant: Some(tenant.to_owned()), ..RunFilter::default() }, 10).await.unwrap().len()
+    };
     assert_eq!((of_tenant("default").await, of_tenant("other").await), (5, 0));
     let list = async |before, limit| -> Vec<RunId> {
-        store.list_runs(None, before, limit).await.unwrap().into_iter().map(|run| run.run).collect()
+        store
+            .list_runs(&RunFilter { before, ..RunFilter::default() }, limit)
+            .await
+            .unwrap()
+            .into_iter()
+            .map(|run| run.run)
+            .collect()
     };
     assert_eq!(list(None, 10).await, ids);
     assert_eq!(list(None, 2).await, ids[..2]);
-    assert_eq!(list(Some(ids[1]), 10).await, ids[2..]);
+    assert_eq!(list(Some(Cursor { submitted_at_ms: 2, run: ids[1] }), 10).await, ids[2..]);
+}
+
+/// The state follows the run's last row.
+pub async fn runs_are_found_by_name_state_and_label(database: &impl TestDatabase) {
+    let store = database.open().await;
+    let epoch = store.take_epoch("t").await.unwrap().unwrap();
+    let (plain, special) = (RunId::new(), RunId::new());
+    let row = |change, outcome| {
+        let mut row = run_row(change, special, false);
+        (row.summary.name, row.summary.outcome) = ("nächtlich".to_owned(), outcome);
+        row.summary.labels = [("branch".to_owned(), "a=b".to_owned())].into();
+        row
+    };
+    for runs in [vec![run_row(1, plain, false), row(2, None)], vec![row(3, Some(RunOutcome::TimedOut))]] {
+        store.save(epoch, &Batch { runs, ..Batch::default() }).await.unwrap();
+    }
+    let text = |text: &str| Some(text.to_owned());
+    for (name, state, label, expected) in [
+        (text("nächtlich"), None, None, vec![special]),
+        (None, Some(RunPhase::Open), None, vec![plain]),
+        (None, Some(RunPhase::TimedOut), text("branch=a=b"), vec![special]),
+        (None, None, text("branch=a"), vec![]),
+        (text("\0"), None, None, vec![]),
+    ] {
+        let filter = RunFilter { name, state, label, ..RunFilter::default() };
+        let found: Vec<RunId> = store.list_runs(&filter, 10).await.unwrap().iter().map(|run| run.run).collect();
+        assert_eq!(found, expected, "{filter:?}");
+    }
 }
 
 /// A follower continues after the last change that it has seen, and learns when no more can come.

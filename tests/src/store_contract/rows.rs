@@ -54,6 +54,7 @@ pub fn summary(run: RunId, submitted_at_ms: u64) -> RunSummary {
         run,
         name: "n".to_owned(),
         tenant: "default".to_owned(),
+        labels: [].into(),
         submitted_at_ms,
         settled_at_ms: None,
         retried_at_ms: None,

@@ -6,6 +6,7 @@
 //! identity.json     the worker's id, and the Engine that the id is bound to
 //! start.json        how often the worker was started
 //! epoch.json        the highest epoch that the worker has obeyed (P22)
+//! draining.json     whether an operator has drained the worker (P30)
 //! kept.json         when caches and built images were last used; may be deleted at any time
 //! records.log       its attempts and parked containers (P9, P19)
 //! spool/X-N.log     one attempt's output (P14, P16)
@@ -149,6 +150,15 @@ impl Disk {
     /// P22: stores an epoch before the worker obeys it.
     pub(crate) fn set_epoch(&self, epoch: Epoch) -> Result<(), WorkerError> {
         self.write("epoch.json", &HighestEpoch { epoch })
+    }
+
+    /// P30: whether an operator has drained the worker.
+    pub(crate) fn is_draining(&self) -> Result<bool, WorkerError> {
+        Ok(self.read("draining.json")?.unwrap_or_default())
+    }
+
+    pub(crate) fn set_draining(&self, draining: bool) -> Result<(), WorkerError> {
+        self.write("draining.json", &draining)
     }
 
     /// When caches and built images were last used. Without the file they only stay longer.

@@ -179,6 +179,7 @@ impl<E: Engine> Controller<'_, E> {
             Control::Fetch(fetch) => self.orders.start(Order::Fetch(fetch)),
             Control::Resolve { run, reference, pull } => self.orders.start(Order::Resolve { run, reference, pull }),
             Control::Evict { snapshots } => drop(self.evictions.send_replace(snapshots)),
+            Control::Drain { draining } => self.drain(draining).await,
             Control::Refused { reason } => return Err(WorkerError::Refused { reason }),
         }
         Ok(())
@@ -196,6 +197,16 @@ impl<E: Engine> Controller<'_, E> {
                 self.remove_later(Removal::FilesOf(claim.clone()));
             }
         }
+    }
+
+    /// P30. A worker whose disk is full must drain too, even if it forgets that with its next start.
+    async fn drain(&self, draining: bool) {
+        let disk = Arc::clone(&self.context.disk);
+        if let Err(error) = blocking(move || disk.set_draining(draining)).await {
+            tracing::warn!(%error, draining, "cannot store whether this worker is drained");
+        }
+        tracing::info!("{}", if draining { "drained: takes no more jobs" } else { "takes jobs again" });
+        self.context.draining.send_replace(draining);
     }
 
     /// Removes only snapshots of Longshore: the name comes from outside.

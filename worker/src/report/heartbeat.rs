@@ -19,12 +19,14 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
     // A late heartbeat is outdated: the next one replaces it.
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut stopping = false;
+    let mut draining = context.draining.subscribe();
     loop {
         tokio::select! {
             biased;
             () = context.shutdown.stopped.cancelled() => return,
             // At once, so that the coordinator sends no more jobs.
             () = context.shutdown.stopping.cancelled(), if !stopping => stopping = true,
+            _ = draining.changed() => {}
             _ = ticks.tick() => {}
         }
         let connected = context.broker.connected();
@@ -49,6 +51,7 @@ fn messages<E: Engine>(context: &Context<E>) -> Vec<Outgoing> {
     // abandoned it.
     let last_event = context.reporter.last_sent();
     let (disk_free_bytes, disk_full) = (*context.host_disk.free_bytes.borrow(), *context.host_disk.full.borrow());
+    let draining = *context.draining.borrow();
     let body = wire::encode(&HeartbeatMessage::Heartbeat(Heartbeat {
         worker: context.id.clone(),
         incarnation: context.incarnation,
@@ -64,6 +67,7 @@ fn messages<E: Engine>(context: &Context<E>) -> Vec<Outgoing> {
         last_event,
         disk_free_bytes,
         disk_full,
+        draining,
         evictable: context.host_disk.offer(),
         transfers: true,
         key: Some(context.keys.public.clone()),

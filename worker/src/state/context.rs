@@ -60,6 +60,8 @@ pub(crate) struct Context<E> {
     commit_average: Mutex<Option<Duration>>,
     /// Whether the Engine answers.
     pub(crate) reachable: watch::Sender<bool>,
+    /// P30: whether an operator has drained the worker.
+    pub(crate) draining: watch::Sender<bool>,
     pub(crate) snapshots: Snapshots,
     pub(crate) host_disk: Arc<HostDisk>,
     pub(crate) kept: KeptUses,
@@ -120,6 +122,7 @@ impl<E: Engine> Context<E> {
             output_rate: RateLimit::default(),
             commit_average: Mutex::default(),
             reachable: watch::Sender::new(true),
+            draining: watch::Sender::new(disk.is_draining()?),
             snapshots: Snapshots::default(),
             host_disk: Arc::default(),
             kept: KeptUses::default(),
@@ -147,10 +150,10 @@ impl<E: Engine> Context<E> {
         Fence { execution: claim.execution, attempt: claim.attempt, owner: self.id.clone() }
     }
 
-    /// Free slots; none while the Engine does not answer, its disk is nearly full or the worker is stopping.
+    /// Free slots; none while the Engine does not answer, its disk is nearly full, or the worker is drained or stopping.
     pub(crate) fn slots_free(&self) -> u32 {
         let is_full = *self.host_disk.full.borrow() || self.attempts.values.are_too_many();
-        if !*self.reachable.borrow() || is_full || self.shutdown.stopping.is_cancelled() {
+        if !*self.reachable.borrow() || is_full || *self.draining.borrow() || self.shutdown.stopping.is_cancelled() {
             return 0;
         }
         let running = u32::try_from(self.attempts.unfinished()).unwrap_or(u32::MAX);

@@ -52,6 +52,7 @@ async fn free_slot<E: Engine>(context: &Context<E>) -> OwnedSemaphorePermit {
     context.engine_back().await;
     let slot = Arc::clone(&context.slots).acquire_owned().await;
     context.attempts.values.few_enough().await;
+    let _ = context.draining.subscribe().wait_for(|draining| !*draining).await; // P30
     // Last: the step that had the slot may have filled the disk. Cannot fail: the context holds the sender.
     let _ = context.host_disk.full.subscribe().wait_for(|full| !*full).await;
     slot.expect("INVARIANT: the slots are never closed")
@@ -67,12 +68,14 @@ async fn consume<E: Engine>(
     let mut consumers = Consumers::open(context, free()).await?;
     let mut lost = context.reachable.subscribe();
     let mut full = context.host_disk.full.subscribe();
+    let mut draining = context.draining.subscribe();
     loop {
         let delivery = tokio::select! {
             biased;
             () = context.shutdown.stopping.cancelled() => None,
             _ = lost.wait_for(|reachable| !*reachable) => None,
             _ = full.wait_for(|full| *full) => None,
+            _ = draining.wait_for(|draining| *draining) => None,
             () = context.attempts.values.too_many() => None,
             delivery = consumers.next(last) => match delivery? {
                 Some(delivery) => Some(delivery),

@@ -172,3 +172,21 @@ async fn p10_a_refused_worker_stops_with_the_reason() {
     let error = worker.ended().await.unwrap_err();
     assert!(matches!(&error, WorkerError::Refused { reason } if reason == "a cloned disk"), "{error}");
 }
+
+#[tokio::test]
+async fn p30_a_drained_worker_claims_nothing_also_after_a_restart() {
+    let mut fleet = Fleet::new().await;
+    let (worker, _) = fleet.started().await;
+    fleet.control(&worker, Control::Drain { draining: true }).await;
+    fleet.heartbeat_where(|hb| hb.draining && hb.slots_free == 0).await;
+    worker.stop().await;
+    fleet.dispatch(&fleet.job("a", "true")).await;
+    let (worker, _) = fleet.started().await;
+    fleet.heartbeat_where(|hb| hb.incarnation == worker.incarnation).await;
+    fleet.wait_for_heartbeats(3).await;
+    let heartbeat = fleet.heartbeat().await;
+    assert_eq!((heartbeat.draining, heartbeat.attempts), (true, vec![]));
+    fleet.control(&worker, Control::Drain { draining: false }).await;
+    assert!(fleet.finished().await.result.outcome.is_passed());
+    worker.stop().await;
+}

@@ -73,19 +73,24 @@ impl Core {
         status.disk_free_bytes = heartbeat.disk_free_bytes;
         status.full.clone_from(&heartbeat.full);
         status.disk_full = heartbeat.disk_full;
+        status.draining = heartbeat.draining;
         status.listed_at_ms = now;
         status.parked = u32::try_from(heartbeat.parked.len()).unwrap_or(u32::MAX);
         let running = heartbeat.attempts.iter().filter(|record| !matches!(record.phase, Phase::Finished(_))).count();
-        status.closed = heartbeat.disk_full || (heartbeat.slots_free == 0 && running < heartbeat.slots as usize);
+        status.closed = heartbeat.disk_full
+            || heartbeat.draining
+            || (heartbeat.slots_free == 0 && running < heartbeat.slots as usize);
         self.update_slots(worker);
         for snapshot in self.fleet.set_snapshots(worker, heartbeat.snapshots.iter().cloned().collect()) {
             self.remove_stale_copy(worker, &snapshot, out);
         }
         // P27
         self.evict(heartbeat, out);
-        if heartbeat.disk_full && heartbeat.last_event <= self.state.workers[worker].number {
+        if let Some(reason) = self.fleet.unavailable(worker)
+            && heartbeat.last_event <= self.state.workers[worker].number
+        {
             for key in self.fleet.queues.of_worker(worker) {
-                self.job_gone(key, &format!("the disk of worker {worker} is nearly full"), now, out);
+                self.job_gone(key, &reason, now, out);
             }
             // Another host may have room by now to rebuild the files of its parked containers.
             self.place_again(&Lane::Worker(heartbeat.pool.clone(), worker.clone()));

@@ -234,6 +234,7 @@ impl Core {
             Input::LookedUp { key, record } => self.on_looked_up(key, record.as_deref(), now, &mut out),
             Input::LogCopied { claim, stored, whole } => self.on_log_copied(claim, *stored, *whole, now, &mut out),
             Input::RemoveSnapshots { snapshots } => self.remove_snapshots(snapshots, &mut out),
+            Input::Drain { worker, draining } => self.tell(worker, Control::Drain { draining: *draining }, &mut out),
             Input::WakeUp => {}
         }
         self.decide_rest(now, &mut out);

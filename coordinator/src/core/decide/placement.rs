@@ -124,13 +124,13 @@ impl Core {
                 Placement::Beside(Beside { workers: vec![owner.clone()], owner: Some(owner), lane, base })
             }),
         };
-        // P27: a full disk may stay full, so the files are rebuilt where there is room.
+        // P27, P30: a full disk may stay full and a worker drained, so the files are rebuilt elsewhere.
         let may_rebuild = || !run.planned(parent).spec.exclusive && !files.failed && self.slots.of_pool(pool).slots > 0;
         match placed {
             Some(Placement::Beside(Beside { workers, .. }))
-                if workers.iter().all(|worker| self.fleet.disk_is_full(worker)) && may_rebuild() =>
+                if workers.iter().all(|worker| self.fleet.unavailable(worker).is_some()) && may_rebuild() =>
             {
-                Placement::FilesLost(Some(format!("the disk of worker {} is nearly full", workers[0])))
+                Placement::FilesLost(self.fleet.unavailable(&workers[0]))
             }
             Some(placed) => placed,
             None => self.out_of_reach(run, parent, pool, start.as_ref()),

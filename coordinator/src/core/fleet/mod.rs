@@ -55,6 +55,8 @@ pub(crate) struct WorkerStatus {
     /// It reports no free slot, though not all are taken: it drains, or its disk is full.
     pub(crate) closed: bool,
     pub(crate) disk_full: bool,
+    /// An operator has drained it (P30).
+    pub(crate) draining: bool,
     /// Its attempts whose output fills their share of its disk (P15).
     pub(crate) full: Vec<AttemptId>,
     /// When it was last asked for a sync, while an event is missing (P9).
@@ -139,6 +141,15 @@ impl Fleet {
 
     pub(crate) fn disk_is_full(&self, worker: &WorkerId) -> bool {
         self.workers.get(worker).is_some_and(|status| status.disk_full)
+    }
+
+    /// Why a live worker may take no steps for a long time, for people (P27, P30). What waits for it goes elsewhere.
+    pub(crate) fn unavailable(&self, worker: &WorkerId) -> Option<String> {
+        let status = self.workers.get(worker)?;
+        if status.disk_full {
+            return Some(format!("the disk of worker {worker} is nearly full"));
+        }
+        status.draining.then(|| format!("worker {worker} is drained"))
     }
 
     /// An image's content, as the last step that started from it reported.

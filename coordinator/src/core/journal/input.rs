@@ -116,6 +116,13 @@ pub enum Input {
         /// Each with an Engine that has it, whatever heartbeats have listed.
         snapshots: Vec<(SnapshotId, EngineId)>,
     },
+    /// An operator drains a worker, or no longer (P30).
+    Drain {
+        /// The worker.
+        worker: WorkerId,
+        /// Whether it shall take no more jobs.
+        draining: bool,
+    },
     /// Time passed: a backoff or a deadline may be over.
     WakeUp,
 }

@@ -17,6 +17,7 @@ use crate::pipeline::{
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct CompactPipeline {
     pub(crate) name: String,
+    pub(crate) labels: BTreeMap<String, String>,
     pub(crate) timeout_ms: Option<u64>,
     pub(crate) no_cache: bool,
     pub(crate) group: Option<RunGroup>,
@@ -88,6 +89,7 @@ impl CompactPipeline {
         }
         Self {
             name: pipeline.name.clone(),
+            labels: pipeline.labels.clone(),
             timeout_ms: pipeline.timeout_ms,
             no_cache: pipeline.no_cache,
             group: pipeline.concurrency.clone(),

@@ -4,6 +4,8 @@ mod live;
 mod steps;
 mod waiting;
 
+use std::collections::BTreeMap;
+
 use longshore_protocol::event::{Phases, Usage};
 use longshore_protocol::extras::Outputs;
 use longshore_protocol::output::Offsets;
@@ -26,6 +28,9 @@ pub struct RunSummary {
     pub name: String,
     /// Its owner.
     pub tenant: String,
+    /// Its labels.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
     /// When it was submitted.
     pub submitted_at_ms: Millis,
     /// When its last step was settled.
@@ -51,6 +56,11 @@ pub struct RunSummary {
 }
 
 impl RunSummary {
+    /// Its labels, each as `key=value`.
+    pub fn label_texts(&self) -> impl Iterator<Item = String> {
+        self.labels.iter().map(|(key, value)| format!("{key}={value}"))
+    }
+
     /// How long it took since its submission or last retry; `None` while it is not settled.
     pub fn took_ms(&self) -> Option<Millis> {
         let begun = self.retried_at_ms.unwrap_or(self.submitted_at_ms);
@@ -197,6 +207,24 @@ pub struct WorkerView {
     /// Whether it takes no steps, because that disk is nearly full.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub disk_full: bool,
+    /// Whether it takes no steps, because an operator has drained it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub draining: bool,
+}
+
+/// A step whose attempt a worker has.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct RunningStep {
+    /// The worker.
+    pub worker: WorkerId,
+    /// The run.
+    pub run: RunId,
+    /// The run's name.
+    pub name: String,
+    /// The run's tenant.
+    pub tenant: String,
+    /// The name of the step or rebuild.
+    pub step: StepName,
 }
 
 /// A snapshot that live workers have listed.

@@ -1,9 +1,11 @@
 //! Makes the views of runs, steps and workers.
 
-use longshore_protocol::RunId;
 use longshore_protocol::event::AttemptResult;
+use longshore_protocol::{RunId, WorkerId};
 
-use super::{AttemptView, RebuildView, RunSummary, RunView, SnapshotView, StepPhase, StepView, WorkerView};
+use super::{
+    AttemptView, RebuildView, RunSummary, RunView, RunningStep, SnapshotView, StepPhase, StepView, WorkerView,
+};
 use crate::core::decide::Core;
 use crate::core::journal::End;
 use crate::core::state::{AttemptState, Run, Stage, Step};
@@ -57,9 +59,26 @@ impl Core {
                 parked: status.map_or(0, |status| status.parked),
                 disk_free_bytes: status.and_then(|status| status.disk_free_bytes),
                 disk_full: self.fleet.disk_is_full(id),
+                draining: status.is_some_and(|status| status.draining),
             }
         });
         view.collect()
+    }
+
+    /// What the workers have claimed and not finished, by worker.
+    pub fn running(&self) -> impl Iterator<Item = RunningStep> {
+        self.state.workers.iter().flat_map(move |(id, worker)| {
+            worker.owned.keys().map(move |key| {
+                let run = &self.state.runs[&key.run];
+                let (name, tenant) = (run.pipeline.name.clone(), run.tenant.to_string());
+                RunningStep { worker: id.clone(), run: key.run, name, tenant, step: run.log_name(key.step) }
+            })
+        })
+    }
+
+    /// P30: whether a worker is alive and understands `drain`.
+    pub fn can_drain(&self, worker: &WorkerId) -> bool {
+        self.state.workers.get(worker).is_some_and(|worker| worker.alive && worker.hello.key.is_some())
     }
 
     /// The snapshots on the Engines of live workers, by name.
@@ -78,6 +97,7 @@ fn summary(id: RunId, run: &Run) -> RunSummary {
         run: id,
         name: run.pipeline.name.clone(),
         tenant: run.tenant.to_string(),
+        labels: run.pipeline.labels.clone(),
         submitted_at_ms: run.submitted_at,
         settled_at_ms: run.settled_at,
         retried_at_ms: run.retried_at,

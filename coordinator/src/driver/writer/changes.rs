@@ -42,7 +42,8 @@ pub(super) struct Changes {
 pub(super) struct Replies {
     pub(super) submits: Vec<(oneshot::Sender<SubmitReply>, SubmitReply)>,
     pub(super) saved: Vec<oneshot::Sender<()>>,
-    pub(super) deletions: Vec<oneshot::Sender<bool>>,
+    /// They get `true`. Refusals are sent at once.
+    pub(super) accepted: Vec<oneshot::Sender<bool>>,
     pub(super) retries: Vec<oneshot::Sender<Result<(), NotRetried>>>,
 }
 
@@ -55,7 +56,7 @@ impl Replies {
         for reply in self.saved {
             reply.send(()).ok();
         }
-        for reply in self.deletions {
+        for reply in self.accepted {
             reply.send(true).ok();
         }
         for reply in self.retries {
@@ -97,11 +98,13 @@ impl Changes {
             cache,
             pins,
             secrets,
+            documents,
+            expire_documents: _,
             deleted,
         } = &self.batch;
         let rows = entries.len() + runs.len() + steps.len() + outbox.len() + outbox_done.len();
         let log_rows = logs.len() + log_rows.len() + log_ends.len() + chunks.len();
-        rows + log_rows + cache.len() + pins.len() + secrets.len() + deleted.len() + self.runs.len() + self.steps.len()
-            == 0
+        let kept = cache.len() + pins.len() + secrets.len() + documents.len() + deleted.len();
+        rows + log_rows + kept + self.runs.len() + self.steps.len() == 0
     }
 }

@@ -7,7 +7,7 @@ use longshore_protocol::RunId;
 use super::{Changes, Writer};
 use crate::core::NotRetried;
 use crate::core::journal::{Input, NotPassed};
-use crate::driver::request::{Request, SubmitReply};
+use crate::driver::request::Request;
 use crate::store::StoreError;
 use crate::store::batch::SecretRow;
 
@@ -21,14 +21,8 @@ impl Writer {
             return Ok(());
         }
         match command {
-            Request::Submit { run, tenant, pipeline, pipeline_hash, reply } => {
-                // The core forgets runs that are done: only the store knows those.
-                let known = self.core.run_summary(run).is_some() || self.shared.store.is_known(run).await?;
-                if !known {
-                    changes.hashes.insert(run, pipeline_hash);
-                    self.apply(&Input::Submit { run, tenant, pipeline }, changes);
-                }
-                let answer = if known { SubmitReply::Known } else { SubmitReply::New };
+            Request::Submit { submit, reply } => {
+                let answer = self.submit(*submit, changes).await?;
                 changes.replies.submits.push((reply, answer));
             }
             Request::Cancel { run, by, reply } => {
@@ -58,12 +52,24 @@ impl Writer {
                 changes.batch.secrets.insert((tenant, name), row);
                 changes.replies.saved.push(reply);
             }
+            Request::Documents { changes: documents, reply } => {
+                changes.batch.documents.extend(documents);
+                changes.replies.saved.push(reply);
+            }
+            Request::Drain { worker, draining, reply } if self.core.can_drain(&worker) => {
+                self.apply(&Input::Drain { worker, draining }, changes);
+                changes.replies.accepted.push(reply);
+            }
+            Request::Drain { reply, .. } => {
+                reply.send(false).ok();
+            }
+            Request::Running { limit, reply } => drop(reply.send(self.core.running().take(limit).collect())),
             Request::Delete { run, reply } if self.core.run_summary(run).is_some() || self.copies.reads_from(run) => {
                 reply.send(false).ok();
             }
             Request::Delete { run, reply } => {
                 changes.batch.deleted.push(run);
-                changes.replies.deletions.push(reply);
+                changes.replies.accepted.push(reply);
             }
             Request::RemoveSnapshots { snapshots, reply } => {
                 self.apply(&Input::RemoveSnapshots { snapshots }, changes);
@@ -85,6 +91,7 @@ impl Writer {
             // A run that was in memory before stays there: this batch may still write something of it.
             if forgotten {
                 self.core.forget(run);
+                self.usage.forget(run);
             }
             return Err(refused);
         }
@@ -96,6 +103,12 @@ impl Writer {
         let entries = tokio::time::timeout(REOPEN_MAX, self.shared.store.entries_to_recall(run)).await;
         let entries = entries.map_err(|_| "the store did not answer in time".to_owned())?;
         let entries = entries.map_err(|error| error.to_string())?;
-        self.core.recall(run, entries).map_err(|illegal| illegal.to_string())
+        for (_, entry) in &entries {
+            self.usage.note(entry);
+        }
+        self.core.recall(run, entries).map_err(|illegal| {
+            self.usage.forget(run);
+            illegal.to_string()
+        })
     }
 }

@@ -1,8 +1,9 @@
 //! The one writer: passes each input of a batch to the core and saves what follows in one transaction (P3).
 //!
-//! * [`commands`], [`messages`], [`output`] and [`reports`] turn inputs into inputs of the core;
+//! * [`commands`], [`submit`], [`messages`], [`output`] and [`reports`] turn inputs into inputs of the core;
 //! * [`cache`] answers what the core wants to know of cache records, [`secrets`] sends what it grants;
 //! * [`changes`] collects what the core decides: journal entries, changed views, messages to publish;
+//! * [`webhooks`] adds the deliveries for what was settled;
 //! * [`save`] writes them in one transaction, then publishes, replies and acks.
 
 mod cache;
@@ -14,6 +15,8 @@ mod output;
 mod reports;
 mod save;
 mod secrets;
+mod submit;
+mod webhooks;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -31,6 +34,7 @@ use super::log_copies::LogCopies;
 use super::open_steps::OpenSteps;
 use super::recover::{Outbox, Recovered};
 use super::tasks::TaskHandles;
+use super::usage::TenantUsage;
 use super::wall_clock::WallClock;
 use crate::core::journal::{Effect, Entry, Input, Millis};
 use crate::core::{Core, Decision};
@@ -57,6 +61,7 @@ pub(super) struct Writer {
     early: BTreeSet<(RunId, ExecutionId, Attempt)>,
     ticks: ReturnedTicks,
     open_steps: OpenSteps,
+    usage: TenantUsage,
     last_save: Instant,
     clock: WallClock,
     /// The time of the current batch.
@@ -65,7 +70,8 @@ pub(super) struct Writer {
 
 impl Writer {
     pub(super) fn new(shared: Shared, epoch: Epoch, recovered: Recovered, tasks: TaskHandles) -> Self {
-        let Recovered { core, newest, counters, outbox, logs, open_steps } = recovered;
+        let Recovered { core, newest, counters, outbox, logs, open_steps, usage, webhooks } = recovered;
+        tasks.webhooks.send_replace(webhooks);
         Self {
             shared,
             epoch,
@@ -79,6 +85,7 @@ impl Writer {
             early: BTreeSet::new(),
             ticks: ReturnedTicks::new(),
             open_steps,
+            usage,
             last_save: Instant::now(),
             clock: WallClock::after(newest),
             now: newest,
@@ -221,6 +228,7 @@ impl Writer {
             | Entry::Detached { .. }
             | Entry::RebuildStarted { .. } => {}
         }
+        self.usage.note(&entry);
         changes.drop_superseded(&entry);
         self.counters.seq += 1;
         changes.batch.entries.push(EntryRow { seq: self.counters.seq, at_ms: self.now, entry });

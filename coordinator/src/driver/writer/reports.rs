@@ -27,6 +27,10 @@ impl Writer {
             }
             TaskResult::Copied(piece) => self.copied(piece, changes),
             TaskResult::Sealed { claim, chunks } => self.sealed(&claim, chunks, changes),
+            TaskResult::Documents { changes: documents, reply } => {
+                changes.batch.documents.extend(documents);
+                changes.replies.saved.push(reply);
+            }
         }
     }
 

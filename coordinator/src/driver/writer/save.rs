@@ -20,6 +20,9 @@ impl Writer {
     /// Saves a batch in one transaction. `inputs` is how many it has.
     pub(super) async fn save(&mut self, mut changes: Changes, inputs: usize) -> Result<(), StoreError> {
         self.add_views(&mut changes);
+        self.add_deliveries(&mut changes);
+        // Only new documents make their table grow.
+        changes.batch.expire_documents = (!changes.batch.documents.is_empty()).then_some(self.now);
         changes.batch.outbox_done = std::mem::take(&mut self.confirmed);
         let begun = Instant::now();
         self.shared.store.save(self.epoch, &changes.batch).await?;
@@ -60,6 +63,7 @@ impl Writer {
     /// The batch is on disk. Only now does anything of it become visible outside.
     pub(super) async fn after_save(&mut self, mut changes: Changes) {
         self.publish(&mut changes);
+        self.wake_webhook_sender(&changes.batch);
         std::mem::take(&mut changes.replies).send();
         self.wake_readers(&changes);
         for stream in [Stream::Stdout, Stream::Stderr] {
@@ -128,6 +132,7 @@ impl Writer {
         // Attempts that nobody ever claimed would fill the set, and no early output would be requested again.
         self.early.retain(|(early, ..)| *early != run);
         self.open_steps.forget(run);
+        self.usage.forget(run);
     }
 
     /// Starts to seal the logs whose open end is long enough for a chunk.

@@ -28,7 +28,7 @@ mod step;
 mod template;
 mod waiting;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use longshore_protocol::StepName;
 
@@ -88,6 +88,7 @@ pub(super) fn resolve(
     check_text_bytes(steps.iter().map(PlannedStep::text_bytes).sum(), root, resolver.diagnostics)?;
     Some(Pipeline {
         name: raw.name.clone(),
+        labels: BTreeMap::new(),
         timeout_ms: timeout_ms?,
         no_cache: false,
         concurrency: concurrency?,

@@ -7,6 +7,7 @@
 //! (`docs/decisions/store.md`).
 
 mod cache;
+mod documents;
 mod epoch;
 mod log_rows;
 mod recover;
@@ -27,9 +28,10 @@ use super::{BEGIN_READING, Db, READ_MAX, WRITE_MAX};
 use crate::core::journal::{CacheKey, CacheRecord, Entry, Millis};
 use crate::core::view::{RunSummary, StepView};
 use crate::store::batch::{Batch, OutboxRow};
+use crate::store::documents::{DocumentRange, Kind};
 use crate::store::log_rows::{RowPlace, Selection, StoredRow};
 use crate::store::recover::{Counters, JournalRow, OpenLog};
-use crate::store::runs::{Changed, RunState, Submitted};
+use crate::store::runs::{Changed, RunFilter, RunState, Submitted};
 use crate::store::{Answer, Store, StoreError};
 
 type Connection = <Db as Database>::Connection;
@@ -114,13 +116,8 @@ impl Store for SqlStore {
         within(READ_MAX, self.open_rows(claim, from, before))
     }
 
-    fn list_runs<'a>(
-        &'a self,
-        tenant: Option<&'a str>,
-        before: Option<RunId>,
-        limit: u32,
-    ) -> Answer<'a, Vec<RunSummary>> {
-        within(READ_MAX, self.list_runs(tenant, before, limit))
+    fn list_runs<'a>(&'a self, filter: &'a RunFilter, limit: u32) -> Answer<'a, Vec<RunSummary>> {
+        within(READ_MAX, self.list_runs(filter, limit))
     }
 
     fn run(&self, run: RunId) -> Answer<'_, Option<RunState>> {
@@ -181,6 +178,22 @@ impl Store for SqlStore {
 
     fn secret_names<'a>(&'a self, tenant: &'a str) -> Answer<'a, BTreeMap<String, Millis>> {
         within(READ_MAX, self.secret_names(tenant))
+    }
+
+    fn first_entry(&self, run: RunId) -> Answer<'_, Option<Entry>> {
+        within(READ_MAX, self.first_entry(run))
+    }
+
+    fn document<'a>(&'a self, kind: Kind, id: &'a str) -> Answer<'a, Option<String>> {
+        within(READ_MAX, documents::one(&self.readers, kind, id))
+    }
+
+    fn document_for_writer<'a>(&'a self, kind: Kind, id: &'a str) -> Answer<'a, Option<String>> {
+        within(WRITE_MAX, documents::one(&self.writer, kind, id))
+    }
+
+    fn documents<'a>(&'a self, range: DocumentRange<'a>) -> Answer<'a, Vec<String>> {
+        within(READ_MAX, self.documents(range))
     }
 
     fn is_log_open<'a>(&'a self, claim: &'a AttemptId) -> Answer<'a, bool> {

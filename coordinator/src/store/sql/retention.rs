@@ -11,11 +11,12 @@ const LOG_ROWS_MAX: u32 = 10_000;
 
 const DELETE_LOG_ROWS: &str =
     "DELETE FROM log_rows WHERE change IN (SELECT change FROM log_rows WHERE run = $1 LIMIT $2)";
-const DELETE_REST: [&str; 6] = [
+const DELETE_REST: [&str; 7] = [
     "DELETE FROM log_chunks WHERE execution IN (SELECT execution FROM logs WHERE run = $1)",
     "DELETE FROM logs WHERE run = $1",
     "DELETE FROM steps WHERE run = $1",
     "DELETE FROM journal WHERE run = $1",
+    "DELETE FROM labels WHERE run = $1",
     UNPIN,
     "DELETE FROM runs WHERE run = $1",
 ];

@@ -5,24 +5,34 @@ use sqlx::QueryBuilder;
 
 use super::super::Db;
 use super::{Connection, SqlStore};
+use crate::core::journal::Entry;
 use crate::core::view::{RunSummary, RunView, StepView};
-use crate::store::runs::{Changed, RunState, Submitted};
+use crate::store::runs::{Changed, RunFilter, RunState, Submitted};
 use crate::store::{StoreError, count, from_json, sql};
 
 impl SqlStore {
-    pub(super) async fn list_runs(
-        &self,
-        tenant: Option<&str>,
-        before: Option<RunId>,
-        limit: u32,
-    ) -> Result<Vec<RunSummary>, StoreError> {
+    /// Without a name, a state and a label it also reads the files of older formats, which nobody migrates.
+    pub(super) async fn list_runs(&self, filter: &RunFilter, limit: u32) -> Result<Vec<RunSummary>, StoreError> {
+        let RunFilter { tenant, name, state, label, before } = filter;
+        if [tenant, name, label].into_iter().flatten().any(|text| text.contains('\0')) {
+            return Ok(Vec::new()); // Postgres rejects such a text
+        }
         let mut query = QueryBuilder::<Db>::new("SELECT summary FROM runs WHERE TRUE");
         if let Some(tenant) = tenant {
-            query.push(" AND tenant = ").push_bind(tenant.to_owned());
+            query.push(" AND tenant = ").push_bind(tenant.clone());
+        }
+        if let Some(name) = name {
+            query.push(" AND name = ").push_bind(name.clone());
+        }
+        if let Some(state) = state {
+            query.push(" AND state = ").push_bind(state.word());
+        }
+        if let Some(label) = label {
+            query.push(" AND run IN (SELECT run FROM labels WHERE label = ").push_bind(label.clone()).push(")");
         }
         if let Some(before) = before {
-            query.push(" AND (submitted_at_ms, run) < (SELECT submitted_at_ms, run FROM runs WHERE run = ");
-            query.push_bind(before.to_string()).push(")");
+            query.push(" AND (submitted_at_ms, run) < (").push_bind(sql(before.submitted_at_ms));
+            query.push(", ").push_bind(before.run.to_string()).push(")");
         }
         query.push(" ORDER BY submitted_at_ms DESC, run DESC LIMIT ").push_bind(i64::from(limit));
         let rows: Vec<(String,)> = query.build_query_as().fetch_all(&self.readers).await?;
@@ -52,6 +62,12 @@ impl SqlStore {
         let steps = rows.iter().map(|(_, view)| from_json("a step", view)).collect::<Result<_, _>>()?;
         let view = RunView { summary: from_json("a run", &summary)?, steps };
         Ok(Some(RunState { view, change: count(change), done }))
+    }
+
+    pub(super) async fn first_entry(&self, run: RunId) -> Result<Option<Entry>, StoreError> {
+        let query = sqlx::query_scalar("SELECT entry FROM journal WHERE run = $1 ORDER BY seq LIMIT 1");
+        let entry: Option<String> = query.bind(run.to_string()).fetch_optional(&self.readers).await?;
+        entry.map(|entry| from_json("a journal entry", &entry)).transpose()
     }
 
     pub(super) async fn submitted(&self, run: RunId) -> Result<Option<Submitted>, StoreError> {

@@ -10,12 +10,13 @@ use super::super::{BEGIN, Db};
 use super::{Connection, SqlStore};
 use crate::core::journal::Entry;
 use crate::store::batch::{Batch, ChunkRow, RowContent};
+use crate::store::runs::RunPhase;
 use crate::store::{StoreError, sql, to_json};
 
-/// Rows in one statement. SQLite allows 32,766 bound values in one, Postgres 65,535. The widest row has 8.
+/// Rows in one statement. SQLite allows 32,766 bound values in one, Postgres 65,535. The widest row has 9.
 pub(super) const ROWS: usize = 500;
 
-/// Statements with at most so many rows, as for a single event, are kept prepared. Nine kinds with up to eight rows
+/// Statements with at most so many rows, as for a single event, are kept prepared. Eleven kinds with up to eight rows
 /// each are fewer than the hundred that a connection keeps.
 const ROWS_PREPARED: usize = 8;
 
@@ -68,6 +69,7 @@ async fn write(batch: &Batch, epoch: Epoch, to: &mut Connection) -> Result<(), S
     write_logs(batch, to).await?;
     write_cache(batch, to).await?;
     super::secrets::write(batch, to).await?;
+    super::documents::write(batch, to).await?;
     super::retention::write(batch, to).await
 }
 
@@ -88,17 +90,21 @@ async fn write_cache(batch: &Batch, to: &mut Connection) -> Result<(), StoreErro
 async fn write_views(batch: &Batch, to: &mut Connection) -> Result<(), StoreError> {
     insert(
         to,
-        "INSERT INTO runs (run, submitted_at_ms, tenant, pipeline_hash, done, change, summary) ",
-        " ON CONFLICT (run) DO UPDATE SET done = excluded.done, change = excluded.change, summary = excluded.summary",
+        "INSERT INTO runs (run, submitted_at_ms, tenant, pipeline_hash, done, change, summary, name, state) ",
+        " ON CONFLICT (run) DO UPDATE SET done = excluded.done, change = excluded.change, summary = excluded.summary, \
+         state = excluded.state",
         &batch.runs,
         |mut values, row| {
             let summary = &row.summary;
             values.push_bind(summary.run.to_string()).push_bind(sql(summary.submitted_at_ms));
             values.push_bind(summary.tenant.clone()).push_bind(row.pipeline_hash.clone());
             values.push_bind(row.done).push_bind(sql(row.change)).push_bind(to_json(summary));
+            // No valid name has a NUL, and Postgres would reject the batch.
+            values.push_bind(summary.name.replace('\0', "")).push_bind(RunPhase::of(summary).word());
         },
     )
     .await?;
+    write_labels(batch, to).await?;
     insert(
         to,
         "INSERT INTO steps (run, idx, step, execution, change, view) ",
@@ -110,6 +116,17 @@ async fn write_views(batch: &Batch, to: &mut Connection) -> Result<(), StoreErro
             values.push_bind(sql(row.change)).push_bind(to_json(&row.view));
         },
     )
+    .await
+}
+
+/// Labels never change, so only the first row of a run has them written: the one with the pipeline's hash.
+async fn write_labels(batch: &Batch, to: &mut Connection) -> Result<(), StoreError> {
+    let new = batch.runs.iter().filter(|row| !row.pipeline_hash.is_empty()).map(|row| &row.summary);
+    let labels: Vec<_> = new.flat_map(|run| run.label_texts().map(|label| (run.run, label))).collect();
+    let tail = " ON CONFLICT (run, label) DO NOTHING";
+    insert(to, "INSERT INTO labels (run, label) ", tail, &labels, |mut values, (run, label)| {
+        values.push_bind(run.to_string()).push_bind(label.clone());
+    })
     .await
 }
 
@@ -199,7 +216,7 @@ async fn write_logs(batch: &Batch, to: &mut Connection) -> Result<(), StoreError
 
 /// Inserts many rows with one statement. A statement for each row means a round trip to the database's thread for each,
 /// which took most of the seven seconds for a run of ten thousand steps.
-async fn insert<T>(
+pub(super) async fn insert<T>(
     to: &mut Connection,
     head: &'static str,
     tail: &'static str,

@@ -8,7 +8,7 @@ use longshore_protocol::extras::Extras;
 use longshore_protocol::job::{Command, Network, Resources, StepSpec};
 
 pub(crate) fn pipeline(steps: Vec<PlannedStep>) -> Pipeline {
-    Pipeline { name: "p".to_owned(), timeout_ms: None, no_cache: false, concurrency: None, steps }
+    Pipeline { name: "p".to_owned(), labels: [].into(), timeout_ms: None, no_cache: false, concurrency: None, steps }
 }
 
 /// A step that starts from an image and waits for no other.

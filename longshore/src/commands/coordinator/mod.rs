@@ -7,11 +7,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use longshore_coordinator::accounts::TenantLimits;
 use longshore_coordinator::blobs::Bucket;
 use longshore_coordinator::core::CoreConfig;
 use longshore_coordinator::retention::Retention;
 use longshore_coordinator::store::postgres::PostgresAddress;
-use longshore_coordinator::{Config, Coordinator, CoordinatorError, StateLocation};
+use longshore_coordinator::{Config, Coordinator, StateLocation};
 use longshore_protocol::Shard;
 use longshore_protocol::broker::Broker;
 use longshore_protocol::broker::amqp::AmqpBroker;
@@ -21,7 +22,7 @@ use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::time::timeout;
 
 use crate::cli::CoordinatorArgs;
-use crate::daemon::{self, metrics};
+use crate::daemon::{self, coordinator_failure, metrics};
 use crate::failure::Failure;
 use crate::render::screen;
 use crate::secrets;
@@ -61,6 +62,10 @@ pub(super) async fn run(args: CoordinatorArgs) -> Result<u8, Failure> {
 /// Creates the state directory once all arguments are good.
 fn config(args: &CoordinatorArgs, metrics: PrometheusHandle) -> Result<Config, Failure> {
     let (tokens, weights) = tokens::read(args.token.as_deref(), args.tokens.as_deref())?;
+    let mut limits = TenantLimits::default();
+    for rule in args.limit.iter().filter(|rule| !rule.trim().is_empty()) {
+        limits.add(rule).map_err(|reason| Failure::input(format!("--limit: {reason}")))?;
+    }
     let secrets = secrets::stored(args.secrets_key.as_deref())?;
     let dir = match &args.state {
         Some(dir) => dir.clone(),
@@ -79,6 +84,8 @@ fn config(args: &CoordinatorArgs, metrics: PrometheusHandle) -> Result<Config, F
         listen: Some(args.listen),
         advertise,
         tokens,
+        limits,
+        deliver_webhooks: !args.pause_webhooks,
         // A tick is a second (P8).
         core: CoreConfig { lease_ticks: args.fleet.lease, weights, ..CoreConfig::default() },
         metrics: Some(metrics),
@@ -130,15 +137,4 @@ fn advertised_url(given: Option<String>, listen: SocketAddr, is_shared: bool) ->
 /// The reason does not repeat the address, which holds a password (promise 8).
 fn postgres_address(uri: &str) -> Result<PostgresAddress, Failure> {
     uri.parse().map_err(|reason: String| Failure::input(format!("--database or LONGSHORE_DATABASE: {reason}")))
-}
-
-/// The error's text says what to do.
-fn coordinator_failure(error: &CoordinatorError) -> Failure {
-    match error {
-        CoordinatorError::OpenToAnybody { .. }
-        | CoordinatorError::Listen { .. }
-        | CoordinatorError::OtherBucket { .. }
-        | CoordinatorError::OtherDirectory { .. } => Failure::input(error.to_string()),
-        _ => Failure::infra(error.to_string()),
-    }
 }

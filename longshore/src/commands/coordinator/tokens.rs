@@ -9,24 +9,19 @@ use longshore_coordinator::core::WEIGHT_MAX;
 
 use crate::failure::Failure;
 
-/// The tenant of runs that are submitted with `--token`.
-const DEFAULT_TENANT: &str = "default";
-
 /// By tenant. One that is not listed has weight 1.
 type Weights = BTreeMap<String, u32>;
 
 /// The tokens of `--token` and `--tokens`.
 pub(super) fn read(token: Option<&str>, file: Option<&Path>) -> Result<(Tokens, Weights), Failure> {
     let mut weights = Weights::new();
-    let token = token.filter(|token| !token.is_empty());
-    let mut all: Vec<(String, String)> =
-        token.map(|token| (token.to_owned(), DEFAULT_TENANT.to_owned())).into_iter().collect();
+    let mut all = Vec::new();
     if let Some(file) = file {
         let text = fs::read_to_string(file)
             .map_err(|error| Failure::input(format!("the tokens in {} cannot be read: {error}", file.display())))?;
         all.extend(parse(file, &text, &mut weights)?);
     }
-    Ok((Tokens::new(all), weights))
+    Ok((Tokens::new(all).with_admin(token.unwrap_or_default()), weights))
 }
 
 /// Reads lines of the form `TOKEN TENANT [weight=N]`. Skips empty lines and those that begin with `#`. No error repeats

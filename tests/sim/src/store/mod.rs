@@ -14,10 +14,11 @@ use futures_util::future::BoxFuture;
 use longshore_coordinator::core::journal::{CacheKey, CacheRecord, Entry, Millis};
 use longshore_coordinator::core::view::{RunSummary, StepView};
 use longshore_coordinator::store::batch::{Batch, OutboxAbout, OutboxRow};
+use longshore_coordinator::store::documents::{DocumentRange, Kind};
 use longshore_coordinator::store::epoch::LAPSE_MS;
 use longshore_coordinator::store::log_rows::{RowPlace, Selection, StoredRow};
 use longshore_coordinator::store::recover::{Counters, JournalRow, OpenLog};
-use longshore_coordinator::store::runs::{Changed, RunState, Submitted};
+use longshore_coordinator::store::runs::{Changed, RunFilter, RunState, Submitted};
 use longshore_coordinator::store::{Answer, Store, StoreError};
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::process::simulated::Process;
@@ -212,13 +213,8 @@ impl Store for SimStore {
         self.read(move |tables| Ok(tables.open_rows(claim, from, before)))
     }
 
-    fn list_runs<'a>(
-        &'a self,
-        tenant: Option<&'a str>,
-        before: Option<RunId>,
-        limit: u32,
-    ) -> Answer<'a, Vec<RunSummary>> {
-        self.read(move |tables| Ok(tables.list_runs(tenant, before, limit)))
+    fn list_runs<'a>(&'a self, filter: &'a RunFilter, limit: u32) -> Answer<'a, Vec<RunSummary>> {
+        self.read(move |tables| Ok(tables.list_runs(filter, limit)))
     }
 
     fn run(&self, run: RunId) -> Answer<'_, Option<RunState>> {
@@ -294,6 +290,29 @@ impl Store for SimStore {
         self.read(move |tables| {
             let own = tables.secrets.iter().filter(|((of, _), _)| of == tenant);
             Ok(own.map(|((_, name), row)| (name.clone(), row.set_at_ms)).collect())
+        })
+    }
+
+    fn first_entry(&self, run: RunId) -> Answer<'_, Option<Entry>> {
+        self.read(move |tables| {
+            Ok(tables.journal.values().find(|row| row.entry.run() == Some(run)).map(|row| row.entry.clone()))
+        })
+    }
+
+    fn document<'a>(&'a self, kind: Kind, id: &'a str) -> Answer<'a, Option<String>> {
+        self.read(move |tables| Ok(tables.documents.get(&(kind, id.to_owned())).map(|found| found.json.clone())))
+    }
+
+    fn document_for_writer<'a>(&'a self, kind: Kind, id: &'a str) -> Answer<'a, Option<String>> {
+        self.document(kind, id)
+    }
+
+    fn documents<'a>(&'a self, range: DocumentRange<'a>) -> Answer<'a, Vec<String>> {
+        self.read(move |tables| {
+            let (after, before) = range.bounds();
+            let all = tables.documents.iter();
+            let within = all.filter(|((kind, id), _)| *kind == range.kind && after < *id && *id < before);
+            Ok(within.take(range.limit as usize).map(|(_, found)| found.json.clone()).collect())
         })
     }
 

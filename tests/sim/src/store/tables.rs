@@ -7,10 +7,11 @@ use longshore_coordinator::core::journal::{CacheKey, CacheRecord, Entry, LogGap,
 use longshore_coordinator::core::view::{RunSummary, RunView, StepView};
 use longshore_coordinator::store::StoreError;
 use longshore_coordinator::store::batch::{Batch, OutboxRow, RowContent, SecretRow};
+use longshore_coordinator::store::documents::{Document, Kind};
 use longshore_coordinator::store::log_rows::{RowPlace, Selection, StoredContent, StoredRow};
 use longshore_coordinator::store::packed::unpack;
 use longshore_coordinator::store::recover::{Counters, JournalRow, OpenLog};
-use longshore_coordinator::store::runs::{Changed, RunState};
+use longshore_coordinator::store::runs::{Changed, Cursor, RunFilter, RunPhase, RunState};
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, StepName, WorkerId};
@@ -75,6 +76,7 @@ pub struct Tables {
     pub cache: BTreeMap<CacheKey, CacheRecord>,
     pub pins: BTreeSet<RunId>,
     pub secrets: BTreeMap<(String, String), SecretRow>,
+    pub documents: BTreeMap<(Kind, String), Document>,
     /// For the checker: every control message, with the numbers of the journal entries in its transaction.
     pub orders: Vec<(Range<u64>, Vec<u8>)>,
 }
@@ -157,8 +159,21 @@ impl Tables {
                 None => self.secrets.remove(&id),
             };
         }
+        self.write_documents(batch);
         batch.deleted.iter().for_each(|run| self.delete(*run));
         Ok(())
+    }
+
+    fn write_documents(&mut self, batch: &Batch) {
+        if let Some(now) = batch.expire_documents {
+            self.documents.retain(|_, document| document.expires_at_ms.is_none_or(|at| at >= now));
+        }
+        for (id, document) in batch.documents.clone() {
+            match document {
+                Some(document) => self.documents.insert(id, document),
+                None => self.documents.remove(&id),
+            };
+        }
     }
 
     fn delete(&mut self, run: RunId) {
@@ -274,17 +289,16 @@ impl Tables {
         rows.filter(|row| (from..before).contains(&row.first_line)).filter_map(|row| row.data.clone()).collect()
     }
 
-    pub fn list_runs(&self, tenant: Option<&str>, before: Option<RunId>, limit: u32) -> Vec<RunSummary> {
-        let place = |summary: &RunSummary| (summary.submitted_at_ms, summary.run);
-        let before = before.map(|run| self.runs.get(&run).map(|row| place(&row.summary)));
-        let behind = |summary: &RunSummary| match before {
-            None => true,
-            Some(before) => before.is_some_and(|before| place(summary) < before),
+    pub fn list_runs(&self, filter: &RunFilter, limit: u32) -> Vec<RunSummary> {
+        let matches = |run: &&RunSummary| {
+            filter.tenant.as_ref().is_none_or(|tenant| run.tenant == *tenant)
+                && filter.name.as_ref().is_none_or(|name| run.name == *name)
+                && filter.state.is_none_or(|state| RunPhase::of(run) == state)
+                && filter.label.as_ref().is_none_or(|label| run.label_texts().any(|text| text == *label))
+                && filter.before.is_none_or(|before| Cursor::at(run) < before)
         };
-        let of_tenant = |summary: &RunSummary| tenant.is_none_or(|tenant| summary.tenant == tenant);
-        let all = self.runs.values().map(|row| &row.summary);
-        let mut runs: Vec<RunSummary> = all.filter(|run| of_tenant(run) && behind(run)).cloned().collect();
-        runs.sort_by_key(|run| std::cmp::Reverse(place(run)));
+        let mut runs: Vec<RunSummary> = self.runs.values().map(|row| &row.summary).filter(matches).cloned().collect();
+        runs.sort_by_key(|run| std::cmp::Reverse(Cursor::at(run)));
         runs.truncate(limit as usize);
         runs
     }

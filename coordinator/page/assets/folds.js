@@ -1,0 +1,64 @@
+// The groups of a log, and which line each row shows while some of them are folded. Rows count from 0, lines from 1.
+
+/** How many of the first items of a sorted list fulfil a condition. */
+function countWhile(items, condition) {
+  let [low, high] = [0, items.length];
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    if (condition(items[middle])) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+export class Folds {
+  /** `{first, last, title, isOpen}`, in order. The newest has no `last` until it ends, and is not folded before. */
+  #groups = [];
+  /** The folded ones, each with how many lines are hidden up to its end. */
+  #folded = [];
+
+  /** Takes the next marks of the log's outline. */
+  add(marks) {
+    for (const { kind, line, title } of marks.filter((mark) => mark.kind !== "error")) {
+      const newest = this.#groups.at(-1);
+      if (newest) newest.last ??= kind === "group" ? line - 1 : line;
+      if (kind === "group") this.#groups.push({ first: line, last: null, title, isOpen: false });
+    }
+    this.#count();
+  }
+
+  /** The group that this line begins or belongs to. */
+  of(line) {
+    const group = this.#groups[countWhile(this.#groups, ({ first }) => first <= line) - 1];
+    return group && line <= (group.last ?? line) ? group : null;
+  }
+
+  set(group, isOpen) {
+    group.isOpen = isOpen;
+    this.#count();
+  }
+
+  rowsOf(lines) {
+    return lines - (this.#folded.at(-1)?.hidden ?? 0);
+  }
+
+  lineAt(row) {
+    const before = countWhile(this.#folded, ({ last, hidden }) => last - hidden <= row);
+    return row + 1 + (this.#folded[before - 1]?.hidden ?? 0);
+  }
+
+  /** For a hidden line, the row of its group. */
+  rowOf(line) {
+    const before = this.#folded[countWhile(this.#folded, ({ first }) => first < line) - 1];
+    return before ? Math.max(line, before.last) - before.hidden - 1 : line - 1;
+  }
+
+  #count() {
+    let hidden = 0;
+    this.#folded = [];
+    for (const { first, last } of this.#groups.filter((group) => group.last !== null && !group.isOpen)) {
+      hidden += last - first;
+      this.#folded.push({ first, last, hidden });
+    }
+  }
+}

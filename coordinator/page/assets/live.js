@@ -1,0 +1,96 @@
+// Keeps a page live: asks the server for it again, and changes only what differs, so that focus, selection and scroll
+// positions stay. `<main data-poll>` is asked for regularly, `data-events` says when it is worth asking at once.
+
+const POLL_MS = 2000;
+const PAUSE_MS = 250;
+
+const main = document.querySelector("main");
+const TIME = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "medium" });
+let events = null;
+let wake = () => {};
+let hasNews = false;
+
+/** Shows times in the viewer's zone. */
+function localize(page) {
+  for (const time of page.querySelectorAll("time[datetime]")) {
+    time.textContent = TIME.format(new Date(time.dateTime));
+  }
+}
+
+/** Makes a node equal to another one. */
+function morph(old, fresh) {
+  if (old.isEqualNode(fresh)) return;
+  if (old.nodeName !== fresh.nodeName || old.nodeType !== Node.ELEMENT_NODE) {
+    old.replaceWith(fresh);
+    return;
+  }
+  copyAttributes(old, fresh);
+  const [have, want] = [[...old.childNodes], [...fresh.childNodes]];
+  for (const [at, child] of want.entries()) {
+    if (at < have.length) morph(have[at], child);
+    else old.append(child);
+  }
+  for (const child of have.slice(want.length)) child.remove();
+}
+
+function copyAttributes(old, fresh) {
+  for (const name of old.getAttributeNames()) {
+    if (!fresh.hasAttribute(name)) old.removeAttribute(name);
+  }
+  for (const { name, value } of fresh.attributes) old.setAttribute(name, value);
+}
+
+async function refresh() {
+  const answer = await fetch(location.href);
+  // The session has ended, or the run is gone: the page that says so is shown.
+  if (answer.redirected || answer.status === 404) return location.reload();
+  if (!answer.ok) throw new Error(answer.statusText);
+  const fresh = new DOMParser().parseFromString(await answer.text(), "text/html");
+  localize(fresh);
+  document.title = fresh.title;
+  copyAttributes(main, fresh.querySelector("main"));
+  for (const region of main.querySelectorAll("[data-live]")) morph(region, fresh.getElementById(region.id));
+}
+
+/** A browser has six connections to a host, so a hidden tab gives its stream back. */
+function listen() {
+  events?.close();
+  if (document.hidden || !main.dataset.events) return;
+  events = new EventSource(main.dataset.events);
+  events.onmessage = ({ data }) => {
+    if (JSON.parse(data).type === "end") events.close();
+    hasNews = true;
+    wake();
+  };
+}
+
+function news() {
+  return new Promise((resolve) => {
+    wake = resolve;
+  });
+}
+
+function sleep(ms) {
+  return new Promise((resolve) => setTimeout(resolve, ms));
+}
+
+async function keepLive() {
+  while ("poll" in main.dataset) {
+    if (!hasNews) await Promise.race([sleep(POLL_MS), news()]);
+    hasNews = false;
+    if (document.hidden) continue;
+    const began = performance.now();
+    document.getElementById("offline").hidden = await refresh().then(
+      () => true,
+      () => false,
+    );
+    // A large run takes long to render: one viewer keeps the server busy for a fifth of the time at most.
+    await sleep(Math.max(PAUSE_MS, 4 * (performance.now() - began)));
+  }
+  events?.close();
+}
+
+localize(document);
+listen();
+document.addEventListener("visibilitychange", listen);
+keepLive();

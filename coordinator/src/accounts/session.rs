@@ -1,0 +1,94 @@
+//! A browser that has signed in. Its cookie is a random secret, and the store has only that secret's hash. A session
+//! has no rights of its own: each request looks at its token, so it ends when that is revoked.
+
+use serde::{Deserialize, Serialize};
+
+use super::scope::Grant;
+use super::stored::StoredToken;
+use super::tokens::Tokens;
+use crate::core::journal::Millis;
+use crate::random;
+use crate::store::documents::{Document, DocumentChanges, Kind};
+use crate::store::{Store, StoreError};
+
+/// People sign in once a week.
+pub(crate) const SESSION_MS: Millis = 7 * 24 * 60 * 60 * 1000;
+
+/// The document of a session.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Session {
+    token: SessionToken,
+    expires_at_ms: Millis,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum SessionToken {
+    /// The id of a stored token.
+    Stored(String),
+    /// The [`proof`] of one of the coordinator's own.
+    Configured(String),
+}
+
+/// A session that is not saved yet.
+pub(crate) struct NewSession {
+    pub(crate) secret: String,
+    pub(crate) grant: Grant,
+    pub(crate) changes: DocumentChanges,
+}
+
+impl Session {
+    /// Signs in. `None` if there is no such token.
+    pub(crate) async fn begin(
+        store: &dyn Store,
+        tokens: &Tokens,
+        token: &str,
+        now: Millis,
+    ) -> Result<Option<NewSession>, StoreError> {
+        let secret = random::hex::<32>();
+        let (token, grant) = if let Some(grant) = tokens.grant(token) {
+            (SessionToken::Configured(proof(&secret, &blake3::hash(token.as_bytes())).to_string()), grant.clone())
+        } else if let Some(info) = StoredToken::find(store, token).await? {
+            (SessionToken::Stored(info.id), info.grant)
+        } else {
+            return Ok(None);
+        };
+        let expires_at_ms = now + SESSION_MS;
+        let document = Document::of(&Self { token, expires_at_ms }, Some(expires_at_ms));
+        Ok(Some(NewSession { changes: [((Kind::Session, id(&secret)), Some(document))].into(), secret, grant }))
+    }
+
+    /// Signs out.
+    pub(crate) fn end(secret: &str) -> DocumentChanges {
+        [((Kind::Session, id(secret)), None)].into()
+    }
+
+    /// What the session with this secret may do now.
+    pub(crate) async fn grant(
+        store: &dyn Store,
+        tokens: &Tokens,
+        secret: &str,
+        now: Millis,
+    ) -> Result<Option<Grant>, StoreError> {
+        let session: Option<Self> = store.read(Kind::Session, &id(secret)).await?;
+        Ok(match session.filter(|session| now < session.expires_at_ms).map(|session| session.token) {
+            None => None,
+            Some(SessionToken::Stored(id)) => {
+                store.read::<StoredToken>(Kind::Token, &id).await?.map(|stored| stored.info.grant)
+            }
+            Some(SessionToken::Configured(known)) => blake3::Hash::from_hex(known)
+                .ok()
+                .and_then(|known| tokens.find(|hash| proof(secret, hash) == known).cloned()),
+        })
+    }
+}
+
+fn id(secret: &str) -> String {
+    blake3::hash(secret.as_bytes()).to_string()
+}
+
+/// Names a token to those who have the session's secret. People choose these tokens, so a plain hash in a backup would
+/// let its reader guess them.
+fn proof(secret: &str, token: &blake3::Hash) -> blake3::Hash {
+    blake3::keyed_hash(&blake3::derive_key("longshore session of a token", secret.as_bytes()), token.as_bytes())
+}

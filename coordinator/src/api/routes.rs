@@ -1,0 +1,222 @@
+//! All routes of the API. A new one is added here, and nowhere else.
+
+use axum::http::Method;
+
+use super::route::{Content, Route};
+use super::types::{
+    DeliveryList, LogEvent, LogLines, LogMatches, LogOutline, NewToken, NewWebhook, Problem, RetryRequest, RunEvent,
+    RunList, SecretList, SnapshotList, StepList, SubmitRequest, TokenList, TokenRequest, WebhookList, WebhookRequest,
+    WorkerList,
+};
+use super::{
+    blobs, cleanup, events, health, log_lines, logs, retry, runs, secrets, steps, submit, tokens, webhooks, workers,
+};
+use crate::accounts::Scope::{Admin, Cancel, Read, Secrets, Submit, Worker};
+use crate::core::view::{RunSummary, RunView, WorkerView};
+use crate::logs::parts;
+use crate::retention::Garbage;
+use crate::why::Why;
+
+const BYTES: Content = Content::Raw("application/octet-stream");
+const TEXT: Content = Content::Raw("text/plain");
+const RESUME: &str = "The id of the last event that the client has: the stream continues after it.";
+
+/// The routes by topic, with the name of each topic.
+pub(super) fn by_topic() -> [(&'static str, Vec<Route>); 7] {
+    [
+        ("Runs", of_runs()),
+        ("Steps", of_steps()),
+        ("Logs", of_logs()),
+        ("Blobs", of_blobs()),
+        ("Accounts", of_accounts()),
+        ("Webhooks", of_webhooks()),
+        ("Fleet", of_fleet()),
+    ]
+}
+
+pub(super) fn all() -> impl Iterator<Item = Route> {
+    by_topic().into_iter().flat_map(|(_, routes)| routes)
+}
+
+fn of_runs() -> Vec<Route> {
+    let submit = |path, id, summary| {
+        Route::new(Method::POST, path, &[Submit], submit::submit)
+            .named(id, summary)
+            .header("Idempotency-Key", "Any text of up to 255 bytes. For a day, a repeat with it gets the first run.")
+            .takes(Content::json::<SubmitRequest>())
+            .json::<RunSummary>(201, "The new run.")
+            .json::<RunSummary>(200, "The run of this id or key, which exists already.")
+            .answers(
+                429,
+                "The tenant has too much open. Try again after `Retry-After`.",
+                Content::Raw(Problem::MEDIA_TYPE),
+            )
+    };
+    vec![
+        submit("/v1/runs", "submitRun", "Submit a resolved pipeline, as `longshore plan --format json` prints it"),
+        // P28
+        submit("/v2/runs", "submitRunV2", "The same. A coordinator that would ignore newer keys lacks this route"),
+        Route::new(Method::GET, "/v1/runs", &[Read], runs::list)
+            .named("listRuns", "List runs, newest first")
+            .query::<runs::Wanted>()
+            .json::<RunList>(200, "One page."),
+        Route::new(Method::GET, "/v1/runs/{run}", &[Read], runs::show)
+            .named("getRun", "Get a run with its steps")
+            .json::<RunView>(200, "The run."),
+        Route::new(Method::GET, "/v1/runs/{run}/events", &[Read], events::follow)
+            .named("followRun", "Follow a run until it is settled")
+            .header("Last-Event-ID", RESUME)
+            .answers(200, "The whole run, then its changes.", Content::events::<RunEvent>()),
+        Route::new(Method::POST, "/v1/runs/{run}/cancel", &[Cancel], runs::cancel)
+            .named("cancelRun", "Cancel a run; a second time also its clean-up steps")
+            .json::<RunSummary>(202, "It is being cancelled, or was settled before."),
+        Route::new(Method::POST, "/v1/runs/{run}/retry", &[Submit], retry::retry)
+            .named("retryRun", "Run again the steps of a settled run that did not pass")
+            .takes(Content::json::<RetryRequest>())
+            .json::<RunSummary>(202, "The run is open again."),
+        Route::new(Method::POST, "/v1/runs/{run}/pin", &[Submit], cleanup::pin::<true>)
+            .named("pinRun", "Keep a run whatever its age")
+            .answers(204, "It is pinned.", None),
+        Route::new(Method::POST, "/v1/runs/{run}/unpin", &[Submit], cleanup::pin::<false>)
+            .named("unpinRun", "Let a run be deleted again")
+            .answers(204, "It is not pinned.", None),
+    ]
+}
+
+fn of_steps() -> Vec<Route> {
+    vec![
+        Route::new(Method::GET, "/v1/runs/{run}/steps/{step}/why", &[Read], steps::why)
+            .named("explainStep", "Explain why a step waits, was retried, or ended as it did")
+            .json::<Why>(200, "Sentences for people."),
+        Route::new(Method::GET, "/v1/runs/{run}/steps/{step}/outputs", &[Read], steps::outputs)
+            .named("getOutputs", "Download the files that a step handed out")
+            .answers(200, "A tar.", Content::Raw("application/x-tar")),
+        Route::new(Method::POST, "/v1/runs/{run}/steps/{step}/cancel", &[Cancel], steps::cancel)
+            .named("cancelSteps", "Cancel a step, all instances of a matrix step, or those that match a pattern")
+            .json::<StepList>(202, "They are being cancelled, or were settled before."),
+    ]
+}
+
+fn of_logs() -> Vec<Route> {
+    vec![
+        Route::new(Method::GET, "/v1/runs/{run}/logs", &[Read], logs::logs)
+            .named("getLogs", "Read or follow the logs of a run, in the form that `Accept` names")
+            .query::<logs::Wanted>()
+            .header("Last-Event-ID", RESUME)
+            .answers(200, "The lines.", TEXT)
+            .answers(200, "The lines.", Content::events::<LogEvent>())
+            .answers(200, "The lines.", Content::Raw(parts::MEDIA_TYPE)),
+        Route::new(Method::GET, "/v1/runs/{run}/steps/{step}/log/lines", &[Read], log_lines::lines)
+            .named("getLogLines", "Read some lines of one attempt by their numbers")
+            .query::<log_lines::Place>()
+            .query::<log_lines::Limit>()
+            .json::<LogLines>(200, "The lines, and how many there are."),
+        Route::new(Method::GET, "/v1/runs/{run}/steps/{step}/log/search", &[Read], log_lines::search)
+            .named("searchLog", "Search the log of one attempt")
+            .query::<log_lines::Search>()
+            .query::<log_lines::Place>()
+            .json::<LogMatches>(200, "The lines that have the text."),
+        Route::new(Method::GET, "/v1/runs/{run}/steps/{step}/log/outline", &[Read], log_lines::outline)
+            .named("outlineLog", "Find the groups and the first error in the log of one attempt")
+            .query::<log_lines::Place>()
+            .json::<LogOutline>(200, "Those lines."),
+    ]
+}
+
+fn of_blobs() -> Vec<Route> {
+    vec![
+        Route::new(Method::HEAD, "/v1/blobs/{hash}", &[Submit, Worker], blobs::head)
+            .named("hasBlob", "Ask whether a blob must be uploaded")
+            .answers(200, "It is there, and stays for a day at least.", None),
+        Route::new(Method::PUT, "/v1/blobs/{hash}", &[Submit, Worker], blobs::put)
+            .named("putBlob", "Upload a packed directory, outputs or a layer")
+            .query::<blobs::Options>()
+            .takes(BYTES)
+            .answers(201, "It is stored.", None)
+            .answers(200, "It was there before.", None),
+        Route::new(Method::GET, "/v1/blobs/{hash}", &[Worker], blobs::get)
+            .named("getBlob", "Download a blob")
+            .query::<blobs::Options>()
+            .answers(200, "Its content.", BYTES),
+        Route::new(Method::POST, "/v1/blobs/layers", &[Worker], blobs::post_layer)
+            .named("postLayer", "Upload a layer whose hash is not known yet")
+            .takes(BYTES)
+            .answers(201, "`Location` has its name.", None),
+    ]
+}
+
+fn of_accounts() -> Vec<Route> {
+    vec![
+        Route::new(Method::POST, "/v1/tokens", &[Admin], tokens::add)
+            .named("addToken", "Add a token")
+            .takes(Content::json::<TokenRequest>())
+            .json::<NewToken>(201, "The token, this once."),
+        Route::new(Method::GET, "/v1/tokens", &[Admin], tokens::list)
+            .named("listTokens", "List the tokens that were added")
+            .json::<TokenList>(200, "All of them."),
+        Route::new(Method::DELETE, "/v1/tokens/{id}", &[Admin], tokens::revoke)
+            .named("revokeToken", "Revoke a token, and end its sessions")
+            .answers(204, "It is revoked.", None),
+        Route::new(Method::PUT, "/v1/secrets/{name}", &[Secrets], secrets::set)
+            .named("setSecret", "Store a secret of the tenant, or replace it")
+            .takes(TEXT)
+            .answers(204, "It is stored.", None),
+        Route::new(Method::GET, "/v1/secrets", &[Secrets], secrets::list)
+            .named("listSecrets", "List the names of the tenant's secrets")
+            .json::<SecretList>(200, "All of them."),
+        Route::new(Method::DELETE, "/v1/secrets/{name}", &[Secrets], secrets::remove)
+            .named("removeSecret", "Remove a secret")
+            .answers(204, "It is removed.", None),
+    ]
+}
+
+fn of_webhooks() -> Vec<Route> {
+    vec![
+        Route::new(Method::POST, "/v1/webhooks", &[Admin], webhooks::add)
+            .named("addWebhook", "Add a webhook")
+            .takes(Content::json::<WebhookRequest>())
+            .json::<NewWebhook>(201, "The webhook, and its secret this once."),
+        Route::new(Method::GET, "/v1/webhooks", &[Admin], webhooks::list)
+            .named("listWebhooks", "List the webhooks")
+            .json::<WebhookList>(200, "All of them."),
+        Route::new(Method::DELETE, "/v1/webhooks/{id}", &[Admin], webhooks::remove)
+            .named("removeWebhook", "Remove a webhook")
+            .answers(204, "It is removed.", None),
+        Route::new(Method::GET, "/v1/webhooks/{id}/deliveries", &[Admin], webhooks::deliveries)
+            .named("listDeliveries", "List a webhook's deliveries of the last week, newest first")
+            .query::<webhooks::Page>()
+            .json::<DeliveryList>(200, "One page."),
+    ]
+}
+
+fn of_fleet() -> Vec<Route> {
+    let readiness = Content::Raw("application/json");
+    vec![
+        Route::new(Method::GET, "/v1/workers", &[Read], workers::list)
+            .named("listWorkers", "List the workers")
+            .json::<WorkerList>(200, "All of them."),
+        Route::new(Method::POST, "/v1/workers/{worker}/drain", &[Admin], workers::drain::<true>)
+            .named("drainWorker", "Let a worker finish its steps and take no more")
+            .json::<WorkerView>(202, "It was told. `draining` says whether it has answered."),
+        Route::new(Method::POST, "/v1/workers/{worker}/undrain", &[Admin], workers::drain::<false>)
+            .named("undrainWorker", "Let a drained worker take steps again")
+            .json::<WorkerView>(202, "It was told. `draining` says whether it has answered."),
+        Route::new(Method::GET, "/v1/snapshots", &[Read], cleanup::snapshots)
+            .named("listSnapshots", "List the snapshots on the hosts")
+            .json::<SnapshotList>(200, "Those of the tenant's runs."),
+        Route::new(Method::POST, "/v1/gc", &[Submit], cleanup::gc)
+            .named("cleanUp", "Delete now what the coordinator would delete within minutes")
+            .query::<cleanup::Options>()
+            .json::<Garbage>(200, "What was deleted."),
+        Route::new(Method::GET, "/metrics", &[Read], health::metrics)
+            .named("getMetrics", "Get the metrics, for Prometheus")
+            .answers(200, "The text format.", TEXT),
+        Route::new(Method::GET, "/healthz", &[], health::healthz)
+            .named("getHealth", "Ask whether the process is up")
+            .answers(200, "It is.", TEXT),
+        Route::new(Method::GET, "/readyz", &[], health::readyz)
+            .named("getReadiness", "Ask whether runs can be submitted and executed")
+            .answers(200, "They can.", readiness)
+            .answers(503, "`leader`, `broker` or `store` is false.", readiness),
+    ]
+}

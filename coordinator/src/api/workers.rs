@@ -1,0 +1,50 @@
+//! Workers: list them, drain one (P30).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use longshore_protocol::WorkerId;
+
+use super::error::ApiError;
+use super::state::ApiState;
+use super::types::WorkerList;
+use crate::core::view::WorkerView;
+use crate::driver::request::Request;
+
+/// A worker answers at once, and the list of workers is made once a second.
+const ANSWER_WAIT: Duration = Duration::from_secs(3);
+
+impl ApiState {
+    /// The workers that this coordinator knows. A standby and a past run's file know none.
+    pub(crate) fn workers(&self) -> Vec<WorkerView> {
+        self.live.as_ref().map(|live| live.workers.borrow().clone()).unwrap_or_default()
+    }
+
+    /// Tells a worker, and waits a moment until it has obeyed. Returns it as it is then.
+    pub(crate) async fn drain(&self, worker: WorkerId, draining: bool) -> Result<WorkerView, ApiError> {
+        let is_told = self.command(|reply| Request::Drain { worker: worker.clone(), draining, reply }).await?;
+        let mut all = self.live.as_ref().ok_or(ApiError::ReadOnly)?.workers.clone();
+        let find = |all: &[WorkerView]| all.iter().find(|view| view.worker == worker).cloned();
+        if is_told {
+            let has_obeyed = |all: &Vec<WorkerView>| find(all).is_some_and(|view| view.draining == draining);
+            let _ = tokio::time::timeout(ANSWER_WAIT, async { all.wait_for(has_obeyed).await.is_ok() }).await;
+        }
+        let view = find(&all.borrow()).ok_or(ApiError::NotFound("worker"))?;
+        if is_told { Ok(view) } else { Err(ApiError::CannotDrain) }
+    }
+}
+
+pub(super) async fn list(State(state): State<Arc<ApiState>>) -> Json<WorkerList> {
+    Json(WorkerList { workers: state.workers() })
+}
+
+pub(super) async fn drain<const DRAINING: bool>(
+    State(state): State<Arc<ApiState>>,
+    worker: Result<Path<WorkerId>, PathRejection>,
+) -> Result<(StatusCode, Json<WorkerView>), ApiError> {
+    Ok((StatusCode::ACCEPTED, Json(state.drain(worker?.0, DRAINING).await?)))
+}

@@ -1,0 +1,53 @@
+//! What each tenant has open, for its limits.
+
+use std::collections::BTreeMap;
+
+use longshore_protocol::RunId;
+
+use crate::accounts::Usage;
+use crate::core::journal::Entry;
+
+/// The runs in memory, and the sums of those that are not settled.
+#[derive(Debug, Default)]
+pub(super) struct TenantUsage {
+    runs: BTreeMap<RunId, CountedRun>,
+    /// INVARIANT: the sums of the open runs above.
+    tenants: BTreeMap<String, Usage>,
+}
+
+#[derive(Debug)]
+struct CountedRun {
+    tenant: String,
+    usage: Usage,
+    is_open: bool,
+}
+
+impl TenantUsage {
+    /// Takes each journal entry that the core appends or replays.
+    pub(super) fn note(&mut self, entry: &Entry) {
+        if let Entry::Submitted { run, tenant, pipeline } = entry {
+            self.runs.insert(*run, CountedRun { tenant: tenant.clone(), usage: Usage::of(pipeline), is_open: false });
+        }
+        if let Entry::Submitted { run, .. } | Entry::RetryAsked { run, .. } = entry {
+            self.set_open(*run, true);
+        } else if let Entry::RunSettled { run, .. } = entry {
+            self.set_open(*run, false);
+        }
+    }
+
+    pub(super) fn forget(&mut self, run: RunId) {
+        self.set_open(run, false);
+        self.runs.remove(&run);
+    }
+
+    pub(super) fn of(&self, tenant: &str) -> Usage {
+        self.tenants.get(tenant).copied().unwrap_or_default()
+    }
+
+    fn set_open(&mut self, run: RunId, is_open: bool) {
+        let Some(run) = self.runs.get_mut(&run).filter(|run| run.is_open != is_open) else { return };
+        run.is_open = is_open;
+        let sum = self.tenants.entry(run.tenant.clone()).or_default();
+        *sum = if is_open { sum.plus(run.usage) } else { sum.minus(run.usage) };
+    }
+}

@@ -1,0 +1,191 @@
+//! Reads through one log, to search it or to outline it. Each call reads a limited part, and says where to go on.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::chunks::ChunkError;
+use super::parts::LogPart;
+use super::reader::LogReader;
+
+/// What one call reads: a fraction of a second, and a million short lines.
+const SCAN_BYTES: usize = 32 * 1024 * 1024;
+
+/// A call ends once it has found about so many.
+const FOUND_MAX: usize = 2_000;
+
+/// More does not fit into a line.
+const TITLE_CHARS_MAX: usize = 200;
+
+/// How compilers, test runners and interpreters announce an error, in lower case.
+const ERROR_WORDS: [&str; 10] = [
+    "error:",
+    "error[",
+    "[error]",
+    "::error",
+    "fatal:",
+    "fail:",
+    "failed:",
+    "panicked at",
+    "npm err!",
+    "traceback (most recent",
+];
+
+/// The lines of a log that have a text.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LogMatches {
+    /// Their numbers, from 1.
+    pub lines: Vec<u64>,
+    /// If the rest of the log was not searched: the `from` of the next request.
+    pub next: Option<u64>,
+}
+
+/// The lines of a log that give it a structure.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LogOutline {
+    /// In the order of their lines.
+    pub marks: Vec<LogMark>,
+    /// The line after the last one that was read.
+    pub end: u64,
+    /// Whether the log has more lines: ask again from `end`.
+    pub more: bool,
+}
+
+/// A line that gives a log a structure.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum LogMark {
+    /// `::group::TITLE` begins a group, and ends the one before.
+    Group {
+        /// The line's number.
+        line: u64,
+        /// The rest of the line.
+        title: String,
+    },
+    /// `::endgroup::`.
+    EndGroup {
+        /// The line's number.
+        line: u64,
+    },
+    /// The first line of this answer that looks like an error.
+    Error {
+        /// The line's number.
+        line: u64,
+    },
+}
+
+/// Finds the lines with this text, whatever its case and its colours. `reader` is at line `from`.
+pub async fn search(reader: LogReader, from: u64, text: &str) -> Result<LogMatches, ChunkError> {
+    let (wanted, mut lines) = (text.to_lowercase(), Vec::new());
+    let (end, more) = scan(reader, from, |first, text| {
+        let text = text.to_lowercase();
+        if text.contains(&wanted) {
+            lines.extend((first..).zip(text.split('\n')).filter(|(_, line)| line.contains(&wanted)).map(|(n, _)| n));
+        }
+        lines.len()
+    })
+    .await?;
+    Ok(LogMatches { lines, next: more.then_some(end) })
+}
+
+/// Finds the groups and the first error. `reader` is at line `from`.
+pub async fn outline(reader: LogReader, from: u64) -> Result<LogOutline, ChunkError> {
+    let (mut marks, mut has_error) = (Vec::new(), false);
+    let (end, more) = scan(reader, from, |first, text| {
+        let mut error = if has_error { None } else { first_error(text).map(|index| first + index) };
+        has_error |= error.is_some();
+        if error.is_some() || text.contains("group::") {
+            for (line, text) in (first..).zip(text.split('\n')) {
+                marks.extend(group_mark(line, text));
+                marks.extend(error.take_if(|at| *at == line).map(|line| LogMark::Error { line }));
+            }
+        }
+        marks.len()
+    })
+    .await?;
+    Ok(LogOutline { marks, end, more })
+}
+
+fn group_mark(line: u64, text: &str) -> Option<LogMark> {
+    match text.strip_prefix("::group::") {
+        Some(title) => Some(LogMark::Group { line, title: title.trim().chars().take(TITLE_CHARS_MAX).collect() }),
+        None => (text.trim_end() == "::endgroup::").then_some(LogMark::EndGroup { line }),
+    }
+}
+
+/// How many lines come before the first one that looks like an error.
+fn first_error(text: &str) -> Option<u64> {
+    let text = text.to_ascii_lowercase();
+    // Not a path such as `std::error::Error`.
+    let is_word =
+        |at: usize, word: &str| !(text[..at].ends_with("::") || word == "::error" && is_within_line(&text, at));
+    let find = |word: &'static str| text.match_indices(word).map(|(at, _)| at).find(|at| is_word(*at, word));
+    let at = ERROR_WORDS.into_iter().filter_map(find).min()?;
+    Some(memchr::memchr_iter(b'\n', &text.as_bytes()[..at]).count() as u64)
+}
+
+fn is_within_line(text: &str, at: usize) -> bool {
+    at > 0 && !text[..at].ends_with('\n')
+}
+
+/// Passes the log to `found`, some lines at a time, with the number of the first; that returns how much it has found so
+/// far. Returns the line after the last one that was read, and whether the log may have more.
+async fn scan(
+    mut reader: LogReader,
+    from: u64,
+    mut found: impl FnMut(u64, &str) -> usize + Send,
+) -> Result<(u64, bool), ChunkError> {
+    let (mut next, mut bytes) = (from, 0);
+    loop {
+        let page = reader.next_parts().await?;
+        if page.is_empty() {
+            return Ok((next, false));
+        }
+        for (_, part) in page {
+            let LogPart::Lines(lines) = part else { continue };
+            next = lines.n;
+            for segment in lines.runs()? {
+                let count = found(next, &plain(&segment.bytes));
+                next += segment.count();
+                bytes += segment.weight();
+                if count >= FOUND_MAX || bytes >= SCAN_BYTES {
+                    return Ok((next, true));
+                }
+            }
+        }
+    }
+}
+
+/// Output as text, without the escape sequences of colours and cursors. Every newline stays.
+pub fn plain(bytes: &[u8]) -> String {
+    let text = String::from_utf8_lossy(bytes);
+    let mut pieces = text.split('\x1b');
+    let mut plain = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        plain.push_str(match piece.strip_prefix('[') {
+            Some(rest) => {
+                let rest = rest.trim_start_matches(|c| matches!(c, ' '..='?'));
+                rest.strip_prefix(|c| matches!(c, '@'..='~')).unwrap_or(rest)
+            }
+            None => piece.strip_prefix("(B").unwrap_or(piece),
+        });
+    }
+    plain
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn escape_sequences_go_and_newlines_stay() {
+        assert_eq!(plain(b"\x1b[1;31merror\x1b(B\x1b[m: x\n\x1b[\n\xff\x1b"), "error: x\n\n\u{fffd}");
+    }
+
+    #[test]
+    fn an_error_is_told_from_a_name_that_has_the_word() {
+        assert_eq!(first_error("Compiling thiserror\n0 errors\nuse std::error::Error;\n"), None);
+        for error in ["a.c:1: Error: x", "error[E0308]", "::error::no", "--- FAIL: TestX", "ValueError: x"] {
+            assert_eq!(first_error(&format!("fine\n{error}\nfatal: later\n")), Some(1), "{error}");
+        }
+    }
+}

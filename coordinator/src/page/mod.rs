@@ -1,0 +1,64 @@
+//! The web page: HTML that is rendered here, and small scripts that keep it live and show logs.
+//!
+//! A page asks the same functions as the [API](crate::api), with the same [`Caller`](crate::api::auth::Caller). Its
+//! buttons are plain forms.
+//!
+//! * [`runs`], [`run`], [`step`], [`workers`], [`submit`] and [`reference`] are the pages, [`session`] signs in and out;
+//! * [`graph`], [`timeline`] and [`grid`] lay out the pictures of a run, [`status`] names states, [`usual`] compares
+//!   with the past;
+//! * [`render`] fills the templates in `coordinator/page/templates`, [`assets`] serves what is beside them.
+
+mod assets;
+mod graph;
+mod grid;
+mod reference;
+mod render;
+mod run;
+mod runs;
+mod session;
+mod status;
+mod step;
+mod submit;
+mod timeline;
+mod usual;
+mod workers;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::DefaultBodyLimit;
+use axum::middleware::{from_fn, from_fn_with_state, map_response};
+use axum::routing::{get, post};
+
+use crate::api::forward::forward;
+use crate::api::{ApiState, origin};
+use crate::pipeline::FILE_BYTES_MAX;
+
+/// A form may have three bytes for each of a pipeline's.
+const FORM_BYTES_MAX: usize = 4 * FILE_BYTES_MAX;
+
+/// Every page.
+pub(crate) fn router(state: Arc<ApiState>) -> Router {
+    let to_leader = from_fn_with_state(state.clone(), forward);
+    let signed_in = Router::new()
+        .route("/", get(runs::list))
+        .route("/runs/{run}", get(run::show))
+        .route("/runs/{run}/cancel", post(run::cancel))
+        .route("/runs/{run}/retry", post(run::retry))
+        .route("/runs/{run}/steps/{step}", get(step::show))
+        .route("/submit", get(submit::form).post(submit::submit))
+        .route("/workers", get(workers::list))
+        .route("/workers/{worker}/drain", post(workers::drain::<true>))
+        .route("/workers/{worker}/undrain", post(workers::drain::<false>))
+        .route("/api", get(reference::show))
+        .route("/sign-out", post(session::sign_out))
+        .route_layer(to_leader.clone())
+        .route_layer(from_fn_with_state(state.clone(), session::require))
+        .layer(DefaultBodyLimit::max(FORM_BYTES_MAX));
+    let sign_in = post(session::sign_in).route_layer(to_leader).route_layer(from_fn(session::check_sign_in));
+    let open = Router::new()
+        .route("/sign-in", sign_in.get(session::form))
+        .route("/openapi.json", get(reference::document))
+        .route("/assets/{file}", get(assets::get));
+    signed_in.merge(open).route_layer(map_response(origin::protect)).with_state(state)
+}

@@ -1,0 +1,100 @@
+//! The list of runs, and how each pipeline does.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use indexmap::IndexMap;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::render::{Answer, page};
+use super::status::{Class, Status};
+use super::usual::median;
+use crate::api::ApiState;
+use crate::api::auth::Caller;
+use crate::api::runs::Wanted;
+use crate::core::journal::Millis;
+use crate::core::view::{RunOutcome, RunSummary};
+use crate::store::runs::RunPhase;
+
+/// The figures of the pipelines are those of so many newest runs.
+const RECENT: u32 = 500;
+
+/// Pipelines that are shown, and runs in the strip of each.
+const PIPELINES_MAX: usize = 12;
+const STRIP: usize = 12;
+
+/// The form sends fields that are empty too.
+#[derive(Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(super) struct Filter {
+    name: String,
+    state: String,
+    tenant: String,
+    label: String,
+    cursor: String,
+}
+
+#[derive(Serialize)]
+struct Row<'a> {
+    run: &'a RunSummary,
+    status: Status,
+    took_ms: Option<Millis>,
+}
+
+#[derive(Serialize)]
+struct Figures<'a> {
+    name: &'a str,
+    tenant: &'a str,
+    /// Of the runs that passed or failed; cancels and the fleet's faults say nothing about a pipeline.
+    pass_percent: Option<usize>,
+    judged: usize,
+    /// The median of those that passed without a retry.
+    usual_ms: Option<Millis>,
+    /// Its last runs, the newest last.
+    strip: Vec<Class>,
+}
+
+pub(super) async fn list(
+    State(state): State<Arc<ApiState>>,
+    Extension(caller): Extension<Caller>,
+    filter: Result<Query<Filter>, QueryRejection>,
+) -> Answer {
+    let Query(filter) = filter?;
+    let given = |text: &str| Some(text.trim().to_owned()).filter(|text| !text.is_empty());
+    let of_pipelines = || Wanted { name: given(&filter.name), label: given(&filter.label), ..Wanted::default() };
+    let phase = RunPhase::ALL.into_iter().find(|phase| phase.word() == filter.state);
+    let listed = state.runs(&caller, Wanted { state: phase, cursor: given(&filter.cursor), ..of_pipelines() }).await?;
+    let recent = state.runs(&caller, Wanted { limit: Some(RECENT), ..of_pipelines() }).await?.runs;
+    let rows: Vec<_> =
+        listed.runs.iter().map(|run| Row { run, status: Status::of_run(run), took_ms: run.took_ms() }).collect();
+    let shown = json!({
+        "filter": filter, "states": RunPhase::ALL, "rows": rows, "older": listed.next_cursor, "pipelines": pipelines(&recent),
+    });
+    page("runs.html", Some(&caller), &shown)
+}
+
+/// The one that ran last comes first.
+fn pipelines(newest_first: &[RunSummary]) -> Vec<Figures<'_>> {
+    let mut by_name: IndexMap<(&str, &str), Vec<&RunSummary>> = IndexMap::new();
+    for run in newest_first {
+        by_name.entry((&run.name, &run.tenant)).or_default().push(run);
+    }
+    let all = by_name.into_iter().take(PIPELINES_MAX).map(|((name, tenant), runs)| {
+        let classes: Vec<Class> = runs.iter().map(|run| Status::of_run(run).class).collect();
+        let count = |wanted| classes.iter().filter(|class| **class == wanted).count();
+        let judged = count(Class::Passed) + count(Class::Failed);
+        let whole = runs.iter().filter(|run| run.outcome == Some(RunOutcome::Passed) && run.retries == 0);
+        Figures {
+            name,
+            tenant,
+            pass_percent: (100 * count(Class::Passed)).checked_div(judged),
+            judged,
+            usual_ms: median(whole.filter_map(|run| run.took_ms()).collect()),
+            strip: classes.iter().take(STRIP).rev().copied().collect(),
+        }
+    });
+    all.collect()
+}

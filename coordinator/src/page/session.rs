@@ -1,0 +1,105 @@
+//! Signs in with a token, and out.
+
+use std::sync::Arc;
+
+use axum::Form;
+use axum::body::{Body, to_bytes};
+use axum::extract::rejection::{FormRejection, QueryRejection};
+use axum::extract::{Query, Request, State};
+use axum::http::header::{ORIGIN, SET_COOKIE};
+use axum::http::{HeaderMap, StatusCode};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Redirect};
+use longshore_protocol::process::wall_ms;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::render::{Answer, encoded, page};
+use crate::accounts::{SESSION_MS, Scope, Session};
+use crate::api::auth::{SESSION_COOKIE, session_cookie};
+use crate::api::origin::{Sender, sender};
+use crate::api::{ApiError, ApiState};
+
+/// Anybody may send this form. A token and a path fit.
+const SIGN_IN_BYTES_MAX: usize = 16 * 1024;
+
+#[derive(Deserialize)]
+pub(super) struct SignIn {
+    #[serde(default)]
+    token: String,
+    /// The page that was asked for.
+    #[serde(default)]
+    next: String,
+}
+
+/// Adds the caller to a request. Sends those who have no session to the form.
+pub(super) async fn require(State(state): State<Arc<ApiState>>, request: Request, next: Next) -> Answer {
+    let (mut parts, body) = request.into_parts();
+    let caller = match state.caller(&parts).await {
+        Err(ApiError::Unauthorized) => {
+            let asked = parts.uri.path_and_query().filter(|_| parts.method.is_safe()).map_or("/", |path| path.as_str());
+            return Ok(Redirect::to(&format!("/sign-in?next={}", encoded(asked))).into_response());
+        }
+        caller => caller?,
+    };
+    caller.require(Scope::Read)?;
+    parts.extensions.insert(caller);
+    Ok(next.run(Request::from_parts(parts, body)).await)
+}
+
+/// Another page must not sign its visitor in as somebody else.
+pub(super) async fn check_sign_in(request: Request, next: Next) -> Answer {
+    if sender(request.headers()) == Sender::Foreign {
+        return Err(ApiError::ForeignOrigin.into());
+    }
+    let (parts, body) = request.into_parts();
+    let too_large = |_| ApiError::TooLarge(format!("this form has at most {SIGN_IN_BYTES_MAX} bytes"));
+    let body = to_bytes(body, SIGN_IN_BYTES_MAX).await.map_err(too_large)?;
+    Ok(next.run(Request::from_parts(parts, Body::from(body))).await)
+}
+
+pub(super) async fn form(State(state): State<Arc<ApiState>>, query: Result<Query<SignIn>, QueryRejection>) -> Answer {
+    if state.tokens.is_empty() {
+        return Ok(Redirect::to("/").into_response());
+    }
+    page("sign-in.html", None, &json!({ "next": query?.next, "problem": null }))
+}
+
+pub(super) async fn sign_in(
+    State(state): State<Arc<ApiState>>,
+    headers: HeaderMap,
+    form: Result<Form<SignIn>, FormRejection>,
+) -> Answer {
+    let Form(SignIn { token, next }) = form?;
+    let problem = match Session::begin(&*state.store, &state.tokens, token.trim(), wall_ms()).await? {
+        Some(session) if session.grant.allows(Scope::Read) => {
+            state.save(session.changes).await?;
+            let cookie = cookie(&session.secret, SESSION_MS / 1000, &headers);
+            return Ok(([(SET_COOKIE, cookie)], Redirect::to(own_path(&next))).into_response());
+        }
+        Some(_) => "This token lacks the scope read.",
+        None => "This token is unknown, or it was revoked.",
+    };
+    Ok((StatusCode::FORBIDDEN, page("sign-in.html", None, &json!({ "next": next, "problem": problem }))?)
+        .into_response())
+}
+
+pub(super) async fn sign_out(State(state): State<Arc<ApiState>>, headers: HeaderMap) -> Answer {
+    if let Some(secret) = session_cookie(&headers) {
+        state.save(Session::end(secret)).await?;
+    }
+    Ok(([(SET_COOKIE, cookie("", 0, &headers))], Redirect::to("/sign-in")).into_response())
+}
+
+/// `Lax`, so that a link from a chat opens the run. TLS ends at a proxy, so only `Origin` tells of it.
+fn cookie(secret: &str, secs: u64, headers: &HeaderMap) -> String {
+    let has_tls = headers.get(ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"https://"));
+    let secure = if has_tls { "; Secure" } else { "" };
+    format!("{SESSION_COOKIE}={secret}; Path=/; Max-Age={secs}; HttpOnly; SameSite=Lax{secure}")
+}
+
+/// A link to the form must not lead on to another host, as `//host` and `/\host` would.
+fn own_path(next: &str) -> &str {
+    let is_plain = next.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
+    if is_plain && next.starts_with('/') && !next.starts_with("//") { next } else { "/" }
+}

@@ -1,0 +1,85 @@
+//! The states of runs, steps and attempts, as the page names and colours them.
+
+use longshore_protocol::Outcome;
+use serde::Serialize;
+
+use crate::core::view::{AttemptView, RunOutcome, RunSummary, StepPhase, StepView};
+
+/// A class of the style sheet. Of several steps, the first in this order stands for all.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Class {
+    Failed,
+    Infra,
+    Running,
+    Waiting,
+    Cancelled,
+    Passed,
+    Cached,
+    Skipped,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Status {
+    pub(super) class: Class,
+    /// A word or two.
+    word: &'static str,
+    /// The rest, perhaps nothing.
+    detail: String,
+}
+
+impl Status {
+    fn new(class: Class, word: &'static str) -> Self {
+        Self { class, word, detail: String::new() }
+    }
+
+    pub(super) fn of_run(run: &RunSummary) -> Self {
+        match run.outcome {
+            None if run.cancelling => Self::new(Class::Running, "cancelling"),
+            None => Self::new(Class::Running, "open"),
+            Some(RunOutcome::Passed) => Self::new(Class::Passed, "passed"),
+            Some(RunOutcome::Failed) => Self::new(Class::Failed, "failed"),
+            Some(RunOutcome::TimedOut) => Self::new(Class::Failed, "timed out"),
+            Some(RunOutcome::Infra) => Self::new(Class::Infra, "infra"),
+            Some(RunOutcome::Cancelled) => Self::new(Class::Cancelled, "cancelled"),
+        }
+    }
+
+    pub(super) fn of_step(step: &StepView) -> Self {
+        match (&step.outcome, step.phase) {
+            (Some(Outcome::Passed), _) if step.cached => Self::new(Class::Cached, "cached"),
+            (Some(outcome), _) => Self::of_outcome(outcome),
+            (None, _) if step.cancelling => Self::new(Class::Running, "cancelling"),
+            (None, StepPhase::Running) => Self::new(Class::Running, "running"),
+            (None, StepPhase::Preparing) => Self::new(Class::Running, "preparing"),
+            (None, StepPhase::Queued) => Self::new(Class::Waiting, "queued"),
+            (None, StepPhase::Waiting | StepPhase::Settled) => Self::new(Class::Waiting, "waiting"),
+        }
+    }
+
+    pub(super) fn of_attempt(attempt: &AttemptView) -> Self {
+        match &attempt.outcome {
+            Some(outcome) => Self::of_outcome(outcome),
+            None if attempt.ended_at_ms.is_some() => Self::new(Class::Skipped, "not started"),
+            None if attempt.accepted_at_ms.is_some() || attempt.origin.is_some() => {
+                Self::new(Class::Running, "running")
+            }
+            None => Self::new(Class::Waiting, "queued"),
+        }
+    }
+
+    fn of_outcome(outcome: &Outcome) -> Self {
+        let (class, word, detail) = match outcome {
+            Outcome::Passed => (Class::Passed, "passed", String::new()),
+            Outcome::Failed { exit } => (Class::Failed, "failed", format!("exit code {exit}")),
+            Outcome::Signaled { signal } => (Class::Failed, "failed", format!("signal {signal}")),
+            Outcome::TimedOut => (Class::Failed, "timed out", String::new()),
+            Outcome::OomKilled => (Class::Failed, "out of memory", String::new()),
+            Outcome::Error { reason } => (Class::Failed, "error", reason.clone()),
+            Outcome::Cancelled { by } => (Class::Cancelled, "cancelled", format!("by {by}")),
+            Outcome::Skipped { because } => (Class::Skipped, "skipped", format!("because of {because}")),
+            Outcome::Infra { reason, .. } => (Class::Infra, "infra", reason.clone()),
+        };
+        Self { class, word, detail }
+    }
+}

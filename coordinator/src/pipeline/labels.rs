@@ -1,0 +1,34 @@
+//! The limits of a run's labels.
+
+use std::collections::BTreeMap;
+
+use super::normalize::is_invisible;
+
+/// Labels are in every row of a list of runs.
+const LABELS_MAX: usize = 32;
+const KEY_BYTES_MAX: usize = 63;
+/// As long as a branch's name.
+const VALUE_BYTES_MAX: usize = 255;
+
+/// Checks the labels of a run.
+///
+/// # Errors
+/// The first thing that is wrong, for the submitter.
+pub fn check_labels(labels: &BTreeMap<String, String>) -> Result<(), String> {
+    if labels.len() > LABELS_MAX {
+        return Err(format!("the run has {} labels, the limit is {LABELS_MAX}", labels.len()));
+    }
+    for (key, value) in labels {
+        let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '/');
+        if !(1..=KEY_BYTES_MAX).contains(&key.len()) || !key.chars().all(allowed) {
+            return Err(format!("the key of a label has 1 to {KEY_BYTES_MAX} letters, digits, `-`, `_`, `.` and `/`"));
+        }
+        if value.len() > VALUE_BYTES_MAX {
+            return Err(format!("the label `{key}` has {} bytes, the limit is {VALUE_BYTES_MAX}", value.len()));
+        }
+        if let Some(hidden) = value.chars().find(|c| c.is_control() || is_invisible(*c)) {
+            return Err(format!("the label `{key}` contains an invisible character, U+{:04X}", u32::from(hidden)));
+        }
+    }
+    Ok(())
+}

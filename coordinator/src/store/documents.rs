@@ -1,0 +1,83 @@
+//! What the service keeps beside runs: small JSON documents, by kind and id. The core knows none of them, so they are
+//! not in the journal.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use crate::core::journal::Millis;
+
+/// What a document is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    /// A token that was added through the API.
+    Token,
+    /// A browser that has signed in.
+    Session,
+    /// The run that an idempotency key stands for.
+    SubmitKey,
+    /// A receiver of events.
+    Webhook,
+    /// One event for one webhook, in the log of deliveries.
+    Delivery,
+    /// The same in the webhook's queue, until its last try.
+    DueDelivery,
+}
+
+impl Kind {
+    /// Its name in the store.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Token => "token",
+            Self::Session => "session",
+            Self::SubmitKey => "submit_key",
+            Self::Webhook => "webhook",
+            Self::Delivery => "delivery",
+            Self::DueDelivery => "due_delivery",
+        }
+    }
+}
+
+/// A document as it is stored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Document {
+    /// Its content.
+    pub json: String,
+    /// From when on it may be deleted. Readers get it until that has happened.
+    pub expires_at_ms: Option<Millis>,
+}
+
+impl Document {
+    /// The document of a value.
+    pub fn of<T: Serialize>(value: &T, expires_at_ms: Option<Millis>) -> Self {
+        Self { json: serde_json::to_string(value).expect("our types have no failing serializers"), expires_at_ms }
+    }
+}
+
+/// Documents by kind and id; `None` removes one. INVARIANT: ids have only letters, digits and `/`.
+pub type DocumentChanges = BTreeMap<(Kind, String), Option<Document>>;
+
+/// Which documents to read.
+#[derive(Clone, Copy, Debug)]
+pub struct DocumentRange<'a> {
+    /// Those of this kind.
+    pub kind: Kind,
+    /// Those whose id begins like this.
+    pub prefix: &'a str,
+    /// Those whose id has more than this after the prefix, in the order of bytes.
+    pub after: &'a str,
+    /// At most so many.
+    pub limit: u32,
+}
+
+impl DocumentRange<'_> {
+    /// The first documents of a kind.
+    pub fn first(kind: Kind, limit: u32) -> Self {
+        Self { kind, prefix: "", after: "", limit }
+    }
+
+    /// The ids lie between these two, which are not included.
+    pub fn bounds(&self) -> (String, String) {
+        (format!("{}{}", self.prefix, self.after), format!("{}~", self.prefix))
+    }
+}

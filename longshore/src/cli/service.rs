@@ -1,0 +1,82 @@
+//! The arguments of `longshore up`, `token` and `drain`.
+
+use std::net::SocketAddr;
+
+use clap::{Args, Subcommand};
+use longshore_coordinator::accounts::Scope;
+use longshore_protocol::WorkerId;
+
+use super::daemons::SLOTS_MAX;
+use super::{KeepArgs, Remote};
+
+#[derive(Args, Debug)]
+pub(crate) struct UpArgs {
+    /// Address of the page and the API; any but loopback needs a token
+    #[arg(long, env = "LONGSHORE_LISTEN", value_name = "ADDRESS", default_value = "127.0.0.1:7420")]
+    pub(crate) listen: SocketAddr,
+
+    /// Token that commands must send and the page asks for; it has every scope [default: none is asked for]
+    #[arg(long, env = "LONGSHORE_TOKEN", hide_env_values = true, value_name = "TOKEN")]
+    pub(crate) token: Option<String>,
+
+    /// How many steps run at the same time [default: number of cores]
+    #[arg(long, env = "LONGSHORE_SLOTS", value_parser = clap::value_parser!(u32).range(1..=SLOTS_MAX))]
+    pub(crate) slots: Option<u32>,
+
+    /// Address of the Docker Engine [default: the one that the docker command uses]
+    #[arg(long, env = "LONGSHORE_DOCKER", value_name = "ADDRESS")]
+    pub(crate) docker: Option<String>,
+
+    /// Start privileged services; whoever may submit then has all rights on the Engine's host
+    #[arg(long, env = "LONGSHORE_ALLOW_PRIVILEGED", value_parser = super::switch)]
+    pub(crate) allow_privileged: bool,
+
+    #[command(flatten)]
+    pub(crate) keep: KeepArgs,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct TokenArgs {
+    #[command(subcommand)]
+    pub(crate) command: TokenCommand,
+
+    #[command(flatten)]
+    pub(crate) remote: Remote,
+}
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum TokenCommand {
+    /// Add a token and print it, this once
+    Add {
+        /// What it is for
+        name: String,
+
+        /// What it allows: read, submit, cancel, secrets, worker, admin
+        #[arg(long, value_name = "SCOPE,...", value_delimiter = ',', default_value = "read,submit,cancel")]
+        scopes: Vec<Scope>,
+
+        /// Whose runs it sees and submits [default: the tenant of your own token]
+        #[arg(long)]
+        tenant: Option<String>,
+    },
+    /// List the tokens that were added; no command shows one again
+    List,
+    /// Revoke a token, and sign out those who use it
+    Revoke {
+        /// Its id, as in the list
+        id: String,
+    },
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct DrainArgs {
+    /// Id of the worker, as `longshore workers` shows it
+    pub(crate) worker: WorkerId,
+
+    /// Let it take steps again
+    #[arg(long)]
+    pub(crate) undo: bool,
+
+    #[command(flatten)]
+    pub(crate) remote: Remote,
+}

@@ -1,0 +1,62 @@
+//! `longshore token add NAME`, `list`, `revoke ID`: the tokens of a fleet.
+
+use longshore_coordinator::accounts::TokenInfo;
+use longshore_coordinator::api::types::TokenRequest;
+use serde_json::json;
+
+use crate::cli::{Output, TokenArgs, TokenCommand};
+use crate::failure::Failure;
+use crate::render::format::local_time;
+use crate::render::table::{Align, Table};
+use crate::render::{json, screen};
+use crate::runs;
+
+pub(super) async fn run(args: TokenArgs, output: Output) -> Result<u8, Failure> {
+    let client = runs::fleet(&args.remote)?;
+    let text = match args.command {
+        TokenCommand::Add { name, scopes, tenant } => {
+            let new = client.add_token(&TokenRequest { name, tenant, scopes: scopes.into_iter().collect() }).await?;
+            if output == Output::Json {
+                json::line("token", &new)
+            } else {
+                let (id, tenant, scopes) = (&new.info.id, &new.info.grant.tenant, scopes_of(&new.info));
+                screen::note(&format!("longshore: token {id} of tenant {tenant} ({scopes}); it is not shown again"));
+                format!("{}\n", new.token)
+            }
+        }
+        TokenCommand::List => list(&client.tokens().await?, output),
+        TokenCommand::Revoke { id } => {
+            // Whoever finds a token that has leaked has all of it. Its secret must not get into a path.
+            let id = id.strip_prefix("lst_").and_then(|rest| rest.split('_').next()).unwrap_or(&id);
+            if id.is_empty() || !id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+                return Err(Failure::input("that is not the id of a token").hint("`longshore token list` shows them"));
+            }
+            client.revoke_token(id).await?;
+            match output {
+                Output::Json => json::line("token_revoked", &json!({ "id": id })),
+                Output::Text => format!("token {id} is revoked\n"),
+            }
+        }
+    };
+    screen::print(text.as_bytes())?;
+    Ok(0)
+}
+
+fn scopes_of(token: &TokenInfo) -> String {
+    token.grant.scopes.iter().map(|scope| scope.word()).collect::<Vec<_>>().join(",")
+}
+
+fn list(tokens: &[TokenInfo], output: Output) -> String {
+    match output {
+        Output::Json => tokens.iter().map(|token| json::line("token", token)).collect(),
+        Output::Text if tokens.is_empty() => "no tokens yet; add one with `longshore token add NAME`\n".to_owned(),
+        Output::Text => {
+            let mut table = Table::new(["id", "name", "tenant", "scopes", "added"].map(|title| (title, Align::Left)));
+            for token in tokens {
+                let (id, name, tenant) = (token.id.clone(), token.name.clone(), token.grant.tenant.clone());
+                table.row([id, name, tenant, scopes_of(token), local_time(token.created_at_ms)]);
+            }
+            table.render()
+        }
+    }
+}

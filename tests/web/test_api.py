@@ -1,0 +1,109 @@
+"""The API of a coordinator without workers: its document, its tokens and its limits."""
+
+import json
+import subprocess
+import sys
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from conftest import ADMIN, Longshore, pipeline
+
+SCOPES = ["read", "submit", "cancel", "secrets", "worker"]
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory):
+    home = tmp_path_factory.mktemp("fleet")
+    (home / "key").write_text("k" * 32)
+    (home / "tokens").write_text("of-file blue\n")
+    flags = [
+        "--secrets-key",
+        str(home / "key"),
+        "--tokens",
+        str(home / "tokens"),
+        "--limit",
+        "tenant=small,runs=20,steps=50",
+    ]
+    fleet = Longshore(home).coordinator(*flags)
+    yield fleet
+    fleet.stop()
+
+
+def planned(fleet, name="p", steps=1):
+    text = pipeline(name, [{"name": f"s{n}", "run": "true"} for n in range(steps)])
+    return json.loads(fleet.cli("plan", "-", "--format", "json", stdin=text))
+
+
+def test_every_route_refuses_a_missing_foreign_or_too_weak_token(fleet):
+    run = fleet.submit("p", [{"name": "a", "run": "true"}])
+    only = {scope: fleet.new_token(scope) for scope in SCOPES}
+    foreign = fleet.new_token(",".join(SCOPES), "other")
+    values = {"run": run, "step": "a", "hash": "0" * 64, "name": "N", "id": "00", "worker": "w"}
+    unguarded = []
+    for template, methods in fleet.api("GET", "/openapi.json").json()["paths"].items():
+        for method, operation in methods.items():
+            path, needed = template.format(**values), {choice["token"][0] for choice in operation["security"]}
+            if not needed:
+                unguarded.append(path)
+                continue
+            expected = [("", 401), ("wrong", 401), (only["read"][:-1] + "x", 401)]
+            expected += [(token, 403) for scope, token in only.items() if scope not in needed]
+            expected += [("of-file", 403)] if needed <= {"secrets", "admin"} else []
+            expected += [(foreign, 404)] if "{run}" in template else []
+            for token, status in expected:
+                answer = fleet.api(method, path, token, json={}, params={"text": "x"} if "search" in path else {})
+                assert answer.status_code == status, (method, path, answer.text)
+                assert answer.headers["Content-Type"] == "application/problem+json"
+                assert method == "head" or answer.json()["detail"] == answer.json()["error"]["message"]
+    assert unguarded == ["/healthz", "/readyz"]
+    assert fleet.api("GET", "/v1/runs?tenant=default", foreign).status_code == 403
+    assert fleet.api("GET", "/v1/runs", "of-file").ok
+    assert fleet.api("PUT", "/v1/secrets/N?tenant=other", data="not for the admin's tenant").status_code == 400
+    assert fleet.api("POST", "/v1/gc?tenant=*&dry_run=true").ok
+
+
+def test_runs_that_come_at_once_are_taken_up_to_the_limit_and_listed_by_cursor(fleet):
+    small, body = fleet.new_token("read,submit,cancel", "small"), {"pipeline": planned(fleet)}
+    with ThreadPoolExecutor(8) as pool:
+        answers = list(pool.map(lambda _: fleet.api("POST", "/v1/runs", small, json=body), range(60)))
+    taken = {answer.json()["run"] for answer in answers if answer.status_code == 201}
+    assert len(taken) == 20
+    assert [answer.headers["Retry-After"] for answer in answers if answer.status_code == 429] == ["5"] * 40
+    listed, query = [], {"limit": 7, "tenant": "small", "state": "open"}
+    while query.get("cursor", True):
+        answer = fleet.api("GET", "/v1/runs", params=query).json()
+        listed, query["cursor"] = listed + [run["run"] for run in answer["runs"]], answer["next_cursor"]
+    assert sorted(listed) == sorted(taken)
+    assert fleet.api("GET", f"/v1/runs/{listed[0]}").status_code == 404, "an admin's program must ask for other tenants"
+    fleet.api("POST", f"/v1/runs/{listed[0]}/cancel", small)
+    assert fleet.api("POST", "/v1/runs", small, json={"pipeline": planned(fleet, steps=51)}).status_code == 413
+    assert fleet.api("POST", "/v1/runs", small, json=body).status_code == 201
+
+
+def test_an_idempotency_key_makes_one_run_for_each_tenant(fleet):
+    def send(plan, token=ADMIN):
+        return fleet.api(
+            "POST", "/v1/runs", token, {"Idempotency-Key": "k"}, json={"run": str(uuid.uuid4()), "pipeline": plan}
+        )
+
+    plan = planned(fleet)
+    with ThreadPoolExecutor(8) as pool:
+        answers = list(pool.map(send, [plan] * 8))
+    assert sorted(answer.status_code for answer in answers) == [200] * 7 + [201]
+    assert len({answer.json()["run"] for answer in answers}) == 1
+    assert send(planned(fleet, "other")).json()["error"]["code"] == "key_reused"
+    assert send(plan, "of-file").status_code == 201
+
+
+def test_schemathesis_finds_no_server_error(fleet):
+    # A settled run, so that its streams end.
+    run = fleet.submit("p", [{"name": "a", "run": "true"}])
+    fleet.cli("cancel", run)
+    (fleet.home / "schemathesis.toml").write_text(f'[parameters]\n"path.run" = "{run}"\n"path.step" = "a"\n')
+    command = [Path(sys.executable).with_name("schemathesis"), "run", f"{fleet.url}/openapi.json"]
+    command += ["--header", f"Authorization: Bearer {ADMIN}", "--phases", "fuzzing", "--max-examples", "10"]
+    command += ["--checks", "not_a_server_error,response_schema_conformance,content_type_conformance"]
+    command += ["--seed", "1", "--suppress-health-check", "all", "--exclude-path-regex", "/(retry|events)$"]
+    subprocess.run(command, cwd=fleet.home, check=True)

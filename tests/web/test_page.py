@@ -1,0 +1,154 @@
+"""The page, as people use it."""
+
+import re
+
+from conftest import BUSYBOX, picture, pipeline
+from playwright.sync_api import expect
+
+MARKUP = "<img src=x onerror=alert(1)>"
+COMPILE = r"""
+echo '::group::Configure'; seq -f 'checking feature %g ... yes' 40 2>/dev/null || seq 40; echo '::endgroup::'
+printf '\033[32mCompiling\033[0m zlib\n'
+[ $LONGSHORE_ATTEMPT = 1 ] || exit 0
+printf 'inflate.c:88: \033[1;31merror:\033[0m unknown type name\n' >&2; sleep 0.2
+seq 100 | sed 's/^/cleaning up part /'; echo '<img src=x onerror=alert(1)>'; exit 2
+"""
+
+
+def row(page, n):
+    return page.locator(f'.row[data-line="{n}"]')
+
+
+def test_a_typed_pipeline_is_checked_and_watched_until_it_passes(page):
+    page.get_by_role("link", name="Submit").click()
+    page.get_by_label("Pipeline").fill(f"name: typed\nsteps:\n  - {{name: a, image: {BUSYBOX}, rnu: '{MARKUP}'}}")
+    page.get_by_role("button", name="Submit").click()
+    expect(page.get_by_role("alert")).to_contain_text("rnu")
+    page.get_by_label("Pipeline").fill(
+        pipeline("typed", [{"name": "a", "run": "sleep 1"}, {"name": "b", "from": "a", "run": "true"}])
+    )
+    page.get_by_role("button", name="Submit").click()
+    expect(page.locator("h1")).to_have_text("typed passed")
+    expect(page.locator(".graph a.is-passed")).to_have_count(2)
+
+
+def test_a_failure_comes_first_opens_at_its_error_and_is_retried(page, up):
+    steps = [
+        {"name": "fetch", "run": "sleep 0.4; echo x > /zlib.tar", "outputs": ["/zlib.tar"], "cache": True},
+        {
+            "name": "test",
+            "from": "fetch",
+            "run": "true",
+            "matrix": {"cc": ["gcc", "clang", "tcc"], "opt": [0, 1, 2, 3, "s"]},
+        },
+        {"name": "lint", "needs": ["fetch"], "run": "sleep 0.5"},
+        {"name": "build", "from": "fetch", "needs": ["test"], "run": COMPILE},
+        {"name": "release", "needs": ["build", "lint"], "run": "true"},
+    ]
+    run = up.submit("zlib", steps, "--label", "branch=main")
+    page.goto(f"/runs/{run}")
+    expect(page.locator("h1")).to_have_text("zlib failed")
+    expect(page.locator(".failure .lines")).to_contain_text(MARKUP)
+    expect(page.locator(".grid .cell.is-passed")).to_have_count(15)
+    with page.expect_download() as download:
+        page.get_by_role("link", name="fetch.tar").click()
+    assert b"zlib.tar" in download.value.path().read_bytes()
+    picture(page, "run")
+
+    page.locator(".failure").get_by_role("link", name="build").click()
+    error = page.locator(".row.error.stderr")
+    expect(error).to_be_in_viewport()
+    expect(error.locator(".bold")).to_have_text("error:")
+    expect(row(page, 2)).to_have_count(0)
+    picture(page, "step")
+    page.get_by_role("button", name="Configure").click()
+    expect(row(page, 2)).to_be_visible()
+    page.get_by_label("Times").check()
+    expect(row(page, 2).locator("time")).to_be_visible()
+
+    page.get_by_role("link", name="zlib", exact=True).click()
+    page.get_by_role("button", name="Retry").click()
+    expect(page.locator("h1")).to_have_text("zlib passed")
+    expect(page.locator(".timeline tr", has_text="build")).to_contain_text("flaky")
+    assert [len(step["attempts"]) for step in up.settled(run)["steps"] if step["step"] in {"fetch", "build"}] == [1, 2]
+
+    page.goto(f"/runs/{up.submit('zlib', steps[:1])}/steps/fetch")
+    expect(page.locator("h1")).to_contain_text("cached")
+    expect(page.locator("section", has_text="History").locator("tbody tr")).to_have_count(2)
+    page.goto("/")
+    expect(page.locator(".pipelines")).to_contain_text("100% of 2 passed")
+    picture(page, "runs")
+    page.get_by_role("link", name="branch=main").click()
+    expect(page.locator("tbody tr")).to_have_count(1)
+
+
+def test_a_live_log_is_followed_and_its_run_cancelled_on_a_drained_worker(page, up):
+    run = up.submit("live", [{"name": "tick", "run": "for n in $(seq 9999); do echo tick $n; sleep 0.02; done"}])
+    page.goto(f"/runs/{run}/steps/tick")
+    seen = int(page.locator(".row:not([data-line=''])").last.get_attribute("data-line"))
+    page.wait_for_function("n => document.querySelector('.row:last-child').dataset.line > n", arg=seen + 100)
+    expect(page.get_by_label("Follow")).to_be_checked()
+
+    page.get_by_role("link", name="Workers").click()
+    expect(page.get_by_role("link", name="live / tick")).to_be_visible()
+    page.get_by_role("button", name="Drain").click()
+    expect(page.locator("h2")).to_contain_text("draining")
+    picture(page, "workers")
+    page.goto(f"/runs/{run}")
+    page.get_by_role("button", name="Cancel").click()
+    expect(page.locator("h1")).to_have_text("live cancelled")
+
+    page.goto(f"/runs/{up.submit('late', [{'name': 'a', 'run': 'true'}])}/steps/a")
+    expect(page.locator(".now").first).to_be_visible()
+    worker = up.api("GET", "/v1/workers").json()["workers"][0]
+    assert (worker["draining"], worker["slots_free"]) == (True, 0)
+    up.cli("drain", worker["worker"], "--undo")
+    expect(page.locator("h1")).to_contain_text("passed")
+
+
+def test_a_log_of_a_million_lines_is_scrolled_searched_and_linked(page, up):
+    run = up.submit("long", [{"name": "seq", "run": "seq 1000000"}])
+    up.settled(run)
+    page.goto(f"/runs/{run}/steps/seq")
+    expect(row(page, 1)).to_have_text(re.compile(r"1$"))
+    page.get_by_label("Lines").press("End")
+    expect(row(page, 1000000).locator("span")).to_be_in_viewport()
+    assert page.locator(".row").count() < 200
+    page.get_by_label("Search the log").fill("77777")
+    page.keyboard.press("Enter")
+    expect(page.locator("output")).to_have_text("1 of 19")
+    page.get_by_label("Previous match").click()
+    expect(row(page, 977777).locator("mark")).to_be_in_viewport()
+    page.goto(f"/runs/{run}/steps/seq#L500000")
+    expect(page.locator(".row.chosen span")).to_have_text("500000")
+    expect(page.locator(".row.chosen")).to_be_in_viewport()
+
+
+def test_the_reference_has_every_route(page, up):
+    page.get_by_role("link", name="API").click()
+    for path, methods in up.api("GET", "/openapi.json").json()["paths"].items():
+        for method in methods:
+            expect(page.locator("summary").get_by_text(f"{method.upper()} {path}", exact=True)).to_be_visible()
+
+
+def test_a_session_ends_with_signing_out_or_with_its_token(page, up):
+    (cookie,) = page.context.cookies()
+    assert (cookie["httpOnly"], cookie["sameSite"]) == (True, "Lax")
+    session = {"Cookie": f"{cookie['name']}={cookie['value']}"}
+    for forged in [{}, {"Origin": "http://127.0.0.1:1"}, {"Sec-Fetch-Site": "same-site"}]:
+        for path in ["/sign-out", "/v1/gc"]:
+            assert up.api("POST", path, "", session | forged).status_code == 403
+    assert up.api("GET", "/v1/runs", "", session).ok
+    page.get_by_role("button", name="Sign out").click()
+    expect(page.get_by_label("Token")).to_be_visible()
+    assert up.api("GET", "/v1/runs", "", session).status_code == 401
+
+    reader = up.new_token("read", "red")
+    page.goto("/sign-in?next=//127.0.0.1:1/")
+    for token in ["wrong", reader]:
+        page.get_by_label("Token").fill(token)
+        page.get_by_role("button", name="Sign in").click()
+    expect(page.get_by_text("No runs yet")).to_be_visible()
+    expect(page.get_by_role("link", name="Submit")).to_have_count(0)
+    up.cli("token", "revoke", reader)
+    expect(page.get_by_label("Token")).to_be_visible()
