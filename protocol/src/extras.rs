@@ -19,6 +19,12 @@ pub const VALUES_BYTES_MAX: usize = 128 * 1024;
 /// The variable with the path of the file to which a command appends its values.
 pub const VALUES_VARIABLE: &str = "LONGSHORE_OUTPUT";
 
+/// Most bytes of a step's summary: some dozens of screens.
+pub const SUMMARY_BYTES_MAX: usize = 256 * 1024;
+
+/// The variable with the path of the file to which a command appends its summary.
+pub const SUMMARY_VARIABLE: &str = "LONGSHORE_SUMMARY";
+
 /// The directory among a step's outputs that has the logs of its services.
 pub const SERVICE_LOGS_DIR: &str = ".services";
 
@@ -32,6 +38,9 @@ pub struct Extras {
     /// Whether its values are read.
     #[serde(skip_serializing_if = "Not::not")]
     pub values: bool,
+    /// Whether its command names [`SUMMARY_VARIABLE`]. With a supervisor every step may write a summary.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub summary: bool,
     /// Outputs of other steps, put into its container after the sources. The coordinator fills this.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub inputs: Vec<Input>,
@@ -133,6 +142,16 @@ pub struct Outputs {
     /// Its values, at most [`VALUES_BYTES_MAX`].
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub values: BTreeMap<String, String>,
+    /// The blob with its summary: Markdown in UTF-8, from at most [`SUMMARY_BYTES_MAX`] that the command wrote.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub summary: Option<BlobHash>,
+}
+
+impl Outputs {
+    /// The blobs that it names.
+    pub fn blobs(&self) -> impl Iterator<Item = &BlobHash> {
+        self.files.iter().map(|files| &files.blob).chain(&self.summary)
+    }
 }
 
 /// A tar without times and owners, so that equal files have the same hash.

@@ -15,7 +15,7 @@ use crate::clock;
 use crate::directory::Owner;
 use crate::oom::OomCounter;
 use crate::prepare;
-use crate::provide::Provided;
+use crate::provide::{self, Provided};
 use crate::ring::Ring;
 use crate::sys;
 
@@ -273,6 +273,7 @@ impl Command {
                 usage: self.usage,
                 offsets: Offsets { stdout: stdout.ring.have(), stderr: stderr.ring.have() },
                 by: self.by,
+                wrote_summary: provide::has_summary(),
             });
         }
     }

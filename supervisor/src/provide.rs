@@ -1,4 +1,4 @@
-//! What a command gets for as long as it runs: its secrets' files, the file for its values, and its caches.
+//! What a command gets for as long as it runs: its secrets' files, the files for its values and summary, and its caches.
 
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -6,7 +6,9 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::Path;
 
-use longshore_supervisor::wire::{CacheMount, CannotStart, Fault, PRIVATE_DIR, StartCommand, VALUES_PATH};
+use longshore_supervisor::wire::{
+    CacheMount, CannotStart, Fault, PRIVATE_DIR, SUMMARY_PATH, StartCommand, VALUES_PATH,
+};
 use rustix::fs::{AtFlags, FlockOperation, flock, symlinkat, unlinkat};
 use rustix::io::Errno;
 
@@ -31,10 +33,10 @@ impl Provided {
                 Err(error) => return Err(cannot(None, Fault::Container, format!("the cache {}: {error}", cache.path))),
             }
         }
-        if start.values {
+        for path in [start.values.then_some(VALUES_PATH), start.summary.then_some(SUMMARY_PATH)].into_iter().flatten() {
             // Everybody may write: a script may switch users.
-            let failed = |error| cannot(None, Fault::Container, format!("{VALUES_PATH}: {error}"));
-            let file = create(Path::new(VALUES_PATH), owner).map_err(failed)?;
+            let failed = |error| cannot(None, Fault::Container, format!("{path}: {error}"));
+            let file = create(Path::new(path), owner).map_err(failed)?;
             rustix::fs::fchmod(&file, rustix::fs::Mode::from_raw_mode(0o666)).map_err(|error| failed(error.into()))?;
         }
         for (n, secret) in start.secrets.iter().enumerate() {
@@ -69,6 +71,10 @@ impl Drop for Provided {
             let _ = unlinkat(&directory.opened, name, AtFlags::empty()); // the command may have removed it
         }
     }
+}
+
+pub(crate) fn has_summary() -> bool {
+    fs::symlink_metadata(SUMMARY_PATH).is_ok_and(|file| file.len() > 0)
 }
 
 fn create(path: &Path, owner: Owner) -> io::Result<File> {

@@ -6,6 +6,10 @@ from conftest import BUSYBOX, picture, pipeline
 from playwright.sync_api import expect
 
 MARKUP = "<img src=x onerror=alert(1)>"
+REPORT = r"""
+printf '| check | warnings |\n|---|--:|\n| format | 0 |\n| unused code | 12 |\n\n' >> "$LONGSHORE_SUMMARY"
+echo 'Two are **new**: [details](https://example.org/lint).' >> "$LONGSHORE_SUMMARY"; sleep 0.5
+"""
 COMPILE = r"""
 echo '::group::Configure'; seq -f 'checking feature %g ... yes' 40 2>/dev/null || seq 40; echo '::endgroup::'
 printf '\033[32mCompiling\033[0m zlib\n'
@@ -41,7 +45,7 @@ def test_a_failure_comes_first_opens_at_its_error_and_is_retried(page, up):
             "run": "true",
             "matrix": {"cc": ["gcc", "clang", "tcc"], "opt": [0, 1, 2, 3, "s"]},
         },
-        {"name": "lint", "needs": ["fetch"], "run": "sleep 0.5"},
+        {"name": "lint", "needs": ["fetch"], "run": REPORT},
         {"name": "build", "from": "fetch", "needs": ["test"], "run": COMPILE},
         {"name": "release", "needs": ["build", "lint"], "run": "true"},
     ]
@@ -50,6 +54,7 @@ def test_a_failure_comes_first_opens_at_its_error_and_is_retried(page, up):
     expect(page.locator("h1")).to_have_text("zlib failed")
     expect(page.locator(".failure .lines")).to_contain_text(MARKUP)
     expect(page.locator(".grid .cell.is-passed")).to_have_count(15)
+    expect(page.locator(".markdown").get_by_role("cell", name="12")).to_have_css("text-align", "right")
     with page.expect_download() as download:
         page.get_by_role("link", name="fetch.tar").click()
     assert b"zlib.tar" in download.value.path().read_bytes()
@@ -80,6 +85,34 @@ def test_a_failure_comes_first_opens_at_its_error_and_is_retried(page, up):
     picture(page, "runs")
     page.get_by_role("link", name="branch=main").click()
     expect(page.locator("tbody tr")).to_have_count(1)
+
+
+def test_a_summary_is_masked_made_safe_and_never_changes_an_outcome(page, up):
+    up.cli("secret", "set", "KEY", stdin="hunter2-hunter2")
+    hostile = f"{MARKUP} <script>alert(1)</script> ![x](http://127.0.0.1:1/x.png) [y](javascript:alert(1))"
+    write = '>> "$LONGSHORE_SUMMARY"'
+    steps = [
+        {"name": "hostile", "user": "1000", "secrets": ["KEY"], "run": f"echo $KEY 'and {hostile}' {write}; exit 1"},
+        # As a script in a file does it: the command does not name the variable.
+        {"name": "script", "env": {"V": "LONGSHORE_SUMMARY"}, "run": "eval echo from a script \\> \\$$V"},
+        {"name": "child", "from": "script", "run": "true"},
+        {"name": "large", "run": f"seq 100000 {write}"},
+        {"name": "slow", "timeout": "1s", "run": f"echo so far {write}; sleep 60"},
+    ]
+    run = up.submit("summaries", [step | {"keep_going": True} for step in steps])
+    ends = {step["step"]: step["outcome"]["kind"] for step in up.settled(run)["steps"]}
+    assert (ends["large"], ends["child"], ends["slow"]) == ("passed", "passed", "timed_out")
+    assert "the summary is left out: it has more than" in up.cli("logs", run, "large")
+    up.cli("gc")
+    page.goto(f"/runs/{run}")
+    expect(page.locator(".markdown")).to_have_text(
+        [re.compile(rf"^\*\*\* and {re.escape(MARKUP)}"), "from a script", "so far"]
+    )
+    expect(page.locator(".markdown :is(img, script, a[href^=javascript])")).to_have_count(0)
+    page.goto(f"/runs/{run}/steps/script")
+    expect(page.locator(".markdown")).to_have_text("from a script")
+    assert up.api("GET", f"/v1/runs/{run}/steps/script/summary").text == "from a script\n"
+    assert up.api("GET", f"/v1/runs/{run}/steps/child/summary").status_code == 404
 
 
 def test_a_live_log_is_followed_and_its_run_cancelled_on_a_drained_worker(page, up):

@@ -91,6 +91,9 @@ fn of_steps() -> Vec<Route> {
         Route::new(Method::GET, "/v1/runs/{run}/steps/{step}/outputs", &[Read], steps::outputs)
             .named("getOutputs", "Download the files that a step handed out")
             .answers(200, "A tar.", Content::Raw("application/x-tar")),
+        Route::new(Method::GET, "/v1/runs/{run}/steps/{step}/summary", &[Read], steps::summary)
+            .named("getSummary", "Get the summary that a step wrote")
+            .answers(200, "As it was written, with secrets masked.", Content::Raw("text/markdown")),
         Route::new(Method::POST, "/v1/runs/{run}/steps/{step}/cancel", &[Cancel], steps::cancel)
             .named("cancelSteps", "Cancel a step, all instances of a matrix step, or those that match a pattern")
             .json::<StepList>(202, "They are being cancelled, or were settled before."),

@@ -1,15 +1,16 @@
-//! Single steps of a run: cancel them, explain why one is in its state, download its outputs.
+//! Single steps of a run: cancel them, explain why one is in its state, download its outputs and its summary.
 
 use std::iter;
 use std::sync::Arc;
 
-use axum::body::Body;
+use axum::body::{Body, to_bytes};
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
+use longshore_protocol::extras::SUMMARY_BYTES_MAX;
 use longshore_protocol::{RunId, StepName};
 
 use super::auth::Caller;
@@ -21,6 +22,9 @@ use crate::driver::request::Request;
 use crate::pipeline::{find_name, select_names};
 use crate::store::{Store, StoreError};
 use crate::why::Why;
+
+/// A byte that is masked or is no UTF-8 may become three.
+const STORED_SUMMARY_BYTES_MAX: usize = 3 * SUMMARY_BYTES_MAX;
 
 /// 202: cancelling. A claimed attempt ends when its worker reports it (P11). A settled step stays as it is.
 pub(super) async fn cancel(
@@ -81,8 +85,30 @@ pub(super) async fn outputs(
     Ok((headers, Body::from_stream(pieces)).into_response())
 }
 
+pub(super) async fn summary(
+    State(state): State<Arc<ApiState>>,
+    Extension(caller): Extension<Caller>,
+    path: Result<Path<(RunId, StepName)>, PathRejection>,
+) -> Result<Response, ApiError> {
+    let Path((run, step)) = path?;
+    let (_, view) = step_of(&state, &caller, run, step).await?;
+    let markdown = state.summary_of(&view).await?.ok_or(ApiError::NotFound("summary"))?;
+    Ok(([(CONTENT_TYPE, "text/markdown; charset=utf-8")], markdown).into_response())
+}
+
+impl ApiState {
+    /// The Markdown that a settled step wrote. `None` also if its blob is lost.
+    pub(crate) async fn summary_of(&self, step: &StepView) -> Result<Option<String>, ApiError> {
+        let Some(blob) = step.outputs.as_ref().and_then(|outputs| outputs.summary.as_ref()) else { return Ok(None) };
+        let Some((pieces, _)) = self.blobs.read(blob).await? else { return Ok(None) };
+        let read = to_bytes(Body::from_stream(pieces), STORED_SUMMARY_BYTES_MAX).await;
+        let bytes = read.map_err(|error| ApiError::Internal(format!("the summary {blob} cannot be read: {error}")))?;
+        Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
+    }
+}
+
 /// The stored name and the view of a step of one of the caller's runs.
-async fn step_of(
+pub(super) async fn step_of(
     state: &ApiState,
     caller: &Caller,
     run: RunId,

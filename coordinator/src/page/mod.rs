@@ -5,12 +5,13 @@
 //!
 //! * [`runs`], [`run`], [`step`], [`workers`], [`submit`] and [`reference`] are the pages, [`session`] signs in and out;
 //! * [`graph`], [`timeline`] and [`grid`] lay out the pictures of a run, [`status`] names states, [`usual`] compares
-//!   with the past;
+//!   with the past; [`summaries`] are what steps wrote as [`markdown`];
 //! * [`render`] fills the templates in `coordinator/page/templates`, [`assets`] serves what is beside them.
 
 mod assets;
 mod graph;
 mod grid;
+mod markdown;
 mod reference;
 mod render;
 mod run;
@@ -19,6 +20,7 @@ mod session;
 mod status;
 mod step;
 mod submit;
+mod summaries;
 mod timeline;
 mod usual;
 mod workers;

@@ -1,4 +1,5 @@
-//! Fills the templates. They escape every value, and none is marked as safe: what users wrote stays text.
+//! Fills the templates. They escape every value but the HTML of [`markdown`](super::markdown): what users wrote stays
+//! text.
 
 use std::sync::LazyLock;
 

@@ -1,4 +1,4 @@
-//! One run: its failures first, then its graph, its timeline, its matrices and its outputs.
+//! One run: its failures first, then its summaries, its graph, its timeline, its matrices and its outputs.
 
 use std::sync::Arc;
 
@@ -16,6 +16,7 @@ use super::graph::Graph;
 use super::grid::Grid;
 use super::render::{Answer, page};
 use super::status::{Class, Status};
+use super::summaries::Summaries;
 use super::timeline::Timeline;
 use crate::accounts::Scope;
 use crate::api::auth::Caller;
@@ -72,6 +73,7 @@ pub(super) async fn show(
         let lines = last_lines(&state, run, step).await?;
         failures.push(Failure { step: &step.step, status: Status::of_step(step), lines });
     }
+    let summaries = Summaries::of(&state, &view.steps).await?;
     let groups = by_name_in_file(&view.steps);
     let (large, small): (Vec<_>, Vec<_>) = groups.iter().partition(|(_, steps)| steps.len() > ROWS_OF_MATRIX_MAX);
     let rows = small.into_iter().flat_map(|(_, steps)| steps.iter().copied());
@@ -83,6 +85,7 @@ pub(super) async fn show(
         "done": found.done,
         "failures": failures,
         "failed": view.steps.iter().filter(has_failed).count(),
+        "summaries": summaries,
         "graph": Graph::of(&pipeline, &groups),
         "timeline": Timeline::of(&pipeline, view, rows, wall_ms()),
         "grids": large.into_iter().map(|(name, steps)| Grid::of(name, steps)).collect::<Vec<_>>(),

@@ -1,5 +1,6 @@
 //! One step: why it is in its state, its attempts, its log, and how it did in earlier runs.
 
+use std::slice;
 use std::sync::Arc;
 
 use axum::Extension;
@@ -11,6 +12,7 @@ use serde_json::json;
 
 use super::render::{Answer, page};
 use super::status::Status;
+use super::summaries::Summaries;
 use super::usual::{command_ms, is_flaky, is_slow, usual_ms};
 use crate::api::auth::Caller;
 use crate::api::{ApiError, ApiState};
@@ -49,6 +51,7 @@ pub(super) async fn show(
     let (summary, done) = state.run_of(&caller, run).await?;
     let (step, why) = state.explain(&caller, run, name).await?;
     let earlier = earlier(&state, &summary, &step.step).await?;
+    let summaries = Summaries::of(&state, slice::from_ref(&step)).await?;
     let usual = usual_ms(earlier.iter().map(|(_, step)| step));
     let all = || [(&summary, &step)].into_iter().chain(earlier.iter().map(|(run, step)| (run, step)));
     let longest = all().filter_map(|(_, step)| command_ms(step)).max().unwrap_or(0).max(1);
@@ -68,6 +71,7 @@ pub(super) async fn show(
         "step": step,
         "status": Status::of_step(&step),
         "why": why,
+        "summaries": summaries,
         "attempts": step.attempts.iter().map(|view| (view, Status::of_attempt(view))).collect::<Vec<_>>(),
         "log": { "attempt": attempt, "class": of_log.map(|view| Status::of_attempt(view).class) },
         "usual_ms": usual,

@@ -180,7 +180,7 @@ pub(super) fn build(build: &Build) -> Check {
 }
 
 pub(super) fn extras(extras: &Extras) -> Check {
-    let Extras { outputs, values: _, inputs, secrets, services, build, entrypoint: _, shape } = extras;
+    let Extras { outputs, values: _, summary: _, inputs, secrets, services, build, entrypoint: _, shape } = extras;
     if !inputs.is_empty() {
         return Err("`spec.extras.inputs` must be empty: the coordinator fills it from `inputs`".to_owned());
     }

@@ -116,7 +116,7 @@ impl KeptRun {
     }
 
     fn add(&mut self, result: &AttemptResult, step: Option<&StepName>, engine: Option<&EngineId>) {
-        self.blobs.extend(result.outputs.iter().flat_map(|outputs| &outputs.files).map(|files| files.blob.clone()));
+        self.blobs.extend(result.outputs.iter().flat_map(|outputs| outputs.blobs()).cloned());
         if let (Some(snapshot), step, Some(engine)) = (result.snapshot.clone(), step.cloned(), engine.cloned()) {
             self.snapshots.insert(
                 snapshot,

@@ -37,7 +37,7 @@ pub use codec::{
     Decoded, Decoder, FRAME_BYTES_MAX, Message, OUTPUT_BYTES_MAX, WireError, encode, encode_inject_data, encode_output,
 };
 pub use contents::{Contents, SparseFile};
-pub use provided::{CacheMount, PRIVATE_DIR, Secret, VALUES_PATH};
+pub use provided::{CacheMount, PRIVATE_DIR, SUMMARY_PATH, Secret, VALUES_PATH};
 pub use undo::{FileTime, Undo};
 
 use crate::extraction::Extract;
@@ -145,6 +145,9 @@ pub struct StartCommand {
     /// Whether it gets an empty file at [`VALUES_PATH`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub values: bool,
+    /// Whether it gets an empty file at [`SUMMARY_PATH`]. A supervisor of 0.1.0 ignores this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub summary: bool,
     /// They are locked while it runs. If one is in use, the answer is [`Fault::Busy`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub caches: Vec<CacheMount>,
@@ -364,6 +367,9 @@ pub struct Exit {
     pub offsets: Offsets,
     /// Who ended it.
     pub by: EndedBy,
+    /// Whether the file at [`SUMMARY_PATH`] has content. So most steps cost no [`ToSupervisor::Extract`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub wrote_summary: bool,
 }
 
 /// As `wait(2)` reports it.

@@ -10,6 +10,9 @@ pub const PRIVATE_DIR: &str = "/dev/longshore-step";
 /// The file to which a command appends its values.
 pub const VALUES_PATH: &str = "/dev/longshore-step/values";
 
+/// The file to which a command appends its summary.
+pub const SUMMARY_PATH: &str = "/dev/longshore-step/summary";
+
 /// A secret of a command.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secret {

@@ -10,7 +10,7 @@ use longshore_protocol::{EngineId, SnapshotId, WorkerId};
 use longshore_worker::BootTime;
 use longshore_worker::engine::{
     Adopted, Cleaned, CommandSpec, Committed, ContainerName, ContainerSpec, Created, Engine, EngineError, EngineInfo,
-    Entrypoint, ExecMode, Extract, Extracted, Kept, Running, SnapshotChange, SnapshotWatch, WorkerSetup,
+    Entrypoint, ExecMode, Extract, Extracted, Kept, Running, SnapshotChange, SnapshotWatch, StepFile, WorkerSetup,
 };
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::runtime::Handle;
@@ -271,9 +271,14 @@ impl Engine for FakeEngine {
         Ok(extracted)
     }
 
-    async fn read_values(&self, name: &ContainerName, bytes_max: usize) -> Result<Option<Vec<u8>>, EngineError> {
-        let values = self.enter("read_values").await?.container(name)?.values();
-        Ok((values.len() <= bytes_max).then_some(values))
+    async fn read_file(
+        &self,
+        name: &ContainerName,
+        file: StepFile,
+        bytes_max: usize,
+    ) -> Result<Option<Vec<u8>>, EngineError> {
+        let bytes = self.enter("read_file").await?.container(name)?.read(file);
+        Ok((bytes.len() <= bytes_max).then_some(bytes))
     }
 
     async fn clean(&self, name: &ContainerName) -> Result<Cleaned, EngineError> {

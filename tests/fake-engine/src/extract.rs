@@ -5,8 +5,7 @@ use std::path::Path;
 
 use longshore_supervisor::extraction::{PackError, Packer, Pattern};
 use longshore_supervisor::injection::Kind;
-use longshore_supervisor::wire::VALUES_PATH;
-use longshore_worker::engine::{EngineError, ExecMode, Extract, Extracted};
+use longshore_worker::engine::{EngineError, Extract, Extracted, StepFile};
 
 use crate::container::Container;
 use crate::files::{Files, Node};
@@ -25,12 +24,12 @@ impl Container {
         Ok((extracted.map_err(|error| conflict("extract", error.to_string()))?, tar))
     }
 
-    pub(crate) fn values_path(&self) -> String {
-        Files::resolve("", if self.direct { ExecMode::DIRECT_VALUES_PATH } else { VALUES_PATH })
+    pub(crate) fn path_of(&self, file: StepFile) -> String {
+        Files::resolve("", file.path(!self.direct))
     }
 
-    pub(crate) fn values(&self) -> Vec<u8> {
-        match self.files().get(&self.values_path()) {
+    pub(crate) fn read(&self, file: StepFile) -> Vec<u8> {
+        match self.files().get(&self.path_of(file)) {
             Some(Node::File(content)) => content.to_vec(),
             _ => Vec::new(),
         }

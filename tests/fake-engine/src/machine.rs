@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use longshore_protocol::WorkerId;
 use longshore_protocol::event::Usage;
-use longshore_worker::engine::{CommandSpec, ContainerName, Exit, ExitStatus, WorkerSetup};
+use longshore_worker::engine::{CommandSpec, ContainerName, Exit, ExitStatus, StepFile, WorkerSetup};
 use tokio::runtime::Handle;
 
 use crate::engine::FakeEngine;
+use crate::files::{Files, Node, lock};
 use crate::process::{Ended, Process};
 use crate::run::{EndOnDrop, Run};
 use crate::state::gone;
@@ -40,7 +41,7 @@ impl FakeEngine {
                 // P17: the supervisor kills the command, and ends.
                 let status = ExitStatus::Signal(9);
                 let (ran, usage) = (Some(run.ran()), Some(USAGE));
-                run.end(Ok(Exit { status, oom_killed: false, ran, usage, out_of_lease: false }));
+                run.end(Ok(Exit { status, oom_killed: false, ran, usage, out_of_lease: false, wrote_summary: false }));
                 engine.kill(&name);
             }
             engine.lock().release(&name);
@@ -87,8 +88,10 @@ impl Drop for WorkerLife {
 }
 
 pub(crate) async fn run_to_end(run: &Run, process: Process) {
-    let direct = process.is_init();
+    let (direct, files) = (process.is_init(), Arc::clone(&process.files));
     let (ended, oom_killed) = process.run().await;
+    let summary = Files::resolve("", StepFile::Summary.path(true));
+    let wrote_summary = matches!(lock(&files).get(&summary), Some(Node::File(content)) if !content.is_empty());
     let status = match ended {
         Ended::Exited(code) => ExitStatus::Code(code),
         // Without a supervisor there is only the exit code that a shell would give.
@@ -101,5 +104,6 @@ pub(crate) async fn run_to_end(run: &Run, process: Process) {
         ran: (!direct).then(|| run.ran()),
         usage: (!direct).then_some(USAGE),
         out_of_lease: run.is_out_of_lease(),
+        wrote_summary,
     }));
 }

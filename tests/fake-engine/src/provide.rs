@@ -18,7 +18,7 @@ impl State {
             let entries = self.caches.get(&cache).into_iter().flatten();
             added.extend(entries.map(|(below, node)| (format!("{dir}{below}"), node.clone())));
         }
-        added.extend(provided.values.then(|| (container.values_path(), Node::File("".into()))));
+        added.extend(provided.files().map(|file| (container.path_of(file), Node::File("".into()))));
         for secret in &provided.secrets {
             added.extend(
                 secret.file.iter().map(|path| (Files::resolve("", path), Node::File(secret.value.clone().into()))),

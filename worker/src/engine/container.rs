@@ -6,7 +6,7 @@ use std::time::Duration;
 use longshore_protocol::extras::Shape;
 use longshore_protocol::job::{Network, Resources};
 use longshore_protocol::{Fence, WorkerId};
-use longshore_supervisor::wire::{CacheMount, Secret};
+use longshore_supervisor::wire::{CacheMount, SUMMARY_PATH, Secret, VALUES_PATH};
 
 use super::error::EngineError;
 use super::running::Running;
@@ -103,7 +103,7 @@ pub struct CommandSpec {
     pub limit: Duration,
     /// P18: set for exclusive steps. It needs a supervisor: nobody else could end the command in time.
     pub lease: Option<CommandLease>,
-    /// Its secrets, the file for its values, and its locks.
+    /// Its secrets, the files that it appends to, and its locks.
     pub provided: Provided,
 }
 
@@ -112,13 +112,41 @@ pub struct CommandSpec {
 pub struct Provided {
     /// Supervised: variables and files. They are masked in its output, and neither the Engine nor a snapshot has them.
     pub secrets: Vec<Secret>,
-    /// Whether it finds an empty file at [`values_path`](super::ExecMode::values_path), which everybody may write.
+    /// Whether it finds [`StepFile::Values`] empty. Everybody may write it.
     pub values: bool,
+    /// Likewise [`StepFile::Summary`].
+    pub summary: bool,
     /// The container's caches, which are locked meanwhile. An exclusive one needs a supervisor.
     pub caches: Vec<CacheMount>,
 }
 
+/// A file to which a command appends, and which the worker reads afterwards.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StepFile {
+    /// `$LONGSHORE_OUTPUT`
+    Values,
+    /// `$LONGSHORE_SUMMARY`
+    Summary,
+}
+
+impl StepFile {
+    /// The Engine cannot reach a container's `/dev`, so without a supervisor it is among the container's files.
+    pub fn path(self, is_supervised: bool) -> &'static str {
+        match (self, is_supervised) {
+            (Self::Values, true) => VALUES_PATH,
+            (Self::Values, false) => "/.longshore-values",
+            (Self::Summary, true) => SUMMARY_PATH,
+            (Self::Summary, false) => "/.longshore-summary",
+        }
+    }
+}
+
 impl Provided {
+    /// The files that the command gets.
+    pub fn files(&self) -> impl Iterator<Item = StepFile> + use<> {
+        [self.values.then_some(StepFile::Values), self.summary.then_some(StepFile::Summary)].into_iter().flatten()
+    }
+
     /// Refuses what only a supervisor can provide.
     pub fn check_direct(&self) -> Result<(), EngineError> {
         if self.secrets.is_empty() && self.caches.iter().all(|cache| !cache.exclusive) {

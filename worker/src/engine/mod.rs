@@ -23,7 +23,7 @@ pub use longshore_supervisor::wire::{CacheMount, Secret};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 pub use self::container::{
-    Adopted, Cleaned, CommandLease, CommandSpec, ContainerName, ContainerSpec, Created, Provided,
+    Adopted, Cleaned, CommandLease, CommandSpec, ContainerName, ContainerSpec, Created, Provided, StepFile,
 };
 pub use self::error::{EngineError, ErrorClass};
 pub use self::image::{Committed, Entrypoint, Image, ImageId, SNAPSHOT_CHANGES_MAX, SnapshotChange, SnapshotWatch};
@@ -115,11 +115,12 @@ pub trait Engine: layers::Layers + Services + Keeps + Clone + Send + Sync + 'sta
         tar: &mut (impl AsyncWrite + Send + Unpin),
     ) -> impl Future<Output = Result<Extracted, EngineError>> + Send;
 
-    /// Reads the file of a command with [`Provided::values`], when [`extract`](Self::extract) may be called. It is empty if
-    /// the command has removed it. `None`: it has more than `bytes_max` bytes.
-    fn read_values(
+    /// Reads one of a command's [`Provided::files`], when [`extract`](Self::extract) may be called. It is empty if the
+    /// command has removed it. `None`: it has more than `bytes_max` bytes.
+    fn read_file(
         &self,
         container: &ContainerName,
+        file: StepFile,
         bytes_max: usize,
     ) -> impl Future<Output = Result<Option<Vec<u8>>, EngineError>> + Send;
 
@@ -214,20 +215,6 @@ pub enum ExecMode {
         /// Why there is no supervisor, for people.
         because: String,
     },
-}
-
-impl ExecMode {
-    /// The [`values_path`](Self::values_path) without a supervisor.
-    pub const DIRECT_VALUES_PATH: &str = "/.longshore-values";
-
-    /// Where a command with [`Provided::values`] finds the file for them. The Engine cannot reach a container's `/dev`, so
-    /// without a supervisor it is among the container's files.
-    pub fn values_path(&self) -> &'static str {
-        match self {
-            Self::Supervised => longshore_supervisor::wire::VALUES_PATH,
-            Self::Direct { .. } => Self::DIRECT_VALUES_PATH,
-        }
-    }
 }
 
 /// What an Engine says about itself.

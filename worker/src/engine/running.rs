@@ -55,6 +55,8 @@ pub struct Exit {
     pub usage: Option<Usage>,
     /// P18: it was ended because its lease was about to end.
     pub out_of_lease: bool,
+    /// Supervised: [`StepFile::Summary`](super::StepFile::Summary) has content.
+    pub wrote_summary: bool,
 }
 
 /// What `wait(2)` says.

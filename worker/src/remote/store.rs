@@ -87,8 +87,7 @@ impl BlobStore {
     }
 
     /// Uploads the outputs of a step. Nobody could upload them again, so they are on the store's disk afterwards.
-    pub(crate) async fn put_outputs(&self, hash: &BlobHash, tar: &Section) -> Result<Stored, RemoteError> {
-        let content = Content::File(tar.clone());
+    pub(crate) async fn put_outputs(&self, hash: &BlobHash, content: Content) -> Result<Stored, RemoteError> {
         match self.place(Method::PUT, hash) {
             Place::Request(request) => match http::send(*request, Some(&content)).await? {
                 answer if answer.status() == StatusCode::PAYLOAD_TOO_LARGE => Ok(Stored::TooLarge),

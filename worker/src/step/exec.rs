@@ -136,6 +136,7 @@ pub(super) async fn follow<E: Engine>(context: &Context<E>, task: &mut Task, run
     };
     let ran = exit.and_then(|exit| exit.ran).unwrap_or(took);
     task.set_run_time(ran);
+    task.wrote_summary = exit.is_some_and(|exit| exit.wrote_summary);
     metrics::histogram!(PHASE_SECONDS, "phase" => "exec").record(ran);
     let end = end_of(context, ended, timeout);
     if let Outcome::Infra { reason, .. } = &end.outcome {
@@ -372,10 +373,8 @@ mod tests {
     fn the_outcome_follows_from_the_kernels_status_and_the_run_time() {
         let limit = Duration::from_secs(10);
         let of = |status, oom_killed, ran: Option<u64>| {
-            outcome(
-                Exit { status, oom_killed, ran: ran.map(Duration::from_secs), usage: None, out_of_lease: false },
-                limit,
-            )
+            let ran = ran.map(Duration::from_secs);
+            outcome(Exit { status, oom_killed, ran, usage: None, out_of_lease: false, wrote_summary: false }, limit)
         };
         assert_eq!(of(Code(0), false, Some(9)), Outcome::Passed);
         assert_eq!(of(Code(0), true, None), Outcome::Passed, "a child process was killed, and the command coped");

@@ -4,7 +4,7 @@ use longshore_protocol::InfraStage;
 use longshore_protocol::extras::{Extras, SecretUse};
 
 use super::task::{End, Task, unless_stopped};
-use crate::engine::{Engine, ExecMode, Secret};
+use crate::engine::{Engine, ExecMode, Secret, StepFile};
 use crate::state::context::Context;
 use crate::state::secrets::Secrets;
 
@@ -29,7 +29,7 @@ pub(super) async fn prepare<E: Engine>(context: &Context<E>, task: &mut Task) ->
             service.name, context.id
         )));
     }
-    task.values_path = extras.values.then(|| mode.values_path());
+    task.values_path = extras.values.then(|| StepFile::Values.path(mode == ExecMode::Supervised));
     receive_secrets(task, InfraStage::Prepare).await
 }
 

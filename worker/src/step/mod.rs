@@ -6,10 +6,11 @@
 //! parent reuse a container.
 //!
 //! Only steps with [`Extras`](longshore_protocol::extras::Extras) come to [`extras`], which checks them and waits for
-//! secrets, and to [`build`], [`inputs`], [`services`] and [`outputs`].
+//! secrets, and to [`build`], [`inputs`], [`services`] and [`outputs`]. Any step may write a [`summary`].
 
 mod build;
 pub mod claim;
+pub(crate) mod command;
 pub mod consumers;
 pub mod evict;
 pub mod exclusive;
@@ -26,4 +27,5 @@ pub mod run;
 mod services;
 mod siblings;
 pub mod snapshot;
+mod summary;
 pub mod task;

@@ -15,11 +15,11 @@ use super::extras::receive_secrets;
 use super::services::{self, Log};
 use super::task::{End, Task};
 use crate::clock::since_ms;
-use crate::engine::{Engine, EngineError, Extract, Extracted};
+use crate::engine::{Engine, EngineError, Extract, Extracted, StepFile};
 use crate::files::archive::Archive;
 use crate::files::values;
-use crate::remote::RemoteError;
 use crate::remote::store::Stored;
+use crate::remote::{Content, RemoteError};
 use crate::scratch::CHUNK_BYTES;
 use crate::state::context::Context;
 use crate::state::handle::{Stop, StopReason};
@@ -57,8 +57,7 @@ impl Problem {
 /// Sets [`Task::outputs`]. A problem with them is the outcome of a step that passed; one that failed keeps its own. A
 /// stop ends both alike.
 pub(super) async fn collect<E: Engine>(context: &Context<E>, task: &mut Task, end: End) -> End {
-    let has_result = end.outcome.is_passed() || end.outcome.is_users_failure();
-    if !has_result || end.may_still_run {
+    if !end.has_result() {
         return end;
     }
     let began = Instant::now();
@@ -153,7 +152,8 @@ async fn read_values<E: Engine>(context: &Context<E>, task: &Task) -> Result<BTr
         return Ok(BTreeMap::new());
     }
     let refused = |why: String| Problem::Own(format!("the file ${VALUES_VARIABLE} is refused: {why}"));
-    let file = context.retrying("read_values", || context.engine.read_values(&task.container, VALUES_BYTES_MAX)).await;
+    let read = || context.engine.read_file(&task.container, StepFile::Values, VALUES_BYTES_MAX);
+    let file = context.retrying("read_values", read).await;
     let Some(file) = file.map_err(Problem::infra)? else {
         return Err(refused(format!("it has more than {VALUES_BYTES_MAX} bytes; hand out large data with `outputs`")));
     };
@@ -191,7 +191,7 @@ async fn store_files<E: Engine>(
 }
 
 /// Drops `work` if the attempt is stopped first.
-async fn in_time<T>(stop: &mut Stop, work: impl Future<Output = T>) -> Result<T, End> {
+pub(super) async fn in_time<T>(stop: &mut Stop, work: impl Future<Output = T>) -> Result<T, End> {
     let stopped = async {
         let reason = stop.requested().await;
         if reason == StopReason::Shutdown {
@@ -265,7 +265,7 @@ async fn begin_archive<E: Engine>(context: &Context<E>, logs: &[Log]) -> Result<
 async fn upload<E: Engine>(context: &Context<E>, task: &mut Task, archive: &Archive) -> Result<Stored, RemoteError> {
     let (began, mut pause) = (Instant::now(), UPLOAD_WAIT_FIRST);
     loop {
-        match context.blobs.store.put_outputs(&archive.hash(), archive.tar()).await {
+        match context.blobs.store.put_outputs(&archive.hash(), Content::File(archive.tar().clone())).await {
             Err(RemoteError::Transient { reason, wait }) if began.elapsed().saturating_add(wait) < UPLOAD_PATIENCE => {
                 if pause == UPLOAD_WAIT_FIRST {
                     task.note(&format!("the upload of the outputs is tried again: {reason}")).await;

@@ -124,7 +124,7 @@ async fn find_image<E: Engine>(
 /// The snapshot of the step's cache key, if the Engine has it and it stands for all that the step gives.
 async fn find_cached<E: Engine>(context: &Context<E>, task: &Task) -> Result<Option<SnapshotId>, End> {
     let extras = &task.job.spec.extras;
-    if extras.values || !extras.outputs.is_empty() {
+    if extras.values || extras.summary || !extras.outputs.is_empty() {
         return Ok(None);
     }
     let Some(id) = task.cache_snapshot() else { return Ok(None) };

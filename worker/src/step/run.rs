@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::finish::{finish, report};
 use super::prepare::{self, Prepared};
 use super::task::{End, Found, FoundState, Task};
-use super::{exclusive, exec, outputs, services, snapshot};
+use super::{exclusive, exec, outputs, services, snapshot, summary};
 use crate::disk::records::CommandResult;
 use crate::disk::spool::Position;
 use crate::engine::{ContainerName, Engine, EngineError, Entrypoint};
@@ -54,6 +54,7 @@ pub(crate) async fn run<E: Engine>(
                 spare: None,
                 secrets: Vec::new(),
                 values_path: None,
+                wrote_summary: false,
                 entrypoint: Entrypoint::default(),
                 failed_service: None,
                 values_room: None,
@@ -94,7 +95,7 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
     let extras = &task.job.spec.extras;
     let has_services = !extras.services.is_empty();
     let hands_out = extras.values || !extras.outputs.is_empty() || has_services;
-    let must_collect = hands_out && !matches!(found, FoundState::Result(_));
+    let is_collected = matches!(found, FoundState::Result(_));
     let end = match found {
         FoundState::Nothing => match prepare::prepare(context, task).await {
             Ok(Prepared::Container) => exec_with_services(context, task).await,
@@ -123,8 +124,11 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
         }
     };
     let mut end = unless_files_lost(context, task, end).await;
-    if must_collect {
+    if hands_out && !is_collected {
         end = Box::pin(outputs::collect(context, task, end)).await;
+    }
+    if task.wrote_summary || (task.started && !task.supervised && task.job.spec.extras.summary) {
+        Box::pin(summary::keep(context, task, &end)).await;
     }
     if hands_out {
         // Also for a result that was recorded before a restart.

@@ -2,20 +2,20 @@
 
 use std::time::Duration;
 
-use indexmap::IndexMap;
 use longshore_protocol::event::{Phases, Usage};
-use longshore_protocol::extras::{Outputs, VALUES_VARIABLE};
+use longshore_protocol::extras::Outputs;
 use longshore_protocol::job::{Job, Keep};
 use longshore_protocol::outcome::{InfraCause, InfraReason};
 use longshore_protocol::{Fence, ImageHash, InfraStage, Outcome, SnapshotId};
 use longshore_supervisor::mask::Masker;
 use tokio::time::Instant;
 
+use super::command::{self, Paths};
 use crate::clock::since_ms;
 use crate::disk::records::{CommandResult, ParkedContainer};
 use crate::disk::spool::Position;
 use crate::engine::{
-    CacheMount, Cleaned, CommandSpec, ContainerName, EngineError, Entrypoint, Provided, Running, Secret,
+    CacheMount, Cleaned, CommandSpec, ContainerName, EngineError, Entrypoint, Provided, Running, Secret, StepFile,
 };
 use crate::keep::Chain;
 use crate::metrics::PHASE_SECONDS;
@@ -24,11 +24,8 @@ use crate::state::handle::{AttemptHandle, Stop, StopReason};
 use crate::state::parked::spare::Spare;
 use crate::state::unsettled::ValuesRoom;
 
-/// P17: how much longer a supervisor lets a command run than its timeout and its grace. The worker, if it lives, ends
-/// the command first.
-const LIMIT_SLACK: Duration = Duration::from_secs(10);
-
 /// An attempt that is running.
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Task {
     pub(crate) job: Job,
     pub(crate) attempt: AttemptHandle,
@@ -53,6 +50,8 @@ pub(crate) struct Task {
     pub(crate) secrets: Vec<Secret>,
     /// Where its command appends its values, if they are read.
     pub(crate) values_path: Option<&'static str>,
+    /// Whether its supervisor has seen a summary.
+    pub(crate) wrote_summary: bool,
     /// What its command is passed to. Empty unless the step asks for its image's.
     pub(crate) entrypoint: Entrypoint,
     /// The service that did not get ready. The log has its last lines already.
@@ -128,6 +127,11 @@ impl End {
         }
     }
 
+    /// Whether a command has passed or failed, and nothing of it runs: only then does a step hand out anything.
+    pub(crate) fn has_result(&self) -> bool {
+        (self.outcome.is_passed() || self.outcome.is_users_failure()) && !self.may_still_run
+    }
+
     /// The fleet failed, not the user's command.
     pub(crate) fn infra(stage: InfraStage, reason: impl Into<InfraReason>) -> Self {
         Self::of(Outcome::infra(stage, reason))
@@ -162,18 +166,16 @@ impl End {
 impl Task {
     /// The command to start in its container.
     pub(crate) fn command(&self) -> CommandSpec {
-        let spec = &self.job.spec;
+        let Job { run, step, attempt, spec, .. } = &self.job;
         let caches = spec.extras.shape.caches.iter();
         let caches = caches.map(|cache| CacheMount { path: cache.path.clone(), exclusive: cache.exclusive }).collect();
+        // Without a supervisor the file costs two calls to the Engine, and stays in the snapshot.
+        let summary = self.supervised || spec.extras.summary;
+        let paths =
+            Paths { values: self.values_path, summary: summary.then(|| StepFile::Summary.path(self.supervised)) };
         CommandSpec {
-            attempt: self.fence.to_string(),
-            argv: self.entrypoint.argv(&spec.command.argv()),
-            env: environment(&self.job, self.values_path),
-            workdir: spec.workdir.clone(),
-            user: spec.user.clone(),
-            limit: Duration::from_millis(spec.timeout_ms.saturating_add(spec.grace_ms)) + LIMIT_SLACK,
-            lease: None,
-            provided: Provided { secrets: self.secrets.clone(), values: self.values_path.is_some(), caches },
+            provided: Provided { secrets: self.secrets.clone(), values: self.values_path.is_some(), summary, caches },
+            ..command::of(&self.fence, spec, &self.entrypoint, command::environment(*run, step, *attempt, spec, paths))
         }
     }
 
@@ -240,26 +242,6 @@ pub(super) async fn unless_stopped<T>(
         reason = stop.requested() => Err(End::stopped(reason, stage)),
         done = work => Ok(done),
     }
-}
-
-/// The variables of Longshore and the pipeline, on top of the image's. A later value replaces an earlier one.
-fn environment(job: &Job, values_path: Option<&str>) -> Vec<(String, String)> {
-    let ours = [
-        ("CI", "true".to_owned()),
-        ("LONGSHORE_RUN", job.run.to_string()),
-        ("LONGSHORE_STEP", job.step.to_string()),
-        ("LONGSHORE_ATTEMPT", job.attempt.to_string()),
-        ("LONGSHORE_POOL", job.spec.pool.to_string()),
-        // A script may write values that no step reads.
-        (VALUES_VARIABLE, values_path.unwrap_or("/dev/null").to_owned()),
-    ];
-    let mut all: IndexMap<String, String> = ours.map(|(name, value)| (name.to_owned(), value)).into_iter().collect();
-    all.extend(job.spec.env.clone());
-    if job.spec.exclusive {
-        // P18: last, so that the pipeline cannot replace the value that others trust.
-        all.insert("LONGSHORE_FENCE".to_owned(), job.attempt.to_string());
-    }
-    all.into_iter().collect()
 }
 
 /// Records the duration of a phase in its histogram, and returns it in ms.

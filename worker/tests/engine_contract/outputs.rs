@@ -3,7 +3,7 @@
 use std::io::Read as _;
 
 use longshore_protocol::output::Offsets;
-use longshore_worker::engine::{ContainerName, ContainerSpec, Engine, Extract, Extracted};
+use longshore_worker::engine::{ContainerName, ContainerSpec, Engine, ExecMode, Extract, Extracted, StepFile};
 
 use crate::bench::{Bench, create, read};
 
@@ -58,22 +58,22 @@ pub async fn too_many_bytes_are_refused_with_a_name<E: Engine>(bench: Bench<E>) 
 }
 
 pub async fn values_are_read_and_not_inherited<E: Engine>(bench: Bench<E>) {
-    let path = bench.begun().await.exec_mode().await.unwrap().values_path();
+    let path = StepFile::Values.path(bench.begun().await.exec_mode().await.unwrap() == ExecMode::Supervised);
     let with_values = |mut spec: ContainerSpec| {
         spec.command.provided.values = true;
         spec
     };
     let parent = with_values(bench.spec(&format!("test -f {path}; echo a=1 >> {path}")));
     assert_eq!(bench.run(&parent).await.code(), 0);
-    assert_eq!(bench.engine.read_values(&parent.name, 4).await.unwrap().unwrap(), b"a=1\n");
-    assert_eq!(bench.engine.read_values(&parent.name, 3).await.unwrap(), None);
+    assert_eq!(bench.engine.read_file(&parent.name, StepFile::Values, 4).await.unwrap().unwrap(), b"a=1\n");
+    assert_eq!(bench.engine.read_file(&parent.name, StepFile::Values, 3).await.unwrap(), None);
 
     let snapshot = bench.snapshot();
     bench.engine.commit(&parent.name, &snapshot).await.unwrap();
     let child = with_values(bench.spec_on(snapshot.as_str(), &format!("cat {path}; rm {path}")));
     let ran = bench.run(&child).await;
     assert_eq!((ran.text().as_str(), ran.code()), ("", 0));
-    assert_eq!(bench.engine.read_values(&child.name, 4).await.unwrap().unwrap(), b"");
+    assert_eq!(bench.engine.read_file(&child.name, StepFile::Values, 4).await.unwrap().unwrap(), b"");
     bench.clean().await;
 }
 

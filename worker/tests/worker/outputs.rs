@@ -71,7 +71,7 @@ async fn a_step_without_extras_makes_no_call_for_them() {
     let (finished, out) = fleet.run_and_read(&fleet.job("a", "echo $LONGSHORE_OUTPUT")).await;
     assert_eq!((finished.result.outputs, &*out), (None, "/dev/null\n"));
     worker.stop().await;
-    for call in ["extract", "read_values", "entrypoint", "remove_services", "inject", "kept"] {
+    for call in ["extract", "read_file", "entrypoint", "remove_services", "inject", "kept"] {
         assert_eq!(fleet.engine.calls(call), 0, "{call}");
     }
     assert!(!fleet.state().join("kept.json").exists());
@@ -214,7 +214,7 @@ async fn a_stopping_worker_still_hands_out_the_files_of_a_command_that_has_ended
 
 #[tokio::test]
 async fn a_stopping_worker_hands_back_a_failed_step_whose_outputs_it_cannot_collect() {
-    for call in ["read_values", "extract"] {
+    for call in ["read_file", "extract"] {
         let mut fleet = Fleet::new().await;
         let (worker, _) = fleet.started().await;
         let held = fleet.engine.hold(call);

@@ -94,7 +94,7 @@ pub struct StepView {
     pub cancelling: bool,
     /// Whether it passed with the result of an equal step.
     pub cached: bool,
-    /// The files and values that it handed out, once it is settled.
+    /// The files, values and summary that it handed out, once it is settled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outputs: Option<Box<Outputs>>,
     /// Every attempt, the first one first.

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use longshore_protocol::StepName;
-use longshore_protocol::extras::{Build, VALUES_VARIABLE};
+use longshore_protocol::extras::{Build, SUMMARY_VARIABLE, VALUES_VARIABLE};
 
 use super::links::Links;
 use super::names::{Link, Target};
@@ -34,7 +34,10 @@ impl Resolver<'_> {
         let mut instances: Vec<_> = expansion.instances.iter().map_while(instance).collect();
         self.computed.clear();
         for spec in instances.iter_mut().map(|instance| &mut instance.spec) {
-            spec.extras.values = has_readers || spec.command.argv().iter().any(|word| word.contains(VALUES_VARIABLE));
+            let argv = spec.command.argv();
+            let mentions = |variable| argv.iter().any(|word| word.contains(variable));
+            spec.extras.values = has_readers || mentions(VALUES_VARIABLE);
+            spec.extras.summary = mentions(SUMMARY_VARIABLE);
         }
         instances
     }

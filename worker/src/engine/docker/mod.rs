@@ -44,7 +44,7 @@ pub(crate) use self::namespaces::NAMESPACE_METRICS;
 use self::parts::Parts;
 use super::{
     Adopted, Cleaned, CommandSpec, Committed, ContainerName, ContainerSpec, Created, Engine, EngineError, EngineInfo,
-    Entrypoint, ExecMode, Extract, Extracted, Image, Running, SnapshotWatch, WorkerSetup,
+    Entrypoint, ExecMode, Extract, Extracted, Image, Running, SnapshotWatch, StepFile, WorkerSetup,
 };
 use crate::clock::BootTime;
 
@@ -184,8 +184,13 @@ impl Engine for DockerEngine {
         outputs::extract(&self.parts, container, request, tar).await
     }
 
-    async fn read_values(&self, container: &ContainerName, bytes_max: usize) -> Result<Option<Vec<u8>>, EngineError> {
-        outputs::read_values(&self.parts, container, bytes_max).await
+    async fn read_file(
+        &self,
+        container: &ContainerName,
+        file: StepFile,
+        bytes_max: usize,
+    ) -> Result<Option<Vec<u8>>, EngineError> {
+        outputs::read_file(&self.parts, container, file, bytes_max).await
     }
 
     async fn clean(&self, container: &ContainerName) -> Result<Cleaned, EngineError> {

@@ -1,15 +1,14 @@
-//! Reads what a step hands out: its files, and the file of its values.
+//! Reads what a step hands out: its files, its values and its summary.
 
 use std::io::{self, Read as _};
 use std::path::Path;
 use std::time::Duration;
 
-use longshore_supervisor::wire::VALUES_PATH;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 
 use super::direct;
 use super::parts::Parts;
-use crate::engine::{ContainerName, EngineError, ExecMode, Extract, Extracted};
+use crate::engine::{ContainerName, EngineError, Extract, Extracted, StepFile};
 
 /// As for files that go the other way.
 const EXTRACT: Duration = Duration::from_mins(30);
@@ -36,20 +35,21 @@ pub(super) async fn extract(
     tokio::time::timeout(EXTRACT, Box::pin(extracting)).await.unwrap_or(Err(slow))
 }
 
-pub(super) async fn read_values(
+pub(super) async fn read_file(
     parts: &Parts,
     container: &ContainerName,
+    file: StepFile,
     bytes_max: usize,
 ) -> Result<Option<Vec<u8>>, EngineError> {
-    let path = if parts.supervisors.supervises(container) { VALUES_PATH } else { ExecMode::DIRECT_VALUES_PATH };
+    let path = file.path(parts.supervisors.supervises(container));
     let request =
         Extract { workdir: None, patterns: vec![path.to_owned()], bytes_max: bytes_max as u64 + FRAMING_BYTES };
-    let refused = |reason| EngineError::Refused { operation: "read values", status: 500, reason };
+    let refused = |reason| EngineError::Refused { operation: "read a file", status: 500, reason };
     let mut tar = Vec::new();
     match extract(parts, container, &request, &mut tar).await? {
         Extracted::Packed { .. } => {
-            let values = content(&tar, path).map_err(|error| refused(error.to_string()))?;
-            Ok((values.len() <= bytes_max).then_some(values))
+            let bytes = content(&tar, path).map_err(|error| refused(error.to_string()))?;
+            Ok((bytes.len() <= bytes_max).then_some(bytes))
         }
         Extracted::TooLarge(_) => Ok(None),
         Extracted::Unreadable(reason) => Err(refused(reason)),

@@ -16,7 +16,7 @@ use super::inject::inject;
 use super::output::{AttachedFrames, OutputCopy, OutputEnd};
 use crate::engine::docker::api::{Api, QUESTION, errors};
 use crate::engine::{
-    ContainerName, EngineError, ExecMode, Exit, ExitStatus, OUTPUT_PIECES_MAX, Piece, Provided, Running,
+    ContainerName, EngineError, Exit, ExitStatus, OUTPUT_PIECES_MAX, Piece, Provided, Running, StepFile,
 };
 
 /// A start is 0.1 to 0.3 s; on a host that swaps, seconds.
@@ -39,8 +39,8 @@ pub(crate) async fn start(api: &Api, container: &ContainerName, provided: &Provi
         let reason = format!("{container} was started before");
         return Err(EngineError::Refused { operation: "start", status: 400, reason });
     }
-    if provided.values {
-        Box::pin(add_values_file(api, container)).await?;
+    for file in provided.files() {
+        Box::pin(add_file(api, container, file)).await?;
     }
     // The Engine connects the streams before it answers, so no output is lost from here on.
     let options = AttachContainerOptionsBuilder::new().stream(true).stdout(true).stderr(true).logs(false).build();
@@ -60,13 +60,13 @@ pub(crate) async fn start(api: &Api, container: &ContainerName, provided: &Provi
 }
 
 /// It replaces that of an earlier step. Everybody may write it: a script may switch users.
-async fn add_values_file(api: &Api, container: &ContainerName) -> Result<(), EngineError> {
+async fn add_file(api: &Api, container: &ContainerName, file: StepFile) -> Result<(), EngineError> {
     let mut header = tar::Header::new_gnu();
     header.set_mode(0o666);
     header.set_size(0);
     header.set_mtime(0);
     let mut tar = tar::Builder::new(Vec::new());
-    let written = tar.append_data(&mut header, ExecMode::DIRECT_VALUES_PATH.trim_start_matches('/'), io::empty());
+    let written = tar.append_data(&mut header, file.path(false).trim_start_matches('/'), io::empty());
     let tar = written.and_then(|()| tar.into_inner()).expect("INVARIANT: it is in memory, and its name is short");
     inject(api, container, Some(""), "/", io::Cursor::new(tar)).await
 }
@@ -132,7 +132,14 @@ async fn check_output_end(api: &Api, container: &ContainerName, end: &OutputEnd)
 async fn exit_of(api: &Api, container: &ContainerName, code: u8, ran: Duration) -> Result<Exit, EngineError> {
     // This also proves that the Engine still lives, and did not lose the end of the output.
     let oom_killed = oom_killed(api, container, code).await?;
-    Ok(Exit { status: ExitStatus::Code(code), oom_killed, ran: Some(ran), usage: None, out_of_lease: false })
+    Ok(Exit {
+        status: ExitStatus::Code(code),
+        oom_killed,
+        ran: Some(ran),
+        usage: None,
+        out_of_lease: false,
+        wrote_summary: false,
+    })
 }
 
 /// The exit code. Only `wait` tells a code of 0 from "not known".

@@ -84,6 +84,7 @@ fn run_of(image: &ImageDefaults, command: &CommandSpec, proxies: &ProxyEnvironme
         volumes: image.volumes.clone(),
         secrets: command.provided.secrets.clone(),
         values: command.provided.values,
+        summary: command.provided.summary,
         caches: command.provided.caches.clone(),
     }
 }

@@ -242,6 +242,7 @@ fn outcome(id: &str, ended: &wire::Exit) -> Exit {
         ran: Some(Duration::from_millis(ended.ran_ms)),
         usage: Some(Usage { user_ms, system_ms, max_rss_bytes }),
         out_of_lease: ended.by == wire::EndedBy::Lease,
+        wrote_summary: ended.wrote_summary,
     }
 }
 
@@ -262,6 +263,7 @@ mod tests {
             usage: wire::Usage { user_ms: 1, system_ms: 2, max_rss_bytes: 3 },
             offsets: wire::Offsets { stdout, stderr: 0 },
             by: wire::EndedBy::Itself,
+            wrote_summary: false,
         }
     }
 

@@ -3,6 +3,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use longshore_protocol::extras::SUMMARY_VARIABLE;
 use longshore_protocol::output::Offsets;
 use longshore_supervisor::extraction::Extract;
 use longshore_supervisor::wire::{self, ToSupervisor};
@@ -190,7 +191,11 @@ impl Task {
             Request::Start(run, answer) if run.needs_provision() && !self.provides => {
                 let _ = answer.send(Err(self.broken(TOO_OLD)));
             }
-            Request::Start(run, answer) => {
+            Request::Start(mut run, answer) => {
+                if run.summary && !self.provides {
+                    // A container that was parked before an upgrade. Its supervisor makes no such file.
+                    run.env.push((SUMMARY_VARIABLE.to_owned(), "/dev/null".to_owned()));
+                }
                 let (mut command, running) = Command::new(&run.id, Offsets::default());
                 command.starting = Some(Starting { run: run.clone(), running, answer });
                 self.command = Some(command);

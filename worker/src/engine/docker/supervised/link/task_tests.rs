@@ -139,6 +139,7 @@ fn exit(stdout: u64) -> wire::Exit {
         usage: wire::Usage::default(),
         offsets: wire::Offsets { stdout, stderr: 0 },
         by: wire::EndedBy::Itself,
+        wrote_summary: false,
     }
 }
 

@@ -1,0 +1,38 @@
+//! The summaries of steps, ready for a page.
+
+use longshore_protocol::StepName;
+use longshore_protocol::process::blocking;
+use serde::Serialize;
+
+use super::markdown;
+use crate::api::{ApiError, ApiState};
+use crate::core::view::StepView;
+
+/// A page shows so many, and begins no other after so many bytes. The rest are on the pages of their steps.
+const SHOWN_MAX: usize = 20;
+const SHOWN_BYTES: usize = 256 * 1024;
+
+#[derive(Serialize)]
+pub(super) struct Summaries<'a> {
+    /// Each with its HTML, which is safe.
+    shown: Vec<(&'a StepName, String)>,
+    more: usize,
+}
+
+impl<'a> Summaries<'a> {
+    pub(super) async fn of(state: &ApiState, steps: &'a [StepView]) -> Result<Self, ApiError> {
+        let has_one = |step: &&StepView| step.outputs.as_ref().is_some_and(|outputs| outputs.summary.is_some());
+        let all: Vec<&StepView> = steps.iter().filter(has_one).collect();
+        let (mut rest, mut shown, mut bytes) = (all.into_iter(), Vec::new(), 0);
+        while shown.len() < SHOWN_MAX
+            && bytes < SHOWN_BYTES
+            && let Some(step) = rest.next()
+        {
+            let text = state.summary_of(step).await?.unwrap_or_else(|| "*It is lost from the blob store.*".to_owned());
+            let html = blocking(move || markdown::to_html(&text)).await;
+            bytes += html.len();
+            shown.push((&step.step, html));
+        }
+        Ok(Self { shown, more: rest.count() })
+    }
+}

@@ -1,0 +1,62 @@
+//! Makes the Engine's command from a step.
+
+use std::time::Duration;
+
+use indexmap::IndexMap;
+use longshore_protocol::extras::{SUMMARY_VARIABLE, VALUES_VARIABLE};
+use longshore_protocol::job::StepSpec;
+use longshore_protocol::{Attempt, Fence, RunId, StepName};
+
+use crate::engine::{CommandSpec, Entrypoint, Provided};
+
+/// P17: how much longer a supervisor lets a command run than its timeout and its grace. The worker, if it lives, ends
+/// the command first.
+const LIMIT_SLACK: Duration = Duration::from_secs(10);
+
+/// Where a command appends what is read afterwards. `None`: nobody reads it.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Paths {
+    pub(crate) values: Option<&'static str>,
+    pub(crate) summary: Option<&'static str>,
+}
+
+/// Without a lease, and with nothing [`Provided`].
+pub(crate) fn of(fence: &Fence, spec: &StepSpec, entrypoint: &Entrypoint, env: Vec<(String, String)>) -> CommandSpec {
+    CommandSpec {
+        attempt: fence.to_string(),
+        argv: entrypoint.argv(&spec.command.argv()),
+        env,
+        workdir: spec.workdir.clone(),
+        user: spec.user.clone(),
+        limit: Duration::from_millis(spec.timeout_ms.saturating_add(spec.grace_ms)) + LIMIT_SLACK,
+        lease: None,
+        provided: Provided::default(),
+    }
+}
+
+/// The variables of Longshore and the pipeline, on top of the image's. A later value replaces an earlier one.
+pub(crate) fn environment(
+    run: RunId,
+    step: &StepName,
+    attempt: Attempt,
+    spec: &StepSpec,
+    paths: Paths,
+) -> Vec<(String, String)> {
+    let ours = [
+        ("CI", "true".to_owned()),
+        ("LONGSHORE_RUN", run.to_string()),
+        ("LONGSHORE_STEP", step.to_string()),
+        ("LONGSHORE_ATTEMPT", attempt.to_string()),
+        ("LONGSHORE_POOL", spec.pool.to_string()),
+        // A script may write what nobody reads.
+        (VALUES_VARIABLE, paths.values.unwrap_or("/dev/null").to_owned()),
+        (SUMMARY_VARIABLE, paths.summary.unwrap_or("/dev/null").to_owned()),
+    ];
+    let mut all: IndexMap<String, String> = ours.map(|(name, value)| (name.to_owned(), value)).into_iter().collect();
+    all.extend(spec.env.clone());
+    if spec.exclusive {
+        // P18: last, so that the pipeline cannot replace the value that others trust.
+        all.insert("LONGSHORE_FENCE".to_owned(), attempt.to_string());
+    }
+    all.into_iter().collect()
+}

@@ -1,0 +1,55 @@
+//! Puts the summary that a command wrote into the blob store. It is only for people, so nothing here changes an outcome.
+
+use std::time::Duration;
+
+use backon::{ExponentialBuilder, Retryable as _};
+use longshore_protocol::extras::SUMMARY_BYTES_MAX;
+use longshore_protocol::{BlobHash, InfraStage};
+
+use super::extras::receive_secrets;
+use super::outputs::in_time;
+use super::task::{End, Task};
+use crate::engine::{Engine, StepFile};
+use crate::remote::store::Stored;
+use crate::remote::{Content, RemoteError};
+use crate::state::context::Context;
+
+/// 0.2 s to 6.4 s, 13 s in all: longer than a change of leader takes. The step's result waits meanwhile.
+const UPLOAD_WAIT_FIRST: Duration = Duration::from_millis(200);
+const UPLOAD_RETRIES: usize = 6;
+
+/// Adds the summary to [`Task::outputs`], or says in the log why not. Call before the container is cleaned.
+pub(super) async fn keep<E: Engine>(context: &Context<E>, task: &mut Task, end: &End) {
+    // After adoption the secrets are not here yet, and without them nothing can be masked.
+    if !end.has_result() || receive_secrets(task, InfraStage::Snapshot).await.is_err() {
+        return;
+    }
+    match in_time(&mut task.attempt.stop.clone(), store(context, task)).await {
+        Ok(Ok(Some(blob))) => task.outputs.get_or_insert_default().summary = Some(blob),
+        Ok(Err(reason)) => task.note(&format!("the summary is left out: {reason}")).await,
+        Ok(Ok(None)) | Err(_) => {}
+    }
+}
+
+/// `None` if it is blank.
+async fn store<E: Engine>(context: &Context<E>, task: &Task) -> Result<Option<BlobHash>, String> {
+    let read = || context.engine.read_file(&task.container, StepFile::Summary, SUMMARY_BYTES_MAX);
+    let file = context.retrying("read_summary", read).await.map_err(|error| error.to_string())?;
+    let file = file.ok_or_else(|| format!("it has more than {SUMMARY_BYTES_MAX} bytes; hand it out with `outputs`"))?;
+    if file.contains(&0) {
+        return Err("it has NUL bytes; write it as UTF-8, not UTF-16".to_owned());
+    }
+    // Each program that appends to the file may begin with a byte order mark.
+    let text = task.mask_text(&String::from_utf8_lossy(&file).replace('\u{feff}', ""));
+    if text.trim().is_empty() {
+        return Ok(None);
+    }
+    let (blob, content) = (BlobHash::of(text.as_bytes()), Content::Memory(text.into()));
+    let backoff = ExponentialBuilder::default().with_min_delay(UPLOAD_WAIT_FIRST).with_max_times(UPLOAD_RETRIES);
+    let upload = (|| context.blobs.store.put_outputs(&blob, content.clone())).retry(backoff);
+    match upload.when(|error| matches!(error, RemoteError::Transient { .. })).await {
+        Ok(Stored::Whole) => Ok(Some(blob)),
+        Ok(Stored::TooLarge) => Err("the coordinator takes no blob of its size".to_owned()),
+        Err(error) => Err(error.to_string()),
+    }
+}
