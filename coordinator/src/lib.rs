@@ -45,5 +45,5 @@ pub use accounts::Tokens;
 pub use config::{BLOB_BYTES_MAX, Config, StateLocation};
 pub use coordinator::Coordinator;
 pub use error::CoordinatorError;
-pub use past::{PastRun, past, reader};
+pub use past::{PastRun, past, past_lineage, reader};
 pub use secrets::{SecretSource, SecretsKey};

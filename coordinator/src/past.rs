@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
+use longshore_protocol::debug::Lineage;
 use longshore_protocol::{ExecutionId, RunId, WorkerId};
 
 use crate::api::{self, ApiState};
 use crate::blobs::Blobs;
 use crate::core::journal::Entry;
+use crate::core::lineage::lineage;
 use crate::logs::chunks::ChunkFiles;
 use crate::pipeline::{Pipeline, SnapshotRule};
 use crate::store::sqlite::SqliteStore;
@@ -43,6 +45,14 @@ pub async fn past(store_file: &Path, run: RunId, worker: &WorkerId) -> Result<Op
     });
     let last_start = starts.max().unwrap_or(0);
     Ok(pipeline.map(|pipeline| PastRun { pipeline, last_start, kept }))
+}
+
+/// A step of a past run and its ancestors, for a debug session without a coordinator. The error is for people.
+pub async fn past_lineage(store_file: &Path, run: RunId, step: ExecutionId) -> Result<Lineage, String> {
+    let store = SqliteStore::open_to_read(store_file).map_err(|error| error.to_string())?;
+    let entries = store.entries_to_recall(run).await;
+    store.close().await;
+    lineage(run, step, &entries.map_err(|error| error.to_string())?)
 }
 
 fn kept_executions(entries: &[Entry]) -> BTreeSet<ExecutionId> {

@@ -8,7 +8,8 @@
 //! - [`runs`] finds runs on a fleet or in the state directory.
 //! - [`pipeline_file`] reads a pipeline in its [`checkout`], and packs its [`sources`].
 //! - [`secrets`] reads the values of secrets, [`outputs`] unpacks what steps handed out.
-//! - [`render`] prints, for people or as JSON. [`client`] talks to a coordinator.
+//! - [`render`] prints, for people or as JSON. [`client`] talks to a coordinator. [`terminal`] lends the user's to a
+//!   debug session.
 
 mod checkout;
 mod cli;
@@ -28,6 +29,7 @@ mod secrets;
 mod signals;
 mod sources;
 mod state_dir;
+mod terminal;
 
 use std::process::ExitCode;
 

@@ -16,7 +16,6 @@ pub(crate) struct Interrupts {
 impl Interrupts {
     /// From here on these signals do not end the process by themselves.
     pub(crate) fn catch() -> Result<Self, Failure> {
-        let catch = |kind| signal(kind).map_err(|error| Failure::infra(format!("cannot handle signals: {error}")));
         Ok(Self {
             interrupt: catch(SignalKind::interrupt())?,
             terminate: catch(SignalKind::terminate())?,
@@ -39,4 +38,9 @@ impl Interrupts {
     pub(crate) fn received(&self) -> u32 {
         self.received
     }
+}
+
+/// From here on this signal does not end the process by itself.
+pub(crate) fn catch(kind: SignalKind) -> Result<Signal, Failure> {
+    signal(kind).map_err(|error| Failure::infra(format!("cannot handle signals: {error}")))
 }

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{AttemptId, Epoch, Incarnation, RunId, WorkerId};
+use crate::ids::{AttemptId, Epoch, ExecutionId, Incarnation, RunId, WorkerId};
 use crate::outcome::CancelledBy;
 use crate::output::Offsets;
 use crate::secret::SecretsAnswer;
@@ -125,6 +125,11 @@ pub enum Control {
     Drain {
         /// Whether it takes no more jobs.
         draining: bool,
+    },
+    /// A user waits for a [debug session](crate::debug) (P31). The worker attaches to it over HTTP, which works once.
+    Debug {
+        /// Its id, which nobody can guess. Its containers are named after it.
+        session: ExecutionId,
     },
     /// The coordinator rejects the incarnation, because another one has the same start number and another nonce: a
     /// cloned disk (P10). The worker stops.

@@ -13,18 +13,20 @@
 //! 1. [`ids`], [`hashes`], [`snapshot`]: the names of runs, attempts, workers, images and snapshots. [`outcome`]: how
 //!    an attempt ended. [`extras`]: what a step has beside its command. [`secret`]: how secrets are sealed.
 //! 2. The messages: [`job`], [`output`], [`event`], [`heartbeat`], [`control`], [`transfer`]. Beside them [`cache`],
-//!    the keys of cached snapshots, and [`lease`], how much of a lease an exclusive step may use (P18).
+//!    the keys of cached snapshots, and [`lease`], how much of a lease an exclusive step may use (P18). [`debug`] is what a debug
+//!    session sends over HTTP.
 //! 3. [`wire`]: messages as versioned JSON (P1). [`topology`]: the queues.
 //! 4. [`broker`]: the trait that moves messages, over RabbitMQ or in memory.
 //!
 //! Coordinator and worker also share [`process`], their access to tasks, time and random numbers, and [`metric`], the
 //! table of their metrics, and [`http`], where their HTTP clients begin.
 //!
-//! The rules `P1` … `P29` are numbered in `docs/protocol.md`, the promises 1 to 8 in `docs/architecture.md`.
+//! The rules `P1` … `P31` are numbered in `docs/protocol.md`, the promises 1 to 8 in `docs/architecture.md`.
 
 pub mod broker;
 pub mod cache;
 pub mod control;
+pub mod debug;
 pub mod event;
 pub mod extras;
 pub mod hashes;

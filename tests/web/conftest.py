@@ -27,6 +27,7 @@ class Longshore:
         self.env = {name: value for name, value in os.environ.items() if not name.startswith("LONGSHORE_")}
         self.env |= {"LONGSHORE_STATE": str(home / "state"), "LONGSHORE_TOKEN": token}
         self.env["DOCKER_HOST"] = os.environ["LONGSHORE_TEST_DOCKER_1"]
+        self.env |= {"LONGSHORE_AMQP": os.environ["LONGSHORE_TEST_AMQP"], "LONGSHORE_PREFIX": f"web-{uuid.uuid4().hex}"}
 
     def up(self) -> "Longshore":
         command = [os.environ["LONGSHORE_BINARY"], "up", "--listen", "127.0.0.1:0", "--slots", "4"]
@@ -37,14 +38,20 @@ class Longshore:
 
     def coordinator(self, *flags: str) -> "Longshore":
         """One without workers, which sends no webhooks."""
-        command = [os.environ["LONGSHORE_BINARY"], "coordinator", "--listen", "127.0.0.1:0", "--pause-webhooks"]
-        command += ["--amqp", os.environ["LONGSHORE_TEST_AMQP"], "--prefix", f"web-{uuid.uuid4().hex}", *flags]
+        command = [os.environ["LONGSHORE_BINARY"], "coordinator", "--listen", "127.0.0.1:0", "--pause-webhooks", *flags]
         self.process = subprocess.Popen(
             command, env=self.env | {"LONGSHORE_LOG": "off"}, stderr=subprocess.PIPE, text=True
         )
         ready = next(line for line in self.process.stderr if "ready on" in line)
         self.url = self.env["LONGSHORE_COORDINATOR"] = ready.split()[-1]
         return self
+
+    def worker(self, *flags: str) -> subprocess.Popen:
+        """One for this coordinator. The caller ends it."""
+        command = [os.environ["LONGSHORE_BINARY"], "worker", "--state", str(self.home / uuid.uuid4().hex), *flags]
+        worker = subprocess.Popen(command, env=self.env | {"LONGSHORE_LOG": "off"}, stderr=subprocess.PIPE, text=True)
+        next(line for line in worker.stderr if "ready" in line)
+        return worker
 
     def stop(self) -> None:
         self.process.terminate()
@@ -82,6 +89,11 @@ def pipeline(name: str, steps: list[dict]) -> str:
     return json.dumps(
         {"name": name, "steps": [step if "from" in step else {"image": BUSYBOX} | step for step in steps]}
     )
+
+
+def docker(*args: str) -> list[str]:
+    command = ["docker", "--host", os.environ["LONGSHORE_TEST_DOCKER_1"], *args]
+    return subprocess.run(command, capture_output=True, text=True, check=True).stdout.split()
 
 
 def until(condition):

@@ -1,6 +1,7 @@
 """The API of a coordinator without workers: its document, its tokens and its limits."""
 
 import json
+import os
 import subprocess
 import sys
 import uuid
@@ -10,7 +11,7 @@ from pathlib import Path
 import pytest
 from conftest import ADMIN, Longshore, pipeline
 
-SCOPES = ["read", "submit", "cancel", "secrets", "worker"]
+SCOPES = ["read", "submit", "cancel", "secrets", "debug", "worker"]
 
 
 @pytest.fixture(scope="module")
@@ -40,7 +41,7 @@ def test_every_route_refuses_a_missing_foreign_or_too_weak_token(fleet):
     run = fleet.submit("p", [{"name": "a", "run": "true"}])
     only = {scope: fleet.new_token(scope) for scope in SCOPES}
     foreign = fleet.new_token(",".join(SCOPES), "other")
-    values = {"run": run, "step": "a", "hash": "0" * 64, "name": "N", "id": "00", "worker": "w"}
+    values = {"run": run, "step": "a", "hash": "0" * 64, "name": "N", "id": "00", "worker": "w", "session": run}
     unguarded = []
     for template, methods in fleet.api("GET", "/openapi.json").json()["paths"].items():
         for method, operation in methods.items():
@@ -50,7 +51,7 @@ def test_every_route_refuses_a_missing_foreign_or_too_weak_token(fleet):
                 continue
             expected = [("", 401), ("wrong", 401), (only["read"][:-1] + "x", 401)]
             expected += [(token, 403) for scope, token in only.items() if scope not in needed]
-            expected += [("of-file", 403)] if needed <= {"secrets", "admin"} else []
+            expected += [("of-file", 403)] if needed <= {"secrets", "debug", "admin"} else []
             expected += [(foreign, 404)] if "{run}" in template else []
             for token, status in expected:
                 answer = fleet.api(method, path, token, json={}, params={"text": "x"} if "search" in path else {})
@@ -98,12 +99,18 @@ def test_an_idempotency_key_makes_one_run_for_each_tenant(fleet):
 
 
 def test_schemathesis_finds_no_server_error(fleet):
-    # A settled run, so that its streams end.
+    """Once with a run that exists, once with any. A stream of an open run never ends, so the retry comes last."""
     run = fleet.submit("p", [{"name": "a", "run": "true"}])
     fleet.cli("cancel", run)
-    (fleet.home / "schemathesis.toml").write_text(f'[parameters]\n"path.run" = "{run}"\n"path.step" = "a"\n')
     command = [Path(sys.executable).with_name("schemathesis"), "run", f"{fleet.url}/openapi.json"]
-    command += ["--header", f"Authorization: Bearer {ADMIN}", "--phases", "fuzzing", "--max-examples", "10"]
+    command += ["--header", f"Authorization: Bearer {ADMIN}", "--suppress-health-check", "all", "--no-shrink"]
     command += ["--checks", "not_a_server_error,response_schema_conformance,content_type_conformance"]
-    command += ["--seed", "1", "--suppress-health-check", "all", "--exclude-path-regex", "/(retry|events)$"]
-    subprocess.run(command, cwd=fleet.home, check=True)
+    command += ["--seed", os.environ.get("SEED", "1"), "--max-examples", os.environ.get("EXAMPLES", "10")]
+    known = f'[parameters]\n"path.run" = "{run}"\n"path.step" = "a"\n'
+    for config, selected in [
+        (known, ["--exclude-path-regex", "/retry$"]),
+        (known, ["--include-path-regex", "/retry$"]),
+        (f'[parameters]\n"path.run" = "{uuid.uuid4()}"\n', ["--include-path-regex", r"\{run\}"]),
+    ]:
+        (fleet.home / "schemathesis.toml").write_text(config)
+        subprocess.run([*command, "--phases", "fuzzing", *selected], cwd=fleet.home, check=True)

@@ -46,8 +46,8 @@ def test_a_failure_comes_first_opens_at_its_error_and_is_retried(page, up):
             "matrix": {"cc": ["gcc", "clang", "tcc"], "opt": [0, 1, 2, 3, "s"]},
         },
         {"name": "lint", "needs": ["fetch"], "run": REPORT},
-        {"name": "build", "from": "fetch", "needs": ["test"], "run": COMPILE},
-        {"name": "release", "needs": ["build", "lint"], "run": "true"},
+        {"name": "build", "from": "fetch", "needs": ["test", "lint"], "run": COMPILE},
+        {"name": "release", "needs": ["build"], "run": "true"},
     ]
     run = up.submit("zlib", steps, "--label", "branch=main")
     page.goto(f"/runs/{run}")

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use longshore_protocol::secret::SecretValue;
 use longshore_protocol::{PoolName, WorkerId};
 use metrics_exporter_prometheus::PrometheusHandle;
 
@@ -26,6 +27,12 @@ pub const OUTPUTS_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
 /// How long a container stays parked. Nobody waits for a chain whose next step has not come by then; the container is
 /// committed and removed.
 pub const PARKED_FOR: Duration = Duration::from_mins(10);
+
+/// P31: how long `longshore worker` and `up` keep the container of a failed step: until somebody is back from lunch.
+pub const FAILED_FOR: Duration = Duration::from_hours(1);
+
+/// P31: how many debug sessions a worker has at once. They take no slots.
+pub const DEBUG_SESSIONS_MAX: usize = 4;
 
 /// P17: longer than a restart of the worker or its host takes, and short enough for a worker that never returns.
 pub const ORPHAN: Duration = Duration::from_mins(10);
@@ -104,6 +111,10 @@ pub struct Config {
     pub parked_max: Option<u32>,
     /// How long a container stays parked.
     pub parked_for: Duration,
+    /// P31: how long the stopped container of a failed step is kept; zero for not at all.
+    pub failed_for: Duration,
+    /// P31: the coordinator that relays debug sessions. Without one the worker ignores them.
+    pub relay: Option<Relay>,
     /// Use no supervisors, even where they would work: every command is its container's first process, and nothing is
     /// parked or adopted.
     pub direct: bool,
@@ -143,6 +154,8 @@ impl Config {
             allow_privileged: false,
             parked_max: None,
             parked_for: PARKED_FOR,
+            failed_for: Duration::ZERO,
+            relay: None,
             direct: false,
             orphan: ORPHAN,
             drain: DRAIN,
@@ -154,6 +167,15 @@ impl Config {
     pub(crate) fn parked_max(&self) -> usize {
         self.parked_max.unwrap_or(self.slots) as usize
     }
+}
+
+/// The API of a coordinator.
+#[derive(Clone, Debug)]
+pub struct Relay {
+    /// The base URL, `http://host:port`.
+    pub url: String,
+    /// Sent as a bearer token.
+    pub token: Option<SecretValue>,
 }
 
 /// How the worker reaches the coordinator's blob store.

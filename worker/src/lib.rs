@@ -16,6 +16,7 @@
 //! | module | what it does |
 //! |---|---|
 //! | [`process`] | starts and stops the worker, adopts, sweeps, obeys control messages |
+//! | `debug` | opens a shell among the files of a past step |
 //! | [`step`], `transfer` | run one attempt; move snapshots between hosts |
 //! | [`output`], [`report`] | send output, events and heartbeats |
 //! | [`state`] | what all tasks share: attempts, leases, parked containers |
@@ -29,6 +30,7 @@ pub mod blobs;
 pub mod call_limits;
 mod clock;
 pub mod config;
+mod debug;
 pub mod disk;
 pub mod engine;
 pub mod error;
@@ -46,7 +48,7 @@ pub mod step;
 mod transfer;
 
 pub use clock::BootTime;
-pub use config::{BlobSource, Config};
+pub use config::{BlobSource, Config, Relay};
 pub use error::WorkerError;
 pub use metrics::{BUCKETS, METRICS};
 pub use process::worker::Worker;

@@ -19,14 +19,17 @@ pub enum Scope {
     Cancel,
     /// Set, list and remove the tenant's secrets.
     Secrets,
-    /// Download and upload blobs, as a worker does.
+    /// Open a shell among the files of the tenant's steps.
+    Debug,
+    /// Download and upload blobs and serve debug sessions, as a worker does.
     Worker,
     /// Everything: also tokens, webhooks, draining, and the runs of all tenants.
     Admin,
 }
 
 impl Scope {
-    const ALL: [Self; 6] = [Self::Read, Self::Submit, Self::Cancel, Self::Secrets, Self::Worker, Self::Admin];
+    const ALL: [Self; 7] =
+        [Self::Read, Self::Submit, Self::Cancel, Self::Secrets, Self::Debug, Self::Worker, Self::Admin];
 
     /// As in JSON.
     pub fn word(self) -> &'static str {
@@ -35,6 +38,7 @@ impl Scope {
             Self::Submit => "submit",
             Self::Cancel => "cancel",
             Self::Secrets => "secrets",
+            Self::Debug => "debug",
             Self::Worker => "worker",
             Self::Admin => "admin",
         }

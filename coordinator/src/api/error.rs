@@ -5,7 +5,7 @@ use axum::extract::rejection::{FormRejection, JsonRejection, PathRejection, Quer
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::response::{IntoResponse, Response};
-use longshore_protocol::{BlobHash, RunId};
+use longshore_protocol::{BlobHash, PoolName, RunId};
 
 use super::types::{ErrorBody, ErrorDetail, Problem};
 use crate::accounts::Scope;
@@ -49,6 +49,12 @@ pub enum ApiError {
     /// `cannot_drain` (409).
     #[error("the worker is lost, or of a version that cannot be drained from here")]
     CannotDrain,
+    /// `no_worker` (409).
+    #[error("no worker of the pool `{0}` can serve a debug session")]
+    NoWorker(PoolName),
+    /// `busy` (429): nothing was changed, so send the request again.
+    #[error("{0}")]
+    Busy(&'static str),
     /// `over_limit` (429).
     #[error("{0}")]
     OverLimit(String),
@@ -105,7 +111,7 @@ impl ApiError {
             Self::BadRequest(_) => StatusCode::BAD_REQUEST,
             Self::Unauthorized => StatusCode::UNAUTHORIZED,
             Self::ForeignHost | Self::ForeignOrigin | Self::Forbidden(_) => StatusCode::FORBIDDEN,
-            Self::OverLimit(_) => StatusCode::TOO_MANY_REQUESTS,
+            Self::OverLimit(_) | Self::Busy(_) => StatusCode::TOO_MANY_REQUESTS,
             Self::NotFound(_) => StatusCode::NOT_FOUND,
             Self::ReadOnly | Self::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
             Self::RunExists(_)
@@ -114,6 +120,7 @@ impl ApiError {
             | Self::KeyReused(_)
             | Self::NoTokens
             | Self::CannotDrain
+            | Self::NoWorker(_)
             | Self::NothingToRetry(_)
             | Self::NoSecretsKey => StatusCode::CONFLICT,
             Self::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
@@ -136,6 +143,8 @@ impl ApiError {
             Self::KeyReused(_) => "key_reused",
             Self::NoTokens => "no_tokens",
             Self::CannotDrain => "cannot_drain",
+            Self::NoWorker(_) => "no_worker",
+            Self::Busy(_) => "busy",
             Self::OverLimit(_) => "over_limit",
             Self::NotFound(_) => "not_found",
             Self::RunExists(_) => "run_exists",
@@ -163,6 +172,7 @@ impl ApiError {
             Self::KeyReused(_) => Some("choose a new key, or repeat the submit with the same pipeline"),
             Self::NoTokens => Some("start it with --token or LONGSHORE_TOKEN: that token is the first admin's"),
             Self::CannotDrain => Some("send SIGTERM to its process"),
+            Self::NoWorker(_) => Some("it needs one that is alive, not drained and newer than 0.1.0"),
             Self::OverLimit(_) => Some("wait until runs of the tenant have ended, or cancel some"),
             Self::RunOpen => Some("wait until it ends or cancel it, then retry"),
             Self::NothingToRetry(_) => {

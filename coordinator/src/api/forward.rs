@@ -21,6 +21,8 @@ pub(crate) async fn forward(State(state): State<Arc<ApiState>>, request: Request
     let needs_leader = match request.uri().path() {
         "/v1/workers" | "/v1/snapshots" | "/workers" => true,
         path if path.starts_with("/v1/blobs/") => false,
+        // The page of a step says how many are ahead of it.
+        path if path.starts_with("/runs/") && path.contains("/steps/") => true,
         _ => !request.method().is_safe(),
     };
     if !needs_leader || request.headers().contains_key(FORWARDED) {

@@ -13,6 +13,7 @@
 pub(crate) mod auth;
 mod blobs;
 mod cleanup;
+mod debug;
 mod error;
 mod events;
 pub(crate) mod forward;
@@ -23,6 +24,7 @@ pub(crate) mod log_stream;
 mod logs;
 pub(crate) mod openapi;
 pub(crate) mod origin;
+mod relay;
 mod retry;
 mod route;
 mod routes;

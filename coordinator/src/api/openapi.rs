@@ -99,7 +99,7 @@ fn parameters(route: &Route, schemas: &mut SchemaGenerator) -> Vec<Value> {
 
 fn path_parameter(name: &str) -> Value {
     let schema = match name {
-        "run" => json!({ "type": "string", "format": "uuid" }),
+        "run" | "session" => json!({ "type": "string", "format": "uuid" }),
         "hash" => json!({ "type": "string", "pattern": "^[0-9a-f]{64}$", "description": "BLAKE3 of the content." }),
         _ => json!({ "type": "string", "minLength": 1 }),
     };

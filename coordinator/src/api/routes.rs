@@ -1,6 +1,9 @@
 //! All routes of the API. A new one is added here, and nowhere else.
 
+use axum::extract::DefaultBodyLimit;
+use axum::handler::Handler as _;
 use axum::http::Method;
+use longshore_protocol::debug::{DebugInput, DebugOutput, DebugRequest, MEDIA_TYPE as JSON_LINES};
 
 use super::route::{Content, Route};
 use super::types::{
@@ -9,9 +12,10 @@ use super::types::{
     WorkerList,
 };
 use super::{
-    blobs, cleanup, events, health, log_lines, logs, retry, runs, secrets, steps, submit, tokens, webhooks, workers,
+    blobs, cleanup, debug, events, health, log_lines, logs, retry, runs, secrets, steps, submit, tokens, webhooks,
+    workers,
 };
-use crate::accounts::Scope::{Admin, Cancel, Read, Secrets, Submit, Worker};
+use crate::accounts::Scope::{Admin, Cancel, Debug, Read, Secrets, Submit, Worker};
 use crate::core::view::{RunSummary, RunView, WorkerView};
 use crate::logs::parts;
 use crate::retention::Garbage;
@@ -22,11 +26,12 @@ const TEXT: Content = Content::Raw("text/plain");
 const RESUME: &str = "The id of the last event that the client has: the stream continues after it.";
 
 /// The routes by topic, with the name of each topic.
-pub(super) fn by_topic() -> [(&'static str, Vec<Route>); 7] {
+pub(super) fn by_topic() -> [(&'static str, Vec<Route>); 8] {
     [
         ("Runs", of_runs()),
         ("Steps", of_steps()),
         ("Logs", of_logs()),
+        ("Debugging", of_debugging()),
         ("Blobs", of_blobs()),
         ("Accounts", of_accounts()),
         ("Webhooks", of_webhooks()),
@@ -123,6 +128,30 @@ fn of_logs() -> Vec<Route> {
             .named("outlineLog", "Find the groups and the first error in the log of one attempt")
             .query::<log_lines::Place>()
             .json::<LogOutline>(200, "Those lines."),
+    ]
+}
+
+fn of_debugging() -> Vec<Route> {
+    let (small, problem) = (DefaultBodyLimit::max(debug::BATCH_BYTES_MAX), Content::Raw(Problem::MEDIA_TYPE));
+    let busy = "The other side does not read. Send it again.";
+    vec![
+        Route::new(Method::POST, "/v1/runs/{run}/steps/{step}/debug", &[Debug], debug::open.layer(small))
+            .named("openSession", "Run a shell among the files of a step, for as long as the answer is read")
+            .takes(Content::json::<DebugRequest>())
+            .answers(200, "One `DebugOutput` per line, and empty lines.", Content::Raw(JSON_LINES)),
+        Route::new(Method::POST, "/v1/debug/{session}/input", &[Debug], debug::input.layer(small))
+            .named("sendInput", "Send keys, a terminal's size or a signal to a session")
+            .takes(Content::json::<Vec<DebugInput>>())
+            .answers(204, "It is on its way.", None)
+            .answers(429, busy, problem),
+        Route::new(Method::POST, "/v1/debug/{session}/attach", &[Worker], debug::attach)
+            .named("attachSession", "Serve a session, as a worker that was asked to")
+            .answers(200, "What to run, then one `DebugInput` per line.", Content::Raw(JSON_LINES)),
+        Route::new(Method::POST, "/v1/debug/{session}/output", &[Worker], debug::output.layer(small))
+            .named("sendOutput", "Send a session's output to its user")
+            .takes(Content::json::<Vec<DebugOutput>>())
+            .answers(204, "It is on its way.", None)
+            .answers(429, busy, problem),
     ]
 }
 

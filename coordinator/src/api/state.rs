@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::error::ApiError;
 use super::forwarder::Forwarder;
+use super::relay::Sessions;
 use crate::accounts::{TenantLimits, Tokens};
 use crate::blobs::Blobs;
 use crate::core::view::WorkerView;
@@ -30,6 +31,7 @@ pub(crate) struct ApiState {
     pub(super) limits: Arc<TenantLimits>,
     pub(super) secrets: Arc<SecretSource>,
     pub(super) metrics: Option<PrometheusHandle>,
+    pub(super) sessions: Sessions,
     /// `None` for a past run's file, which nobody writes.
     pub(super) live: Option<Live>,
 }
@@ -60,6 +62,7 @@ impl ApiState {
             limits: Arc::default(),
             secrets: Arc::default(),
             metrics: None,
+            sessions: Sessions::default(),
             live: None,
         }
     }

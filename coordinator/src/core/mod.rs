@@ -23,6 +23,7 @@ mod config;
 mod decide;
 mod fleet;
 pub mod journal;
+pub(crate) mod lineage;
 mod schedule;
 mod state;
 pub mod view;

@@ -48,6 +48,8 @@ pub(crate) enum Request {
     Documents { changes: DocumentChanges, reply: oneshot::Sender<()> },
     /// Drain a worker, or no longer. `false` if it is lost, or too old for that.
     Drain { worker: WorkerId, draining: bool, reply: oneshot::Sender<bool> },
+    /// Ask the first of these workers that can to serve a debug session.
+    Debug { workers: Vec<WorkerId>, session: ExecutionId, reply: oneshot::Sender<Option<WorkerId>> },
     /// List at most so many of the steps that workers have.
     Running { limit: usize, reply: oneshot::Sender<Vec<RunningStep>> },
     /// Delete a run from the store. `false` if it is in use.
@@ -93,6 +95,7 @@ impl Request {
             Self::BlobsInUse { reply } => reply.is_closed(),
             Self::Running { reply, .. } => reply.is_closed(),
             Self::Delete { reply, .. } | Self::Drain { reply, .. } => reply.is_closed(),
+            Self::Debug { reply, .. } => reply.is_closed(),
             Self::LiveStep { reply, .. } => reply.is_closed(),
             Self::Retry { reply, .. } => reply.is_closed(),
         }
@@ -109,6 +112,7 @@ impl Request {
             | Self::Secret { .. }
             | Self::Documents { .. }
             | Self::Drain { .. }
+            | Self::Debug { .. }
             | Self::Running { .. }
             | Self::Pin { .. } => 1,
             Self::RemoveSnapshots { snapshots, .. } => snapshots.len().max(1),

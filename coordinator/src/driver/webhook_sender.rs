@@ -15,7 +15,7 @@ use crate::store::documents::DocumentChanges;
 use crate::store::{Store, StoreError};
 use crate::webhooks::{DueDelivery, Receiver, StoredWebhook};
 
-/// Requests to one receiver at a time. With 100 ms each, that is 160 events a second.
+/// Requests to one receiver at a time: one slow answer does not hold up the others, and a small server copes.
 const AT_ONCE: u32 = 16;
 
 /// An idle queue is looked at this often: the wall clock may have been set, or the store was away.

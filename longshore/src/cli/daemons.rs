@@ -7,7 +7,7 @@ use clap::builder::{OsStringValueParser, TypedValueParser as _};
 use clap::{Args, ValueEnum};
 use longshore_coordinator::pipeline::{duration_ms, size_bytes};
 use longshore_protocol::PoolName;
-use longshore_worker::config::{DISK_HIGH, DRAIN, ORPHAN, PARKED_FOR};
+use longshore_worker::config::{DISK_HIGH, DRAIN, FAILED_FOR, ORPHAN, PARKED_FOR};
 
 /// With more containers a host reaches the kernel's limits on networks and processes first.
 pub(super) const SLOTS_MAX: i64 = 1_000;
@@ -152,7 +152,7 @@ pub(crate) struct WorkerArgs {
     #[command(flatten)]
     pub(crate) fleet: FleetArgs,
 
-    /// Address of the coordinator, which serves sources and snapshots
+    /// Address of the coordinator, which serves sources and snapshots, and relays debug sessions
     #[arg(
         long,
         env = "LONGSHORE_COORDINATOR",
@@ -185,6 +185,10 @@ pub(crate) struct WorkerArgs {
     /// Seconds until a parked container is committed and removed
     #[arg(long, env = "LONGSHORE_PARKED_FOR", value_name = "SECONDS", default_value_t = PARKED_FOR.as_secs())]
     pub(crate) parked_for: u64,
+
+    /// Seconds that the container of a failed step is kept, stopped, for `longshore debug`; 0 for none
+    #[arg(long, env = "LONGSHORE_FAILED_FOR", value_name = "SECONDS", default_value_t = FAILED_FOR.as_secs())]
+    pub(crate) failed_for: u64,
 
     /// Seconds that running steps get when the worker is asked to stop; then they go to other workers. A second signal
     /// hands them over at once

@@ -18,7 +18,7 @@ pub(crate) use self::cleanup::{GcArgs, KeepArgs, PinArgs, SnapshotsArgs};
 use self::daemons::SLOTS_MAX;
 pub(crate) use self::daemons::{CoordinatorArgs, FleetArgs, LogFormat, WorkerArgs};
 pub(crate) use self::secrets::{SecretArgs, SecretCommand};
-pub(crate) use self::service::{DrainArgs, TokenArgs, TokenCommand, UpArgs};
+pub(crate) use self::service::{DebugArgs, DrainArgs, TokenArgs, TokenCommand, UpArgs};
 
 /// Runs steps in containers, on this machine or on a fleet of Docker hosts.
 #[derive(Parser, Debug)]
@@ -67,6 +67,8 @@ pub(crate) enum Command {
     Ls(LsArgs),
     /// Explain why a step waits, was retried, missed its cache, or ended as it did
     Why(WhyArgs),
+    /// Open a shell among the files that a step left or failed with
+    Debug(DebugArgs),
     /// Retry the steps of a run that did not pass, or resume an interrupted run
     Retry(RetryArgs),
     /// Cancel a run on a fleet, or some of its steps

@@ -1,10 +1,11 @@
-//! The arguments of `longshore up`, `token` and `drain`.
+//! The arguments of `longshore up`, `token`, `drain` and `debug`.
 
 use std::net::SocketAddr;
 
 use clap::{Args, Subcommand};
 use longshore_coordinator::accounts::Scope;
 use longshore_protocol::WorkerId;
+use longshore_worker::config::FAILED_FOR;
 
 use super::daemons::SLOTS_MAX;
 use super::{KeepArgs, Remote};
@@ -31,6 +32,10 @@ pub(crate) struct UpArgs {
     #[arg(long, env = "LONGSHORE_ALLOW_PRIVILEGED", value_parser = super::switch)]
     pub(crate) allow_privileged: bool,
 
+    /// Seconds that the container of a failed step is kept, stopped, for `longshore debug`; 0 for none
+    #[arg(long, env = "LONGSHORE_FAILED_FOR", value_name = "SECONDS", default_value_t = FAILED_FOR.as_secs())]
+    pub(crate) failed_for: u64,
+
     #[command(flatten)]
     pub(crate) keep: KeepArgs,
 }
@@ -51,7 +56,7 @@ pub(crate) enum TokenCommand {
         /// What it is for
         name: String,
 
-        /// What it allows: read, submit, cancel, secrets, worker, admin
+        /// What it allows: read, submit, cancel, secrets, debug, worker, admin
         #[arg(long, value_name = "SCOPE,...", value_delimiter = ',', default_value = "read,submit,cancel")]
         scopes: Vec<Scope>,
 
@@ -76,6 +81,30 @@ pub(crate) struct DrainArgs {
     /// Let it take steps again
     #[arg(long)]
     pub(crate) undo: bool,
+
+    #[command(flatten)]
+    pub(crate) remote: Remote,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct DebugArgs {
+    /// Id of the run, a unique prefix of it, or `last`
+    pub(crate) run: String,
+
+    /// Name of the step
+    pub(crate) step: String,
+
+    /// Program to run, with its arguments [default: bash, or else sh]
+    #[arg(last = true)]
+    pub(crate) command: Vec<String>,
+
+    /// Do not run earlier steps again whose files are gone
+    #[arg(long)]
+    pub(crate) no_rebuild: bool,
+
+    /// For a run of `longshore run`: address of the Docker Engine [default: the one that the docker command uses]
+    #[arg(long, env = "LONGSHORE_DOCKER", value_name = "ADDRESS")]
+    pub(crate) docker: Option<String>,
 
     #[command(flatten)]
     pub(crate) remote: Remote,

@@ -225,7 +225,7 @@ impl Client {
         LogStream::new(self.transport.clone(), format!("/v1/runs/{run}/logs?{}", parameters.join("&")))
     }
 
-    async fn send(&self, request: Request) -> Result<Response, ClientError> {
+    pub(super) async fn send(&self, request: Request) -> Result<Response, ClientError> {
         expect_success(self.transport.send(request).await?).await
     }
 
@@ -241,7 +241,7 @@ async fn read<T: DeserializeOwned>(response: Response) -> Result<T, ClientError>
 
 /// Encodes what a user typed as one segment of a path. Refuses `.` and `..`, which are resolved even when encoded:
 /// cancelling the step `..` would cancel the run.
-fn path_segment(text: &str) -> Result<String, ClientError> {
+pub(super) fn path_segment(text: &str) -> Result<String, ClientError> {
     if matches!(text, "" | "." | "..") {
         return Err(ClientError::StepName { name: text.to_owned() });
     }

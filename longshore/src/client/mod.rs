@@ -5,6 +5,7 @@
 //! for whoever follows a run.
 
 mod api;
+mod debug;
 mod error;
 pub(crate) mod events;
 pub(crate) mod feed;

@@ -2,6 +2,7 @@
 
 mod cancel;
 mod coordinator;
+mod debug;
 mod doctor;
 mod drain;
 mod gc;
@@ -45,6 +46,7 @@ pub(crate) async fn run(cli: Cli) -> Result<u8, Failure> {
         Command::Get(args) => get::run(&args, output).await,
         Command::Ls(args) => ls::run(&args, output).await,
         Command::Why(args) => why::run(&args, output).await,
+        Command::Debug(args) => Box::pin(debug::run(args)).await,
         Command::Retry(args) => Box::pin(retry::run(args, output)).await,
         Command::Cancel(args) => cancel::run(&args, output).await,
         Command::Replay(args) => replay::run(&args, output).await,

@@ -1,6 +1,6 @@
 //! Finds the step that a user named.
 
-use longshore_coordinator::core::view::RunView;
+use longshore_coordinator::core::view::{RunView, StepView};
 use longshore_coordinator::pipeline::find_name;
 
 use crate::failure::Failure;
@@ -14,6 +14,11 @@ pub(super) fn known_name<'a>(typed: &str, run: &'a RunView) -> Result<&'a str, F
     let steps = run.steps.iter().map(|step| step.step.as_str());
     let rebuilds = run.steps.iter().flat_map(|step| &step.rebuilds).map(|rebuild| rebuild.name.as_str());
     find_name(typed, steps.chain(rebuilds)).ok_or_else(|| no_such_step(typed, run))
+}
+
+pub(super) fn find_step<'a>(name: &str, run: &'a RunView) -> Result<&'a StepView, Failure> {
+    let known = known_name(name, run)?;
+    run.steps.iter().find(|step| step.step.as_str() == known).ok_or_else(|| no_such_step(name, run))
 }
 
 /// Lists the names that exist: those of matrix steps are easily mistyped.

@@ -11,6 +11,7 @@ use crate::render::{json, screen};
 use crate::state_dir::StateDir;
 
 pub(super) async fn run(args: UpArgs, output: Output) -> Result<u8, Failure> {
+    daemon::allow_more_open_files();
     let hurry = CancellationToken::new();
     let shutdown = daemon::shutdown_on_signals(Some(hurry.clone()))?;
     let engine = find_engine(args.docker.as_deref()).await?.engine;

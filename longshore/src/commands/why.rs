@@ -7,7 +7,7 @@ use longshore_coordinator::why::{About, Charge, TimelineEntry, Why};
 use longshore_protocol::Outcome;
 
 use super::log_tail::{NOT_READABLE, log_tail};
-use super::step_name::{known_name, no_such_step};
+use super::step_name::find_step;
 use crate::cli::{Output, WhyArgs};
 use crate::failure::Failure;
 use crate::render::format::{counted, local_date_and_time};
@@ -52,11 +52,6 @@ pub(super) async fn run(args: &WhyArgs, output: Output) -> Result<u8, Failure> {
         screen::print(hints(&view, steps.is_empty(), more, interrupted, style).as_bytes())?;
     }
     Ok(0)
-}
-
-fn find_step<'a>(name: &str, run: &'a RunView) -> Result<&'a StepView, Failure> {
-    let known = known_name(name, run)?;
-    run.steps.iter().find(|step| step.step.as_str() == known).ok_or_else(|| no_such_step(name, run))
 }
 
 /// The steps that are not settled or did not pass, and how many more there are. Skipped steps only if there are no

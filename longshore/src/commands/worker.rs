@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use longshore_protocol::broker::Broker;
 use longshore_protocol::process::watch;
-use longshore_worker::{BlobSource, Config, Worker};
+use longshore_protocol::secret::SecretValue;
+use longshore_worker::{BlobSource, Config, Relay, Worker};
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -68,6 +69,7 @@ fn config(args: WorkerArgs, metrics: PrometheusHandle) -> Result<Config, Failure
     if disk_low >= disk_high {
         return Err(Failure::input(format!("--disk-low ({disk_low}) must be below --disk-high ({disk_high})")));
     }
+    let relay = Some(Relay { url: args.coordinator.clone(), token: args.token.clone().map(SecretValue) });
     let blobs = BlobSource::Http { coordinator: args.coordinator, token: args.token };
     let defaults = Config::new(args.fleet.prefix, dir, blobs);
     Ok(Config {
@@ -77,6 +79,8 @@ fn config(args: WorkerArgs, metrics: PrometheusHandle) -> Result<Config, Failure
         heartbeat: lease / HEARTBEATS_PER_LEASE,
         parked_max: args.parked,
         parked_for: Duration::from_secs(args.parked_for),
+        failed_for: Duration::from_secs(args.failed_for),
+        relay,
         drain: Duration::from_secs(args.drain),
         spools_bytes_max: args.spool.map(|mib| mib * 1024 * 1024),
         orphan: Duration::from_secs(args.orphan),

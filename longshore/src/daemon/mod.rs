@@ -7,6 +7,7 @@ use std::time::Duration;
 use longshore_coordinator::CoordinatorError;
 use longshore_protocol::broker::amqp::{AmqpBroker, shown_address};
 use longshore_worker::WorkerError;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio_util::sync::CancellationToken;
 
 use crate::cli::FleetArgs;
@@ -23,6 +24,14 @@ const BROKER_BACKOFF_MAX: Duration = Duration::from_secs(3);
 pub(crate) fn broker(args: &FleetArgs, name: &str) -> Result<AmqpBroker, Failure> {
     // The reason says how to write an address, and does not repeat it: it may hold a password.
     AmqpBroker::new(&args.amqp, name).map_err(|error| Failure::input(error.reason()))
+}
+
+/// Each follower of a log is a socket, and service managers allow 1,024 unless a program asks for more.
+pub(crate) fn allow_more_open_files() {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
+        tracing::debug!(%error, "cannot raise the limit of open files");
+    }
 }
 
 /// Says on stderr what the start waits for, and at last `NAME: ready` with the text that the future returns.

@@ -8,7 +8,7 @@ use longshore_protocol::{EngineId, ExecutionId, RunId, SnapshotId, WorkerId};
 use longshore_worker::engine::docker::DockerEngine;
 use longshore_worker::engine::{Engine, EngineError};
 
-use crate::state_dir::{DeadRun, LockNote, StateDir};
+use crate::state_dir::{DeadRun, LockNote, RunLock, StateDir};
 
 /// Cleans up after dead runs. Keeps the lock of a run if that fails: then the next run tries again.
 pub(super) async fn clean_up(state: StateDir, engine: DockerEngine, id: EngineId, mut dead: Vec<DeadRun>) {
@@ -51,8 +51,20 @@ async fn dead_before_upgrade(
     Ok(elsewhere.into_iter().filter(|dead| here.contains(&state.owner(dead.run))).collect())
 }
 
+/// For a process whose worker has ended, and has removed what it knew of. The lock goes only if nothing is left.
+pub(super) async fn leave(state: &StateDir, engine: &DockerEngine, run: RunId, note: &LockNote, lock: RunLock) {
+    match remove_all_of(state, engine, &[(run, note)]).await {
+        Ok(()) => {
+            if let Err(error) = state.remove_worker_dir(run).and_then(|()| lock.remove()) {
+                tracing::warn!(%error, "cannot remove the lock of this run");
+            }
+        }
+        Err(error) => tracing::warn!(%error, "containers may be left on the Engine; the next run removes them"),
+    }
+}
+
 /// Removes the containers of these runs, and their snapshots, except those of `snapshot: always`.
-pub(super) async fn remove_all_of(
+async fn remove_all_of(
     state: &StateDir,
     engine: &DockerEngine,
     runs: &[(RunId, &LockNote)],

@@ -2,6 +2,7 @@
 //! beside them.
 
 mod cleanup;
+mod debug;
 mod engine;
 mod kept;
 pub(crate) mod retention;
@@ -22,6 +23,7 @@ use longshore_worker::{BlobSource, Config as WorkerConfig, Worker, WorkerError};
 use tokio::task::{JoinError, JoinHandle};
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::debug::debug;
 pub(crate) use self::engine::{FoundEngine, find_engine};
 pub(crate) use self::service::Service;
 pub(crate) use self::session::{Session, still_running};
@@ -141,15 +143,7 @@ impl Embedded {
             tracing::warn!(%error, "the cleanup after older runs failed");
         }
         self.broker.close().await;
-        // The worker removed what it knew of. The lock goes only if nothing is left.
-        match cleanup::remove_all_of(&self.state, &self.engine, &[(self.run, &self.note)]).await {
-            Ok(()) => {
-                if let Err(error) = self.state.remove_worker_dir(self.run).and_then(|()| self.lock.remove()) {
-                    tracing::warn!(%error, "cannot remove the lock of this run");
-                }
-            }
-            Err(error) => tracing::warn!(%error, "containers may be left on the Engine; the next run removes them"),
-        }
+        cleanup::leave(&self.state, &self.engine, self.run, &self.note, self.lock).await;
     }
 }
 

@@ -4,14 +4,16 @@
 use std::future::pending;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use longshore_coordinator::retention::Retention;
 use longshore_coordinator::{Config as CoordinatorConfig, Coordinator, CoordinatorError, StateLocation, Tokens};
 use longshore_protocol::broker::Broker as _;
 use longshore_protocol::broker::memory::MemoryBroker;
 use longshore_protocol::process::watch;
+use longshore_protocol::secret::SecretValue;
 use longshore_worker::engine::docker::DockerEngine;
-use longshore_worker::{BlobSource, Config as WorkerConfig, Worker, WorkerError};
+use longshore_worker::{BlobSource, Config as WorkerConfig, Relay, Worker, WorkerError};
 use tokio_util::sync::CancellationToken;
 
 use super::retention::{KEEP_BYTES, KEEP_MS};
@@ -21,9 +23,6 @@ use crate::daemon::{coordinator_failure, metrics, worker_failure};
 use crate::failure::Failure;
 use crate::secrets;
 use crate::state_dir::{UpDir, UpLock};
-
-/// As long as a coordinator keeps them by default.
-const UPLOADS_MS: u64 = 24 * 60 * 60 * 1000;
 
 pub(crate) struct Service {
     url: String,
@@ -46,9 +45,9 @@ impl Service {
             CoordinatorError::Listen { .. } => coordinator_failure(&error).hint("name another address with --listen"),
             _ => coordinator_failure(&error),
         })?;
-        let worker = Worker::open_docker(worker_config(dir, args), Arc::new(broker.another()), engine).await;
-        let worker = worker.map_err(|error| worker_failure(&error))?;
         let url = url_of(coordinator.local_addr().unwrap_or(args.listen));
+        let worker = Worker::open_docker(worker_config(dir, args, &url), Arc::new(broker.another()), engine).await;
+        let worker = worker.map_err(|error| worker_failure(&error))?;
         lock.publish(&url)?;
         Ok(Self {
             url,
@@ -112,17 +111,18 @@ fn coordinator_config(dir: &UpDir, args: &UpArgs) -> Result<CoordinatorConfig, F
             keep_ms: Some(args.keep.keep.unwrap_or(KEEP_MS)),
             keep_bytes: Some(args.keep.keep_bytes.unwrap_or(KEEP_BYTES)),
             count_snapshots: true,
-            uploads_ms: UPLOADS_MS,
-            queues_ms: UPLOADS_MS,
+            ..Retention::default()
         }),
         ..CoordinatorConfig::new(PREFIX, StateLocation::Sqlite(dir.store()), dir.blobs())
     })
 }
 
-fn worker_config(dir: &UpDir, args: &UpArgs) -> WorkerConfig {
+fn worker_config(dir: &UpDir, args: &UpArgs, url: &str) -> WorkerConfig {
     WorkerConfig {
         slots: args.slots.unwrap_or_else(default_slots),
         allow_privileged: args.allow_privileged,
+        failed_for: Duration::from_secs(args.failed_for),
+        relay: Some(Relay { url: url.to_owned(), token: args.token.clone().map(SecretValue) }),
         // No other host could take its steps, and the Engine has the snapshots of `longshore run` too.
         watches_disk: false,
         ..WorkerConfig::new(PREFIX, dir.worker(), BlobSource::Dir(dir.blobs()))

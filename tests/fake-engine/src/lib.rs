@@ -31,6 +31,7 @@ mod provide;
 mod run;
 mod services;
 mod shell;
+mod shells;
 mod state;
 
 pub use self::control::Hold;

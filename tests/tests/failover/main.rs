@@ -9,6 +9,7 @@ use longshore_tests::Fleet;
 use longshore_tests::pair::CoordinatorPair;
 use longshore_tests::postgres::Database;
 use longshore_tests::private_services::PrivateServices;
+use longshore_tests::process::Process;
 use longshore_tests::wait::within_patience;
 
 use crate::takeover::{Fault, HANDLED, TAKEOVER};
@@ -57,6 +58,12 @@ async fn a_standby_serves_runs_and_forwards_what_only_the_leader_can_do() {
     let (status, refused) = send(http.post(url(&format!("/v1/runs/{}/cancel", RunId::new())))).await;
     assert!(status == 404 && refused.contains("not_found"), "{status}: {refused}");
     fleet.run(other).settles(RunOutcome::Passed).await;
+    let (status, page) = send(http.get(url(&format!("/runs/{other}/steps/a")))).await;
+    assert!(status == 200 && page.contains("Attempts"), "{status}: {page}");
+    // `cat` ends only if the session's input gets through too.
+    let debug = ["debug", "--coordinator", &url(""), &other.to_string(), "a", "--", "sh", "-c", "cat; echo in; exit 7"];
+    let (code, printed) = Process::start("debug", &debug.map(str::to_owned)).exits().await;
+    assert!(code == 7 && printed.contains(&"in".to_owned()), "{code}: {printed:?}");
     fleet.check_and_stop().await;
 }
 

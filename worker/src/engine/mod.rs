@@ -10,6 +10,7 @@ mod kept;
 pub mod layers;
 mod running;
 mod services;
+mod shell;
 
 use std::future::Future;
 use std::path::PathBuf;
@@ -30,6 +31,7 @@ pub use self::image::{Committed, Entrypoint, Image, ImageId, SNAPSHOT_CHANGES_MA
 pub use self::kept::{Keeps, Kept};
 pub use self::running::{Exit, ExitStatus, OUTPUT_PIECES_MAX, Piece, Running};
 pub use self::services::{Probed, ServiceExit, Services};
+pub use self::shell::{Shell, Shells};
 use crate::clock::BootTime;
 
 /// The containers, images and snapshots of one Engine.
@@ -40,7 +42,7 @@ use crate::clock::BootTime;
 ///
 /// Where supervisors work ([`ExecMode::Supervised`]), a container runs several commands, and they survive the worker (P16,
 /// P17). Elsewhere ([`ExecMode::Direct`]) it runs one command and cannot be adopted. "Supervised" marks what needs them.
-pub trait Engine: layers::Layers + Services + Keeps + Clone + Send + Sync + 'static {
+pub trait Engine: layers::Layers + Services + Keeps + Shells + Clone + Send + Sync + 'static {
     /// Describes the Engine. The cheapest call, so it also tells whether the Engine answers.
     fn info(&self) -> impl Future<Output = Result<EngineInfo, EngineError>> + Send;
 

@@ -12,6 +12,7 @@ use longshore_protocol::{Epoch, SnapshotId, wire};
 use tokio::sync::mpsc;
 
 use crate::clock::BootTime;
+use crate::debug;
 use crate::disk::records::AttemptKey;
 use crate::engine::Engine;
 use crate::error::WorkerError;
@@ -180,6 +181,7 @@ impl<E: Engine> Controller<'_, E> {
             Control::Resolve { run, reference, pull } => self.orders.start(Order::Resolve { run, reference, pull }),
             Control::Evict { snapshots } => drop(self.evictions.send_replace(snapshots)),
             Control::Drain { draining } => self.drain(draining).await,
+            Control::Debug { session } => debug::relay::start(self.context, session),
             Control::Refused { reason } => return Err(WorkerError::Refused { reason }),
         }
         Ok(())

@@ -8,12 +8,15 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use longshore_protocol::broker::{Broker, BrokerError};
+use longshore_protocol::debug::{DebugInput, DebugOrder, DebugOutput};
 use longshore_protocol::event::{Event, Hello};
 use longshore_protocol::process::{Tasks, blocking, watch};
-use longshore_protocol::{Epoch, Incarnation, WorkerId};
+use longshore_protocol::{Epoch, ExecutionId, Incarnation, WorkerId};
 use tokio::net::TcpListener;
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
 
 use super::{adopt, control, disk_watch, http, kept_watch, probe, snapshot_watch, sweep};
 use crate::clock::BootTime;
@@ -23,14 +26,14 @@ use crate::disk::{Disk, Identity};
 use crate::engine::docker::DockerEngine;
 use crate::engine::{Engine, WorkerSetup};
 use crate::error::WorkerError;
-use crate::metrics;
 use crate::remote::registry::check_registry;
 use crate::report::{events, heartbeat};
 use crate::state::context::{Context, WorkerIdentity};
 use crate::state::handle::StopReason;
 use crate::state::reporter::EventQueue;
-use crate::step::{claim, evict};
+use crate::step::{claim, evict, failed};
 use crate::transfer::Orders;
+use crate::{debug, metrics};
 
 /// How long a stopping worker sends what is queued. The rest is on its disk for the next incarnation.
 const FLUSH_MAX: Duration = Duration::from_secs(5);
@@ -164,6 +167,23 @@ impl Worker<DockerEngine> {
     pub fn run_docker(self, shutdown: CancellationToken) -> BoxFuture<'static, Result<(), WorkerError>> {
         self.run(shutdown).boxed()
     }
+
+    /// Instead of [`run`](Self::run): serves one debug session for this process, and sends nothing to the broker. It ends
+    /// early if `outputs` is closed.
+    pub fn debug(
+        self,
+        order: DebugOrder,
+        inputs: mpsc::Receiver<DebugInput>,
+        outputs: mpsc::Sender<DebugOutput>,
+    ) -> BoxFuture<'static, Result<(), WorkerError>> {
+        let session = async move {
+            begin_engine(&self.context).await?;
+            debug::run(&self.context, ExecutionId(Uuid::new_v4()), order, inputs, outputs).await;
+            self.context.engine.end().await;
+            Ok(())
+        };
+        session.boxed()
+    }
 }
 
 /// Cancels `stopping` when `shutdown` is cancelled.
@@ -204,6 +224,9 @@ async fn start<E: Engine>(
     let evicting = Arc::clone(context);
     context.cleanups.start_now(async move { evict::evict_surplus(&evicting).await });
     tasks.spawn(evict::evict_expired(Arc::clone(context)));
+    if !context.config.failed_for.is_zero() {
+        tasks.spawn(failed::expire(Arc::clone(context)));
+    }
     if let Err(error) = declare(context).await {
         return context.fail(error.into());
     }
@@ -296,6 +319,7 @@ async fn stop<E: Engine>(context: &Context<E>, tasks: &Tasks) {
 /// Removes all containers of this worker.
 async fn leave_engine<E: Engine>(context: &Context<E>) {
     evict::evict_all(context, context.config.leaving).await;
+    failed::discard_all(context).await;
     context.cleanups.wait().await;
     context.engine.end().await;
 }

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::attempts::Attempts;
 use super::cleanup::Cleanups;
 use super::containers::ContainersInUse;
+use super::failed::FailedContainers;
 use super::host_disk::HostDisk;
 use super::kept::KeptUses;
 use super::parked::ParkedContainers;
@@ -23,7 +24,7 @@ use super::secrets::KeyPair;
 use super::snapshots::Snapshots;
 use crate::blobs::Blobs;
 use crate::call_limits::CallLimits;
-use crate::config::Config;
+use crate::config::{Config, DEBUG_SESSIONS_MAX};
 use crate::disk::Disk;
 use crate::disk::log::RecordLog;
 use crate::disk::space::SpoolSpace;
@@ -52,6 +53,9 @@ pub(crate) struct Context<E> {
     /// One permit per slot. Taken before a job is consumed, then moved into the attempt's task.
     pub(crate) slots: Arc<Semaphore>,
     pub(crate) parked: ParkedContainers,
+    pub(crate) failed: FailedContainers,
+    /// One permit per debug session (P31).
+    pub(crate) debug_sessions: Semaphore,
     pub(crate) containers: ContainersInUse,
     pub(crate) cleanups: Cleanups,
     pub(crate) call_limits: CallLimits,
@@ -65,7 +69,7 @@ pub(crate) struct Context<E> {
     pub(crate) snapshots: Snapshots,
     pub(crate) host_disk: Arc<HostDisk>,
     pub(crate) kept: KeptUses,
-    /// The tasks that run attempts.
+    /// The tasks that run attempts and debug sessions.
     pub(crate) attempt_tasks: Tasks,
     /// The tasks that send events and output. They end last, when everything is sent.
     pub(crate) sender_tasks: Tasks,
@@ -116,6 +120,8 @@ impl<E: Engine> Context<E> {
             parked: ParkedContainers::new(log.clone()),
             slots: Arc::new(Semaphore::new(config.slots as usize)),
             keys: KeyPair::random(),
+            failed: FailedContainers::default(),
+            debug_sessions: Semaphore::new(DEBUG_SESSIONS_MAX),
             containers: ContainersInUse::default(),
             cleanups: Cleanups::new(config.slots),
             call_limits: CallLimits::new(engine_info.cpus),

@@ -5,6 +5,7 @@ pub mod attempts;
 pub mod cleanup;
 pub mod containers;
 pub mod context;
+pub mod failed;
 pub mod handle;
 pub mod host_disk;
 pub mod kept;

@@ -14,7 +14,7 @@ use crate::engine::{Engine, EngineError, Image, Kept};
 use crate::state::context::Context;
 
 /// How many lines of progress may wait for the spool. Behind that the build waits.
-const LINES_MAX: usize = 64;
+pub(crate) const LINES_MAX: usize = 64;
 
 /// How much of a build's progress the log takes: the worker's own lines do not count against the limits of output.
 const PROGRESS_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -48,7 +48,8 @@ pub(super) async fn ensure<E: Engine>(context: &Context<E>, task: &mut Task, bui
     }
 }
 
-async fn run<E: Engine>(
+/// Builds it from its packed directory.
+pub(crate) async fn run<E: Engine>(
     context: &Context<E>,
     tenant: &str,
     build: &Build,

@@ -13,6 +13,9 @@ use crate::engine::{CommandSpec, Entrypoint, Provided};
 /// the command first.
 const LIMIT_SLACK: Duration = Duration::from_secs(10);
 
+/// P18: the variable with the number of an exclusive attempt.
+pub(crate) const FENCE_VARIABLE: &str = "LONGSHORE_FENCE";
+
 /// Where a command appends what is read afterwards. `None`: nobody reads it.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Paths {
@@ -56,7 +59,7 @@ pub(crate) fn environment(
     all.extend(spec.env.clone());
     if spec.exclusive {
         // P18: last, so that the pipeline cannot replace the value that others trust.
-        all.insert("LONGSHORE_FENCE".to_owned(), attempt.to_string());
+        all.insert(FENCE_VARIABLE.to_owned(), attempt.to_string());
     }
     all.into_iter().collect()
 }

@@ -1,4 +1,4 @@
-//! Reports how an attempt ended, once nothing of it runs any more (P11), then parks, resets or removes its container.
+//! Reports how an attempt ended, once nothing of it runs any more (P11), then parks, resets, keeps or removes its container.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use longshore_protocol::output::Offsets;
 use longshore_protocol::{Fence, InfraStage, Outcome, SnapshotId};
 
 use super::task::{End, Task};
-use super::{evict, exclusive, park, remove, siblings, snapshot};
+use super::{evict, exclusive, failed, park, remove, siblings, snapshot};
 use crate::clock::now_ms;
 use crate::disk::records::ParkedContainer;
 use crate::engine::Engine;
@@ -56,7 +56,8 @@ pub(super) async fn finish<E: Engine>(context: &Arc<Context<E>>, mut task: Task,
     // waits for this lock.
     let lock = parked.clone().map(|parked| context.parked.park(parked));
     // Likewise before `finished`, so that the next sibling waits for the reset.
-    let spare = siblings::offer(context, &mut task, &end);
+    let is_kept = failed::is_wanted(context, &task, &end) && context.containers.has(&task.container);
+    let spare = if is_kept { None } else { siblings::offer(context, &mut task, &end) };
     let (removed, mut snapshot) = (end.may_still_run, end.snapshot.clone());
     let reported = report(context, &task.attempt, finished(&task, end, output), parked.as_ref()).await;
     task.values_room = None;
@@ -66,6 +67,7 @@ pub(super) async fn finish<E: Engine>(context: &Arc<Context<E>>, mut task: Task,
             drop(lock);
             evict::release(context, &task.attempt.claim).await;
         }
+        None if is_kept && reported => failed::keep_later(context, task).await,
         None => {
             if let Some(id) = spare {
                 siblings::reset_later(context, id, task.container);

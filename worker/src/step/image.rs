@@ -9,7 +9,7 @@ use crate::metrics::IMAGE_PULLS;
 use crate::state::context::Context;
 
 /// Pulls the image unless the Engine has it. P24: if the run has `pinned` a content, no other one will do.
-pub(super) async fn find<E: Engine>(
+pub(crate) async fn find<E: Engine>(
     context: &Context<E>,
     reference: &str,
     pinned: Option<ImageHash>,

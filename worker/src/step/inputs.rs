@@ -1,18 +1,60 @@
-//! Puts the outputs of other steps into a step's container.
+//! Puts a step's sources, and the outputs of other steps, into a container.
+
+use std::sync::OnceLock;
 
 use longshore_protocol::extras::Input;
-use longshore_protocol::job::Source;
+use longshore_protocol::job::{Source, StepSpec};
 use tokio::io::{BufReader, duplex};
 
-use super::task::{End, Task};
+use super::task::End;
+use crate::blobs::PIPE_BYTES;
 use crate::clock::now_ms;
-use crate::engine::{Engine, EngineError};
+use crate::engine::{ContainerName, Engine, EngineError};
 use crate::files::select::{Selected, select};
 use crate::scratch::CHUNK_BYTES;
 use crate::state::context::Context;
 
-/// Streams one input from the blob store into the container. After an error some of its files may be there.
-pub(super) async fn inject<E: Engine>(context: &Context<E>, task: &Task, input: &Input) -> Result<(), End> {
+/// Streams them from the blob store. After an error some of their files may be there.
+pub(crate) async fn inject_all<E: Engine>(
+    context: &Context<E>,
+    container: &ContainerName,
+    spec: &StepSpec,
+) -> Result<(), End> {
+    for source in &spec.sources {
+        inject_source(context, container, spec.user.as_deref(), source).await?;
+    }
+    for input in &spec.extras.inputs {
+        Box::pin(inject_input(context, container, spec.user.as_deref(), input)).await?;
+    }
+    Ok(())
+}
+
+async fn inject_source<E: Engine>(
+    context: &Context<E>,
+    container: &ContainerName,
+    user: Option<&str>,
+    source: &Source,
+) -> Result<(), End> {
+    // The first error wins: a damaged blob is dropped, so later tries only find it missing.
+    let first = OnceLock::new();
+    let call = || async {
+        let (sink, tar) = duplex(PIPE_BYTES);
+        let copied = async {
+            let copied = context.blobs.copy(source, sink).await;
+            copied.map_err(|error| EngineError::Input { reason: first.get_or_init(|| error.to_string()).clone() })
+        };
+        // Both must succeed: a truncated tar may look whole to the Engine.
+        tokio::try_join!(copied, context.engine.inject(container, user, &source.target, tar)).map(|_| ())
+    };
+    context.retrying("inject", call).await.map_err(End::unprepared)
+}
+
+async fn inject_input<E: Engine>(
+    context: &Context<E>,
+    container: &ContainerName,
+    user: Option<&str>,
+    input: &Input,
+) -> Result<(), End> {
     let Input { from, files, path, target, optional } = input;
     let source = Source { blob: files.blob.clone(), bytes: files.bytes, target: target.clone() };
     let broken = |reason: String| EngineError::Input { reason: format!("the outputs of `{from}`: {reason}") };
@@ -23,7 +65,7 @@ pub(super) async fn inject<E: Engine>(context: &Context<E>, task: &Task, input: 
             let selected = select(BufReader::with_capacity(CHUNK_BYTES, to_select), part, path, now_ms() / 1000).await;
             selected.map_err(|error| broken(error.to_string()))
         };
-        let injected = context.engine.inject(&task.container, task.job.spec.user.as_deref(), target, to_inject);
+        let injected = context.engine.inject(container, user, target, to_inject);
         // In this order: if the blob or the Engine fails, the selection between them only sees a closed pipe.
         tokio::try_join!(biased; copied, injected, selected).map(|((), (), selected)| selected)
     };

@@ -3,12 +3,12 @@
 //!
 //! [`park`] gives a child its parent's container, [`evict`] commits and removes parked containers, [`remove`] removes
 //! any container, [`exclusive`] holds an exclusive step to its lease (P18), [`siblings`] lets the children of one
-//! parent reuse a container.
+//! parent reuse a container, [`failed`] keeps one for debug sessions.
 //!
 //! Only steps with [`Extras`](longshore_protocol::extras::Extras) come to [`extras`], which checks them and waits for
 //! secrets, and to [`build`], [`inputs`], [`services`] and [`outputs`]. Any step may write a [`summary`].
 
-mod build;
+pub(crate) mod build;
 pub mod claim;
 pub(crate) mod command;
 pub mod consumers;
@@ -16,9 +16,10 @@ pub mod evict;
 pub mod exclusive;
 pub mod exec;
 mod extras;
+pub(crate) mod failed;
 pub mod finish;
-mod image;
-mod inputs;
+pub(crate) mod image;
+pub(crate) mod inputs;
 mod outputs;
 pub mod park;
 pub mod prepare;

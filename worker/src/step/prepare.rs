@@ -1,9 +1,7 @@
 //! Prepares a step's container: creates it from an image or a snapshot, or takes the parked container of the parent
 //! (P19) or a spare one of a sibling, and puts the sources and inputs into it.
 
-use std::sync::OnceLock;
-
-use longshore_protocol::job::{Base, Keep, Source};
+use longshore_protocol::job::{Base, Keep};
 use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::{Fence, ImageHash, InfraStage, SnapshotId};
 use tokio::time::Instant;
@@ -11,9 +9,8 @@ use tokio::time::Instant;
 use super::park::{self, Taken};
 use super::task::{End, Task, record_phase, unless_stopped};
 use super::{build, exclusive, extras, image, inputs, services, siblings, snapshot};
-use crate::blobs::PIPE_BYTES;
 use crate::disk::records::AttemptKey;
-use crate::engine::{ContainerName, ContainerSpec, Created, Engine, EngineError, Image, Kept};
+use crate::engine::{ContainerSpec, Created, Engine, EngineError, Image, Kept};
 use crate::metrics::PARENTS;
 use crate::state::context::Context;
 use crate::state::handle::Stop;
@@ -222,7 +219,7 @@ async fn create_container<E: Engine>(context: &Context<E>, task: &mut Task, imag
 }
 
 /// Never dropped half-way: the Engine could create the container after it was removed.
-async fn create<E: Engine>(context: &Context<E>, spec: &ContainerSpec) -> Result<Created, EngineError> {
+pub(crate) async fn create<E: Engine>(context: &Context<E>, spec: &ContainerSpec) -> Result<Created, EngineError> {
     context.containers.add(&spec.name);
     let call = || async {
         let _permit = context.call_limits.start.acquire().await;
@@ -266,40 +263,12 @@ async fn note_excess_cpus<E: Engine>(context: &Context<E>, task: &mut Task) {
 /// If this is dropped half-way, the container has only half of the files, and is removed.
 async fn inject_files<E: Engine>(context: &Context<E>, task: &Task) -> Result<(), End> {
     let Task { container, job, .. } = task;
-    let all = async {
-        for source in &job.spec.sources {
-            inject(context, container, job.spec.user.as_deref(), source).await?;
-        }
-        for input in &job.spec.extras.inputs {
-            Box::pin(inputs::inject(context, task, input)).await?;
-        }
-        Ok(())
-    };
     if job.spec.sources.is_empty() && job.spec.extras.inputs.is_empty() {
         return Ok(());
     }
+    let all = inputs::inject_all(context, container, &job.spec);
     let injected = unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, all).await;
     injected.and_then(|injected| injected).map_err(|end| End { may_still_run: true, ..end })
-}
-
-async fn inject<E: Engine>(
-    context: &Context<E>,
-    container: &ContainerName,
-    user: Option<&str>,
-    source: &Source,
-) -> Result<(), End> {
-    // The first error wins: a damaged blob is dropped, so later tries only find it missing.
-    let first = OnceLock::new();
-    let call = || async {
-        let (sink, tar) = tokio::io::duplex(PIPE_BYTES);
-        let copied = async {
-            let copied = context.blobs.copy(source, sink).await;
-            copied.map_err(|error| EngineError::Input { reason: first.get_or_init(|| error.to_string()).clone() })
-        };
-        // Both must succeed: a truncated tar may look whole to the Engine.
-        tokio::try_join!(copied, context.engine.inject(container, user, &source.target, tar)).map(|_| ())
-    };
-    context.retrying("inject", call).await.map_err(End::unprepared)
 }
 
 fn check_stop(stop: &Stop) -> Result<(), End> {

@@ -117,7 +117,7 @@ fn only_child_can_continue(run: &Run, parent: usize) -> bool {
 }
 
 /// The step with its packed sources, and what it took from other steps. The error is for people.
-fn spec_of(run: &Run, index: usize) -> Result<StepSpec, String> {
+pub(in crate::core) fn spec_of(run: &Run, index: usize) -> Result<StepSpec, String> {
     let planned = run.planned(index);
     let mut spec = planned.whole_spec();
     for source in &planned.sources {

@@ -42,6 +42,7 @@ use longshore_protocol::control::Control;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::{Epoch, Incarnation, PoolName, RunId, WorkerId};
 
+pub(super) use self::dispatch::spec_of;
 pub(crate) use self::fill_queues::group_member;
 use self::images::Resolving;
 pub use self::retry::NotRetried;
@@ -235,6 +236,7 @@ impl Core {
             Input::LogCopied { claim, stored, whole } => self.on_log_copied(claim, *stored, *whole, now, &mut out),
             Input::RemoveSnapshots { snapshots } => self.remove_snapshots(snapshots, &mut out),
             Input::Drain { worker, draining } => self.tell(worker, Control::Drain { draining: *draining }, &mut out),
+            Input::Debug { worker, session } => self.tell(worker, Control::Debug { session: *session }, &mut out),
             Input::WakeUp => {}
         }
         self.decide_rest(now, &mut out);

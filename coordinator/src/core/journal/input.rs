@@ -123,6 +123,13 @@ pub enum Input {
         /// Whether it shall take no more jobs.
         draining: bool,
     },
+    /// A user waits for a debug session (P31). It is not journalled: nothing of it is kept.
+    Debug {
+        /// The worker that shall serve it.
+        worker: WorkerId,
+        /// Its id.
+        session: ExecutionId,
+    },
     /// Time passed: a backoff or a deadline may be over.
     WakeUp,
 }

@@ -76,8 +76,8 @@ impl Core {
         })
     }
 
-    /// P30: whether a worker is alive and understands `drain`.
-    pub fn can_drain(&self, worker: &WorkerId) -> bool {
+    /// P30, P31: whether a worker is alive and understands `drain` and `debug`.
+    pub fn takes_requests(&self, worker: &WorkerId) -> bool {
         self.state.workers.get(worker).is_some_and(|worker| worker.alive && worker.hello.key.is_some())
     }
 

@@ -56,12 +56,20 @@ impl Writer {
                 changes.batch.documents.extend(documents);
                 changes.replies.saved.push(reply);
             }
-            Request::Drain { worker, draining, reply } if self.core.can_drain(&worker) => {
+            Request::Drain { worker, draining, reply } if self.core.takes_requests(&worker) => {
                 self.apply(&Input::Drain { worker, draining }, changes);
                 changes.replies.accepted.push(reply);
             }
             Request::Drain { reply, .. } => {
                 reply.send(false).ok();
+            }
+            // If the transaction fails, no worker attaches, and the session ends by itself.
+            Request::Debug { workers, session, reply } => {
+                let chosen = workers.into_iter().find(|worker| self.core.takes_requests(worker));
+                if let Some(worker) = chosen.clone() {
+                    self.apply(&Input::Debug { worker, session }, changes);
+                }
+                reply.send(chosen).ok();
             }
             Request::Running { limit, reply } => drop(reply.send(self.core.running().take(limit).collect())),
             Request::Delete { run, reply } if self.core.run_summary(run).is_some() || self.copies.reads_from(run) => {

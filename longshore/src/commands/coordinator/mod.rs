@@ -39,6 +39,7 @@ const DECLARE_BACKOFF: Duration = Duration::from_secs(3);
 
 pub(super) async fn run(args: CoordinatorArgs) -> Result<u8, Failure> {
     let metrics = metrics::install(longshore_coordinator::metrics::METRICS, &[])?;
+    daemon::allow_more_open_files();
     let shutdown = daemon::shutdown_on_signals(None)?;
     let config = config(&args, metrics)?;
     let broker = daemon::broker(&args.fleet, NAME)?;

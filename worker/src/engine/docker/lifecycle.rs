@@ -80,20 +80,34 @@ async fn give_parents_of_mounts(parts: &Parts, spec: &ContainerSpec, user: &str)
     }
 }
 
+pub(super) async fn retire(parts: &Parts, container: &ContainerName) -> Result<(), EngineError> {
+    shut_down(parts, container, containers::stop(&parts.api, container, Duration::ZERO)).await
+}
+
 pub(super) async fn destroy(parts: &Parts, container: &ContainerName) -> Result<(), EngineError> {
-    // A kept namespace is cleaned, so its services go first. But the command must end even if the Engine does not answer.
-    let services = parts.services.remove(container).await;
-    let in_order = end(parts, container).await;
-    services?;
-    containers::remove(&parts.api, container.as_str()).await?;
-    parts.supervisors.forget(container.as_str()).await;
-    parts.services.forget(container);
-    parts.namespaces.give_back(container, in_order).await;
+    shut_down(parts, container, containers::remove(&parts.api, container.as_str())).await?;
     // This container may have been the last to use a removed snapshot. The container itself is gone, as was asked for, so
     // a failure here is only logged.
     if let Err(error) = parts.snapshots.remove_unused().await {
         tracing::warn!(%container, %error, "a removed snapshot is still here");
     }
+    Ok(())
+}
+
+/// Frees all that a container has beside its files. After `finish` it must not run any more.
+async fn shut_down(
+    parts: &Parts,
+    container: &ContainerName,
+    finish: impl Future<Output = Result<(), EngineError>>,
+) -> Result<(), EngineError> {
+    // A kept namespace is cleaned, so its services go first. But the command must end even if the Engine does not answer.
+    let services = parts.services.remove(container).await;
+    let in_order = end(parts, container).await;
+    services?;
+    finish.await?;
+    parts.supervisors.forget(container.as_str()).await;
+    parts.services.forget(container);
+    parts.namespaces.give_back(container, in_order).await;
     Ok(())
 }
 

@@ -8,7 +8,8 @@
 //! 6. [`namespaces`] keeps network namespaces ready for new containers, and [`services`] runs containers beside a step;
 //! 7. [`outputs`] reads what steps hand out, [`snapshots`] commits what they have written, and [`layers`] moves it between Engines;
 //! 8. [`lifecycle`] creates and destroys the containers of steps with all of these, [`setup`] prepares the Engine for a
-//!    worker, and [`traces`] finds what workers have left here.
+//!    worker, and [`traces`] finds what workers have left here;
+//! 9. [`shells`] runs the commands of debug sessions.
 
 mod api;
 mod build;
@@ -24,6 +25,7 @@ mod outputs;
 mod parts;
 mod services;
 mod setup;
+mod shells;
 mod snapshots;
 mod supervised;
 mod traces;

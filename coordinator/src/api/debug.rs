@@ -1,0 +1,105 @@
+//! Debug sessions (P31): finds the worker that has most of a step's files, and [relays](super::relay) between it and the
+//! user. [`longshore_protocol::debug`] shows the exchange.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::rejection::{JsonRejection, PathRejection};
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
+use longshore_protocol::debug::{
+    BATCH_MAX, DATA_BYTES_MAX, DebugInput, DebugOrder, DebugOutput, DebugRequest, Lineage, MEDIA_TYPE, PastStep, lines,
+};
+use longshore_protocol::process::blocking;
+use longshore_protocol::{ExecutionId, RunId, StepName, WorkerId};
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use super::auth::Caller;
+use super::error::ApiError;
+use super::state::ApiState;
+use super::steps::step_of;
+use crate::accounts::Scope;
+use crate::core::lineage::lineage;
+use crate::core::view::{SnapshotView, WorkerView};
+use crate::driver::request::Request;
+
+/// A whole batch in base64, and its JSON.
+pub(super) const BATCH_BYTES_MAX: usize = 2 * BATCH_MAX * DATA_BYTES_MAX;
+
+type SessionPath = Result<Path<ExecutionId>, PathRejection>;
+
+pub(super) async fn open(
+    State(state): State<Arc<ApiState>>,
+    Extension(caller): Extension<Caller>,
+    path: Result<Path<(RunId, StepName)>, PathRejection>,
+    request: Result<Json<DebugRequest>, JsonRejection>,
+) -> Result<Response, ApiError> {
+    let (Path((run, step)), Json(request)) = (path?, request?);
+    let (step, view) = step_of(&state, &caller, run, step).await?;
+    let snapshots = state.command(|reply| Request::Snapshots { reply }).await?;
+    let entries = state.store.entries_to_recall(run).await?;
+    let lineage = blocking(move || lineage(run, view.execution, &entries)).await.map_err(ApiError::Internal)?;
+    let (workers, pool) = (candidates(&lineage, &state.workers(), &snapshots), lineage.step.spec.pool.clone());
+    let session = ExecutionId(Uuid::new_v4());
+    // Before the worker is told, so that it finds the session.
+    let side = state.sessions.open(session, &DebugOrder { request, lineage })?;
+    let worker = state.command(|reply| Request::Debug { workers, session, reply }).await?;
+    let worker = worker.ok_or(ApiError::NoWorker(pool))?;
+    tracing::info!(%run, %step, %worker, tenant = caller.grant.tenant, "a debug session begins");
+    Ok(stream(side.of_user(worker, closing(&state)?)))
+}
+
+pub(super) async fn input(
+    State(state): State<Arc<ApiState>>,
+    Extension(caller): Extension<Caller>,
+    session: SessionPath,
+    inputs: Result<Json<Vec<DebugInput>>, JsonRejection>,
+) -> Result<StatusCode, ApiError> {
+    // An admin may have opened it for another tenant.
+    let may_use = |tenant: &str| caller.sees(tenant) || caller.grant.allows(Scope::Admin);
+    state.sessions.to_worker(session?.0, may_use, lines(&inputs?.0)).await.map(|()| StatusCode::NO_CONTENT)
+}
+
+pub(super) async fn attach(State(state): State<Arc<ApiState>>, session: SessionPath) -> Result<Response, ApiError> {
+    Ok(stream(state.sessions.attach(session?.0, closing(&state)?)?))
+}
+
+pub(super) async fn output(
+    State(state): State<Arc<ApiState>>,
+    session: SessionPath,
+    outputs: Result<Json<Vec<DebugOutput>>, JsonRejection>,
+) -> Result<StatusCode, ApiError> {
+    state.sessions.to_user(session?.0, lines(&outputs?.0)).await.map(|()| StatusCode::NO_CONTENT)
+}
+
+fn closing(state: &ApiState) -> Result<CancellationToken, ApiError> {
+    Ok(state.live.as_ref().ok_or(ApiError::ReadOnly)?.closing.clone())
+}
+
+fn stream(body: Body) -> Response {
+    ([(CONTENT_TYPE, MEDIA_TYPE), (CACHE_CONTROL, "no-store")], [("x-accel-buffering", "no")], body).into_response()
+}
+
+/// The workers of the step's pool, best first: who has its own files, or may have its failed container; then who has the
+/// files of its nearest ancestor; then who ran it, and so has its image.
+fn candidates(lineage: &Lineage, workers: &[WorkerView], snapshots: &[SnapshotView]) -> Vec<WorkerId> {
+    let holders: HashMap<_, _> = snapshots.iter().map(|view| (&view.snapshot, &view.workers)).collect();
+    let step = &lineage.step;
+    let rank = |worker: &WorkerId| {
+        let holds = |past: &PastStep| {
+            past.snapshot.as_ref().and_then(|id| holders.get(id)).is_some_and(|all| all.contains(worker))
+        };
+        let ran_it = step.worker.as_ref() == Some(worker);
+        let nearest = lineage.nearest_first().position(holds).unwrap_or(usize::MAX);
+        (nearest != 0, !ran_it || step.passed, nearest, !ran_it)
+    };
+    let serving = workers.iter().filter(|view| view.pool == step.spec.pool && !view.draining && !view.disk_full);
+    let mut serving: Vec<WorkerId> = serving.map(|view| view.worker.clone()).collect();
+    serving.sort_by_cached_key(rank);
+    serving
+}

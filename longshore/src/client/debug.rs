@@ -1,0 +1,72 @@
+//! Carries a debug session to and from a coordinator ([`longshore_protocol::debug`] shows how).
+
+use std::io;
+
+use futures_util::TryStreamExt as _;
+use longshore_protocol::debug::{BATCH_MAX, DebugInput, DebugOutput, DebugRequest, LineReader};
+use longshore_protocol::{ExecutionId, RunId, StepName};
+use reqwest::{Method, StatusCode};
+use tokio::sync::mpsc;
+
+use super::api::{Client, path_segment};
+use super::error::ClientError;
+use super::transport::{Payload, Request};
+
+impl Client {
+    /// Returns after the session's last output, or when `outputs` is closed.
+    pub(crate) async fn debug(
+        &self,
+        (run, step): (RunId, &StepName),
+        request: &DebugRequest,
+        inputs: mpsc::Receiver<DebugInput>,
+        outputs: mpsc::Sender<DebugOutput>,
+    ) -> Result<(), ClientError> {
+        let broke_off = |error: io::Error| ClientError::BadResponse { reason: error.to_string() };
+        let session = async {
+            let path = format!("/v1/runs/{run}/steps/{}/debug", path_segment(step.as_str())?);
+            let opened = self.send(post(path, request)).await.map_err(|error| error.or_too_old("debug sessions"))?;
+            let mut lines = LineReader::new(opened.body.map_err(io::Error::other));
+            let DebugOutput::Opened { session, .. } = lines.next().await.map_err(broke_off)? else {
+                return Err(ClientError::BadResponse { reason: "it names no session".to_owned() });
+            };
+            tokio::select! {
+                received = receive(lines, &outputs) => received.map_err(broke_off),
+                error = self.send_inputs(session, inputs) => Err(error),
+            }
+        };
+        tokio::select! {
+            ended = session => ended,
+            () = outputs.closed() => Ok(()),
+        }
+    }
+
+    /// Returns only if an input cannot be sent.
+    async fn send_inputs(&self, session: ExecutionId, mut inputs: mpsc::Receiver<DebugInput>) -> ClientError {
+        let mut batch = Vec::new();
+        while !batch.is_empty() || inputs.recv_many(&mut batch, BATCH_MAX).await > 0 {
+            match self.send(post(format!("/v1/debug/{session}/input"), &batch)).await {
+                Ok(_) => batch.clear(),
+                // The coordinator has waited for the command to read already.
+                Err(ClientError::Refused { status: StatusCode::TOO_MANY_REQUESTS, .. }) => {}
+                // The session has ended, and the stream says how.
+                Err(ClientError::Refused { status: StatusCode::NOT_FOUND, .. }) => break,
+                Err(error) => return error,
+            }
+        }
+        std::future::pending().await
+    }
+}
+
+async fn receive(mut lines: LineReader, outputs: &mpsc::Sender<DebugOutput>) -> io::Result<()> {
+    loop {
+        let output = lines.next().await?;
+        let is_last = matches!(output, DebugOutput::Exit { .. } | DebugOutput::Failed { .. });
+        if outputs.send(output).await.is_err() || is_last {
+            return Ok(());
+        }
+    }
+}
+
+fn post(path: String, body: &impl serde::Serialize) -> Request {
+    Request::new(Method::POST, path).payload(Payload::Json(serde_json::to_vec(body).expect("plain data")))
+}

@@ -1,0 +1,35 @@
+//! A debug session for a run of `longshore run`: a worker in this process, and no coordinator.
+
+use std::sync::Arc;
+
+use longshore_protocol::RunId;
+use longshore_protocol::broker::memory::MemoryBroker;
+use longshore_protocol::debug::{DebugInput, DebugOrder, DebugOutput};
+use longshore_worker::{Config as WorkerConfig, Worker};
+use tokio::sync::mpsc;
+
+use super::{FoundEngine, cleanup, worker_config};
+use crate::daemon::worker_failure;
+use crate::failure::Failure;
+use crate::state_dir::{LockNote, StateDir, unusable};
+
+/// Serves the session until its command ends or `outputs` is closed.
+pub(crate) async fn debug(
+    state: &StateDir,
+    found: FoundEngine,
+    order: DebugOrder,
+    inputs: mpsc::Receiver<DebugInput>,
+    outputs: mpsc::Sender<DebugOutput>,
+) -> Result<(), Failure> {
+    // It has a lock like a run without a store: if this process is killed, the next run removes its container.
+    let (id, note) = (RunId::new(), LockNote { engine: found.info.id, keeps: Vec::new() });
+    let lock = state.lock(id, &note).map_err(|error| unusable(state.root(), &error))?;
+    let config = WorkerConfig { parked_max: Some(0), ..worker_config(state, id, 1, 0) };
+    let served = async {
+        let worker = Worker::open_docker(config, Arc::new(MemoryBroker::new()), found.engine.clone()).await?;
+        worker.debug(order, inputs, outputs).await
+    };
+    let served = served.await;
+    cleanup::leave(state, &found.engine, id, &note, lock).await;
+    served.map_err(|error| worker_failure(&error))
+}

@@ -1,0 +1,35 @@
+//! The user's terminal, while a shell in a container has it.
+
+use std::io::{self, IsTerminal as _};
+
+use longshore_protocol::debug::{Terminal, TerminalSize};
+use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
+
+/// `None` if the input or the output is redirected: a terminal would change their bytes.
+pub(crate) fn find() -> Option<Terminal> {
+    let name = std::env::var("TERM").unwrap_or_else(|_| "xterm".to_owned());
+    io::stdin().is_terminal().then(size)?.map(|size| Terminal { name, size })
+}
+
+fn size() -> Option<TerminalSize> {
+    tcgetwinsize(io::stdout()).ok().map(|size| TerminalSize { rows: size.ws_row, columns: size.ws_col })
+}
+
+/// Until it is dropped, every key arrives at once and unchanged, Ctrl-C too.
+pub(crate) struct RawMode(Termios);
+
+impl RawMode {
+    pub(crate) fn enter() -> io::Result<Self> {
+        let before = tcgetattr(io::stdin())?;
+        let mut raw = before.clone();
+        raw.make_raw();
+        tcsetattr(io::stdin(), OptionalActions::Now, &raw)?;
+        Ok(Self(before))
+    }
+}
+
+impl Drop for RawMode {
+    fn drop(&mut self) {
+        let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.0); // it may have hung up
+    }
+}

@@ -1,0 +1,261 @@
+//! Debug sessions (P31): a shell among the files of a step. The coordinator relays them over HTTP.
+//!
+//! ```text
+//! client                       coordinator                        worker
+//!   |-- POST DebugRequest --------->|-- control `debug` ------------->|
+//!   |<- stream: Opened -------------|<- POST attach ------------------|
+//!   |                               |-- stream: DebugOrder ---------->|
+//!   |<- stream: DebugOutput* -------|<- POST [DebugOutput] -----------|
+//!   |-- POST [DebugInput] --------->|-- stream: DebugInput* --------->|
+//! ```
+//!
+//! A stream has one JSON value per line, and empty lines while there is nothing to say. When one ends, so does the session.
+
+use std::io;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream, Stream, StreamExt as _};
+use schemars::JsonSchema;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio_util::codec::{FramedRead, LinesCodec};
+use tokio_util::io::StreamReader;
+
+use crate::hashes::ImageHash;
+use crate::ids::{AttemptId, ExecutionId, RunId, StepName, WorkerId};
+use crate::job::StepSpec;
+use crate::snapshot::SnapshotId;
+
+/// Of both streams.
+pub const MEDIA_TYPE: &str = "application/x-ndjson";
+
+/// The longest pause in a stream. Proxies close connections after a minute of silence.
+pub const KEEP_ALIVE: Duration = Duration::from_secs(5);
+
+/// After such a silence the other side is gone.
+pub const SILENCE_MAX: Duration = Duration::from_secs(30);
+
+/// Most bytes of one [`Data`].
+pub const DATA_BYTES_MAX: usize = 32 * 1024;
+
+/// Most inputs or outputs in one request.
+pub const BATCH_MAX: usize = 16;
+
+/// An order has the steps of a whole chain.
+const LINE_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+/// What a user wants to run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct DebugRequest {
+    /// A program and its arguments. Empty: bash, or else sh.
+    pub command: Vec<String>,
+    /// Without a terminal the command gets pipes.
+    pub terminal: Option<Terminal>,
+    /// Do not run ancestors again whose files are gone.
+    pub no_rebuild: bool,
+}
+
+/// The user's terminal.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Terminal {
+    /// The value of `TERM`.
+    pub name: String,
+    /// Its size at the start.
+    pub size: TerminalSize,
+}
+
+/// The size of a terminal, in characters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TerminalSize {
+    /// Its height.
+    pub rows: u16,
+    /// Its width.
+    pub columns: u16,
+}
+
+/// All that a worker needs for a session.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DebugOrder {
+    /// The user's part.
+    pub request: DebugRequest,
+    /// The journal's part.
+    pub lineage: Lineage,
+}
+
+/// A step, and how its files came about.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Lineage {
+    /// Its run.
+    pub run: RunId,
+    /// The run's tenant.
+    pub tenant: String,
+    /// The image that its files start from, as the user wrote it.
+    pub image: String,
+    /// What the run has resolved that name to (P24).
+    pub pinned: Option<ImageHash>,
+    /// The steps whose files it continues with, from the image on.
+    pub ancestors: Vec<PastStep>,
+    /// The step itself.
+    pub step: PastStep,
+}
+
+/// One step of a [`Lineage`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PastStep {
+    /// Its name.
+    pub name: StepName,
+    /// As in its job.
+    pub spec: StepSpec,
+    /// Its last attempt. The number is 0 if it had none.
+    pub attempt: AttemptId,
+    /// The owner of that attempt.
+    pub worker: Option<WorkerId>,
+    /// Whether it has passed.
+    pub passed: bool,
+    /// The name that a snapshot of its files has, if a host still has one.
+    pub snapshot: Option<SnapshotId>,
+}
+
+impl Lineage {
+    /// The step, its parent, and so on.
+    pub fn nearest_first(&self) -> impl Iterator<Item = &PastStep> {
+        std::iter::once(&self.step).chain(self.ancestors.iter().rev())
+    }
+}
+
+/// From the user, once the session is `ready`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(tag = "type", rename_all = "snake_case")]
+pub enum DebugInput {
+    /// For the command's standard input.
+    Stdin {
+        /// The bytes.
+        data: Data,
+    },
+    /// The standard input has ended. Only without a terminal.
+    StdinEnd,
+    /// The terminal has another size.
+    Resize(TerminalSize),
+    /// SIGINT for the command. A terminal makes its signals from keys.
+    Interrupt,
+}
+
+/// To the user. `exit` or `failed` is the last one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(tag = "type", rename_all = "snake_case")]
+pub enum DebugOutput {
+    /// The first line from a coordinator.
+    Opened {
+        /// The session's id.
+        session: ExecutionId,
+        /// The worker that was asked.
+        worker: WorkerId,
+    },
+    /// For people: which files the container gets.
+    Note {
+        /// One sentence.
+        text: String,
+    },
+    /// The command runs.
+    Ready,
+    /// The command's standard output, or all that its terminal shows.
+    Stdout {
+        /// The bytes.
+        data: Data,
+    },
+    /// The command's standard error. Before `ready`, the output of steps that run again.
+    Stderr {
+        /// The bytes.
+        data: Data,
+    },
+    /// The command has ended, and its container is removed.
+    Exit {
+        /// As a shell reports it: `128 + n` for signal n.
+        code: u8,
+    },
+    /// The session could not begin, or broke off.
+    Failed {
+        /// For people.
+        reason: String,
+    },
+}
+
+/// At most 32 KiB, in base64.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(transparent)]
+pub struct Data(
+    #[serde(with = "in_base64")]
+    #[schemars(with = "String")]
+    pub Vec<u8>,
+);
+
+impl std::fmt::Debug for Data {
+    /// Without the bytes: people type passwords.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} bytes", self.0.len())
+    }
+}
+
+mod in_base64 {
+    use base64::Engine as _;
+    use base64::engine::general_purpose::STANDARD;
+    use serde::{Deserialize as _, Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(&STANDARD.encode(bytes))
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
+        STANDARD.decode(String::deserialize(from)?).map_err(serde::de::Error::custom)
+    }
+}
+
+/// Values as a part of a stream. None are an empty line.
+pub fn lines<T: Serialize>(values: &[T]) -> Bytes {
+    let lines: Vec<String> = values.iter().map(|value| serde_json::to_string(value).expect("plain data")).collect();
+    (lines.join("\n") + "\n").into()
+}
+
+/// Reads a stream.
+pub struct LineReader(BoxStream<'static, io::Result<String>>);
+
+impl LineReader {
+    /// From the body of a response.
+    pub fn new(body: impl Stream<Item = io::Result<Bytes>> + Send + 'static) -> Self {
+        let timed = stream::unfold(body.boxed(), async |mut body| {
+            let silent = || io::Error::other(format!("it was silent for {} s", SILENCE_MAX.as_secs()));
+            let piece = tokio::time::timeout(SILENCE_MAX, body.next()).await.unwrap_or_else(|_| Some(Err(silent())));
+            Some((piece?, body))
+        });
+        let lines = FramedRead::new(StreamReader::new(timed), LinesCodec::new_with_max_length(LINE_BYTES_MAX));
+        Self(lines.map(|line| line.map_err(io::Error::other)).boxed())
+    }
+
+    /// The next value. The end of the stream is an error too.
+    pub async fn next<T: DeserializeOwned>(&mut self) -> io::Result<T> {
+        loop {
+            let line = self.0.next().await.unwrap_or_else(|| Err(io::Error::other("it has ended")))?;
+            if !line.is_empty() {
+                return Ok(serde_json::from_str(&line)?);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_stream_is_read_however_it_is_cut() {
+        let sent = [DebugOutput::Stdout { data: Data(vec![0, 10, 255]) }, DebugOutput::Exit { code: 3 }];
+        let bytes = [lines::<DebugOutput>(&[]), lines(&sent)].concat();
+        let mut reader = LineReader::new(stream::iter(bytes).map(|byte| Ok(vec![byte].into())));
+        for output in sent {
+            assert_eq!(reader.next::<DebugOutput>().await.unwrap(), output);
+        }
+        assert!(reader.next::<DebugOutput>().await.is_err());
+    }
+}

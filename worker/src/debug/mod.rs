@@ -1,0 +1,45 @@
+//! Debug sessions (P31): a shell among the files of a past step. Nothing of one is recorded, reported or kept.
+//!
+//! [`restore`] gets the files together in a [`sandbox`], and [`shell`] runs the command of the [`user`] there. On a fleet,
+//! [`relay`] connects that user through the coordinator.
+
+pub(crate) mod relay;
+mod restore;
+mod sandbox;
+mod shell;
+mod user;
+
+use longshore_protocol::ExecutionId;
+use longshore_protocol::debug::{DebugInput, DebugOrder, DebugOutput};
+use tokio::sync::mpsc;
+
+use self::sandbox::Sandbox;
+use self::user::{Failed, User};
+use crate::config::DEBUG_SESSIONS_MAX;
+use crate::engine::Engine;
+use crate::state::context::Context;
+
+/// Serves a session until its command ends, `outputs` is closed, or the worker stops. Must not be dropped half-way: it
+/// removes its containers at the end.
+pub(crate) async fn run<E: Engine>(
+    context: &Context<E>,
+    session: ExecutionId,
+    order: DebugOrder,
+    inputs: mpsc::Receiver<DebugInput>,
+    outputs: mpsc::Sender<DebugOutput>,
+) {
+    let user = User { outputs, stopping: context.shutdown.stopping.clone() };
+    let mut sandbox = Sandbox::new(context, session, &order.lineage);
+    let served = async {
+        let busy = |_| Failed(format!("worker {} has {DEBUG_SESSIONS_MAX} sessions already", context.id));
+        let _permit = context.debug_sessions.try_acquire().map_err(busy)?;
+        let missing = Box::pin(restore::restore(&mut sandbox, &order, &user)).await?;
+        Box::pin(shell::run(&mut sandbox, &order, &missing, &user, inputs)).await
+    };
+    let last = match served.await {
+        Ok(code) => DebugOutput::Exit { code },
+        Err(Failed(reason)) => DebugOutput::Failed { reason },
+    };
+    sandbox.clear().await;
+    user.send(last).await;
+}

@@ -1,0 +1,98 @@
+//! Connects a session to its user through the coordinator ([`longshore_protocol::debug`] shows how).
+
+use std::io;
+use std::sync::Arc;
+
+use futures_util::TryStreamExt as _;
+use longshore_protocol::ExecutionId;
+use longshore_protocol::debug::{BATCH_MAX, DebugInput, DebugOutput, KEEP_ALIVE, LineReader, SILENCE_MAX};
+use longshore_protocol::http::{is_loopback, plain};
+use reqwest::{Client, Response, StatusCode, Url, redirect};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use crate::config::Relay;
+use crate::engine::Engine;
+use crate::state::context::Context;
+
+/// Serves a session in a task of its own. Its user's request ends by itself if the worker does not attach.
+pub(crate) fn start<E: Engine>(context: &Arc<Context<E>>, session: ExecutionId) {
+    let Some(relay) = context.config.relay.clone().filter(|_| !context.shutdown.stopping.is_cancelled()) else {
+        return;
+    };
+    let serving = Arc::clone(context);
+    context.attempt_tasks.spawn(async move {
+        if let Err(error) = Box::pin(serve(&serving, relay, session)).await {
+            tracing::warn!(%session, %error, "cannot attach to a debug session");
+        }
+    });
+}
+
+async fn serve<E: Engine>(context: &Context<E>, relay: Relay, session: ExecutionId) -> io::Result<()> {
+    let (link, stopping) = (Link::new(relay, session)?, &context.shutdown.stopping);
+    let Some(attached) = stopping.run_until_cancelled(link.post("attach", &[])).await else { return Ok(()) };
+    let attached = attached?.error_for_status().map_err(io::Error::other)?;
+    let mut lines = LineReader::new(attached.bytes_stream().map_err(io::Error::other));
+    let order = lines.next().await?;
+    let ((received, inputs), (outputs, to_send)) = (mpsc::channel(1), mpsc::channel(BATCH_MAX));
+    let carry = async {
+        // For the last output, which says why.
+        let too_late = async {
+            stopping.cancelled().await;
+            tokio::time::sleep(KEEP_ALIVE).await;
+        };
+        tokio::select! {
+            () = receive(lines, received) => {}
+            () = link.send_all(to_send) => {}
+            () = too_late => {}
+        }
+    };
+    tracing::info!(%session, "a debug session begins");
+    tokio::join!(super::run(context, session, order, inputs, outputs), carry);
+    tracing::info!(%session, "a debug session has ended");
+    Ok(())
+}
+
+/// Returns when the user has left.
+async fn receive(mut lines: LineReader, received: mpsc::Sender<DebugInput>) {
+    while let Ok(input) = lines.next().await {
+        let _ = received.send(input).await; // the command has ended, and its last output is on its way
+    }
+}
+
+/// The routes of one session.
+struct Link {
+    client: Client,
+    url: String,
+    relay: Relay,
+}
+
+impl Link {
+    fn new(relay: Relay, session: ExecutionId) -> io::Result<Self> {
+        let url = format!("{}/v1/debug/{session}", relay.url.trim_end_matches('/'));
+        // Following a redirect would send the token to another server.
+        let client = plain().redirect(redirect::Policy::none());
+        let client = if is_loopback(&Url::parse(&url).map_err(io::Error::other)?) { client.no_proxy() } else { client };
+        Ok(Self { client: client.build().map_err(io::Error::other)?, url, relay })
+    }
+
+    /// Returns when all is sent, or the session is gone. Empty requests keep it alive, and find that out.
+    async fn send_all(&self, mut outputs: mpsc::Receiver<DebugOutput>) {
+        let mut batch = Vec::new();
+        while !batch.is_empty() || timeout(KEEP_ALIVE, outputs.recv_many(&mut batch, BATCH_MAX)).await != Ok(0) {
+            match self.post("output", &batch).await.map(|answer| answer.status()) {
+                Ok(StatusCode::NO_CONTENT) => batch.clear(),
+                Ok(StatusCode::TOO_MANY_REQUESTS) => {} // the coordinator has waited for the user already
+                Ok(_) | Err(_) => return,
+            }
+        }
+    }
+
+    async fn post(&self, route: &str, outputs: &[DebugOutput]) -> io::Result<Response> {
+        let mut request = self.client.post(format!("{}/{route}", self.url)).json(outputs);
+        if let Some(token) = &self.relay.token {
+            request = request.bearer_auth(&token.0);
+        }
+        timeout(SILENCE_MAX, request.send()).await?.map_err(io::Error::other)
+    }
+}

@@ -1,0 +1,126 @@
+//! Gets the files of a session: the step's own, else its parent's. Ancestors whose files are gone run again, as in a
+//! rebuild (P20), from the nearest snapshot or the image on.
+
+use longshore_protocol::debug::{DebugOrder, Lineage, PastStep};
+use longshore_protocol::job::Source;
+use longshore_protocol::output::Stream;
+use tokio::sync::mpsc;
+
+use super::sandbox::Sandbox;
+use super::user::{Failed, User};
+use crate::disk::records::AttemptKey;
+use crate::engine::{Engine, Entrypoint, ExitStatus, Running};
+use crate::state::context::Context;
+use crate::step::{build, image, inputs};
+
+/// Returns the steps that have not put their sources and inputs into the sandbox, oldest first.
+pub(super) async fn restore<'a, E: Engine>(
+    sandbox: &mut Sandbox<'_, E>,
+    order: &'a DebugOrder,
+    user: &User,
+) -> Result<Vec<&'a PastStep>, Failed> {
+    let (lineage, step) = (&order.lineage, &order.lineage.step);
+    if start_from(sandbox, step, user).await? {
+        let how = if step.passed { "left" } else { "failed with" };
+        user.note(format!("these are the files that `{}` {how}", step.name)).await;
+        return Ok(Vec::new());
+    }
+    let parent = lineage.ancestors.last().map(|parent| format!("those of `{}`", parent.name));
+    let instead = parent.unwrap_or_else(|| "its image".to_owned());
+    user.note(format!("no files of `{}` are kept here: starting from {instead}", step.name)).await;
+    let mut kept = lineage.ancestors.len();
+    while kept > 0 && !start_from(sandbox, &lineage.ancestors[kept - 1], user).await? {
+        kept -= 1;
+    }
+    if kept == 0 {
+        sandbox.image = user.waits_for(find_image(sandbox.context, lineage, user)).await?;
+    }
+    let mut gone = &lineage.ancestors[kept..];
+    while let [next, rest @ ..] = gone {
+        if let Some(why) = obstacle(next, order.request.no_rebuild) {
+            user.note(format!("what `{}` and later steps wrote is missing: {why}", next.name)).await;
+            break;
+        }
+        user.note(format!("running `{}` again, because its files are gone (--no-rebuild skips this)", next.name)).await;
+        gone = rest;
+        if !rebuild(sandbox, next, user).await? {
+            user.note(format!("`{}` has failed this time: these are the files that it failed with", next.name)).await;
+            break;
+        }
+    }
+    Ok(gone.iter().chain([step]).collect())
+}
+
+/// Whether this host has a step's files: as a snapshot, or in the container that it failed in.
+async fn start_from<E: Engine>(sandbox: &mut Sandbox<'_, E>, step: &PastStep, user: &User) -> Result<bool, Failed> {
+    if let Some(snapshot) = &step.snapshot
+        && user.waits_for(sandbox.context.find_image(snapshot.as_str())).await?.is_some()
+    {
+        sandbox.image = snapshot.to_string();
+        return Ok(true);
+    }
+    let Some(failed) = sandbox.context.failed.get(AttemptKey::of(&step.attempt)) else { return Ok(false) };
+    let Some(container) = &*failed.lock().await else { return Ok(false) };
+    if let Err(error) = sandbox.copy_from(container).await {
+        user.note(format!("the files of `{}` cannot be copied: {error}", step.name)).await;
+        sandbox.clear().await;
+        return Ok(false);
+    }
+    Ok(true)
+}
+
+/// Pulls or builds it, unless the Engine has it.
+async fn find_image<E: Engine>(context: &Context<E>, lineage: &Lineage, user: &User) -> Result<String, Failed> {
+    let root = lineage.ancestors.first().unwrap_or(&lineage.step);
+    let Some(build) = &root.spec.extras.build else {
+        return Ok(image::find(context, &lineage.image, lineage.pinned).await?.id.0);
+    };
+    if let Some(image) = context.find_image(&build.reference(&lineage.tenant)).await? {
+        return Ok(image.id.0);
+    }
+    let (blob, bytes) = build.blob.clone().ok_or_else(|| Failed(format!("`{}` was not uploaded", build.path)))?;
+    let source = Source { blob, bytes, target: String::new() };
+    user.note(format!("building the image of `{}`", build.path)).await;
+    let (progress, mut lines) = mpsc::channel::<String>(build::LINES_MAX);
+    let shown = async {
+        while let Some(line) = lines.recv().await {
+            user.print(Stream::Stderr, (line + "\n").as_bytes()).await;
+        }
+    };
+    Ok(tokio::join!(build::run(context, &lineage.tenant, build, &source, progress), shown).0?.id.0)
+}
+
+/// Why a step does not run again.
+fn obstacle(step: &PastStep, no_rebuild: bool) -> Option<&'static str> {
+    let obstacles = [
+        (no_rebuild, "you asked for no rebuild"),
+        (!step.passed, "it has not passed"),
+        (step.spec.exclusive, "an exclusive step never runs again"), // P18
+        (!step.spec.extras.secrets.is_empty(), "it needs secrets"),
+        (!step.spec.extras.services.is_empty(), "it needs services"),
+    ];
+    obstacles.into_iter().find_map(|(applies, why)| applies.then_some(why))
+}
+
+/// Runs a step on the sandbox's files. Returns whether it has passed.
+async fn rebuild<E: Engine>(sandbox: &mut Sandbox<'_, E>, step: &PastStep, user: &User) -> Result<bool, Failed> {
+    let entrypoint = if step.spec.extras.entrypoint { sandbox.entrypoint().await? } else { Entrypoint::default() };
+    let (context, command) = (sandbox.context, sandbox.command(step, &entrypoint));
+    let container = sandbox.container_for(step, &command).await?;
+    user.waits_for(inputs::inject_all(context, &container, &step.spec)).await?;
+    let running = context.engine.start(&container, &command).await?;
+    let ended = tokio::time::timeout(command.limit, show(running, user));
+    user.waits_for(async { ended.await.map_err(|_| Failed(format!("`{}` has timed out this time", step.name)))? }).await
+}
+
+/// Whether the command has passed.
+async fn show(running: Running, user: &User) -> Result<bool, Failed> {
+    let Running { exit, mut output, spooled } = running;
+    while let Some(piece) = output.recv().await {
+        user.print(Stream::Stderr, &piece.bytes).await;
+        // P16: otherwise the supervisor's buffer fills, and the command blocks.
+        spooled.send_modify(|offsets| *offsets.of_mut(piece.stream) += piece.bytes.len() as u64);
+    }
+    let exit = exit.await.map_err(|_| Failed("no exit code came".to_owned()))??;
+    Ok(exit.status == ExitStatus::Code(0))
+}

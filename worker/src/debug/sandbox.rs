@@ -1,0 +1,113 @@
+//! The files of a session, and the container that has them now. No call here may be dropped half-way: the Engine would
+//! finish it after [`Sandbox::clear`].
+
+use longshore_protocol::debug::{Lineage, PastStep};
+use longshore_protocol::extras::Shape;
+use longshore_protocol::{Attempt, ExecutionId, Fence, SnapshotId};
+
+use crate::engine::{Cleaned, CommandSpec, ContainerName, ContainerSpec, Engine, EngineError, Entrypoint};
+use crate::state::context::Context;
+use crate::step::command::{self, Paths};
+use crate::step::{prepare, remove, snapshot};
+
+pub(super) struct Sandbox<'a, E> {
+    pub(super) context: &'a Context<E>,
+    lineage: &'a Lineage,
+    /// Names what is made next: the session is its execution.
+    fence: Fence,
+    /// What the next container is created from, unless there is one.
+    pub(super) image: String,
+    /// Set if that image was committed for this session.
+    own_snapshot: Option<SnapshotId>,
+    container: Option<ContainerSpec>,
+}
+
+impl<'a, E: Engine> Sandbox<'a, E> {
+    pub(super) fn new(context: &'a Context<E>, session: ExecutionId, lineage: &'a Lineage) -> Self {
+        let fence = Fence { execution: session, attempt: Attempt(0), owner: context.id.clone() };
+        Self { context, lineage, fence, image: String::new(), own_snapshot: None, container: None }
+    }
+
+    /// A step's command, without its secrets. Each is new to a supervisor.
+    pub(super) fn command(&mut self, step: &PastStep, entrypoint: &Entrypoint) -> CommandSpec {
+        let PastStep { name, spec, attempt, .. } = step;
+        let mut env = command::environment(self.lineage.run, name, attempt.attempt, spec, Paths::default());
+        // P18: others trust it to mean that this is the one running attempt.
+        env.retain(|(name, _)| name != command::FENCE_VARIABLE);
+        command::of(self.next_fence(), spec, entrypoint, env)
+    }
+
+    /// Continues with the files of a container in which no command runs.
+    pub(super) async fn copy_from(&mut self, container: &ContainerName) -> Result<(), EngineError> {
+        let (context, id) = (self.context, SnapshotId::ephemeral(self.next_fence()));
+        self.image = id.to_string();
+        self.own_snapshot = Some(id.clone());
+        let _permit = context.call_limits.commit.acquire().await;
+        context.engine.commit(container, &id).await.map(drop)
+    }
+
+    /// A container with the files so far and the settings of `step`, in which `command` can start. It has no caches:
+    /// what is written there would outlive the session.
+    pub(super) async fn container_for(
+        &mut self,
+        step: &PastStep,
+        command: &CommandSpec,
+    ) -> Result<ContainerName, EngineError> {
+        let shape = Shape { caches: Vec::new(), ..step.spec.extras.shape.clone() };
+        if let Some(ContainerSpec { name, network, shape: had, .. }) = self.container.clone() {
+            let engine = &self.context.engine;
+            let is_clean = self.context.supervised().await && engine.clean(&name).await? == Cleaned::Ready;
+            let fits = is_clean && network == step.spec.network && had == shape;
+            if fits && engine.set_limits(&name, &step.spec.resources).await.is_ok() {
+                return Ok(name);
+            }
+            self.copy_from(&name).await?;
+            remove::remove(self.context, &name).await;
+        }
+        let spec = ContainerSpec {
+            name: ContainerName::of(self.next_fence()),
+            image: self.image.clone(),
+            command: command.clone(),
+            resources: step.spec.resources,
+            network: step.spec.network,
+            tenant: self.lineage.tenant.clone(),
+            shape,
+            hosts: Vec::new(),
+        };
+        self.container = Some(spec.clone());
+        prepare::create(self.context, &spec).await?;
+        // Its files stay with the container, and a crash leaves no snapshot.
+        self.remove_own_snapshot().await;
+        Ok(spec.name)
+    }
+
+    /// What the image of the files so far runs by itself.
+    pub(super) async fn entrypoint(&mut self) -> Result<Entrypoint, EngineError> {
+        // The image of a container may have lost its name.
+        if let Some(name) = self.container.as_ref().map(|container| container.name.clone()) {
+            self.copy_from(&name).await?;
+            remove::remove(self.context, &name).await;
+            self.container = None;
+        }
+        self.context.engine.entrypoint(&self.image).await
+    }
+
+    /// Removes all that was made.
+    pub(super) async fn clear(&mut self) {
+        if let Some(container) = self.container.take() {
+            remove::remove(self.context, &container.name).await;
+        }
+        self.remove_own_snapshot().await;
+    }
+
+    async fn remove_own_snapshot(&mut self) {
+        if let Some(id) = self.own_snapshot.take() {
+            snapshot::remove(self.context, &id).await;
+        }
+    }
+
+    fn next_fence(&mut self) -> &Fence {
+        self.fence.attempt = self.fence.attempt.next();
+        &self.fence
+    }
+}

@@ -1,0 +1,71 @@
+//! The stopped containers of failed steps, which are kept for debug sessions (P31). No record names them, so the next
+//! incarnation sweeps them.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use longshore_protocol::process::watch;
+use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::time::Instant;
+
+use crate::disk::records::AttemptKey;
+use crate::engine::ContainerName;
+
+/// So many are kept. Each takes the disk that its steps have filled, and no memory.
+const KEPT_MAX: usize = 16;
+
+/// Whoever stops, commits or removes the container holds this lock. `None` once it is removed.
+pub(crate) type FailedContainer = Arc<Mutex<Option<ContainerName>>>;
+
+struct Row {
+    attempt: AttemptKey,
+    since: Instant,
+    container: FailedContainer,
+}
+
+/// Oldest first.
+#[derive(Default)]
+pub(crate) struct FailedContainers(watch::Sender<VecDeque<Row>>);
+
+impl FailedContainers {
+    /// Returns the new one, locked, and the oldest if that must make room.
+    pub(crate) fn add(
+        &self,
+        attempt: AttemptKey,
+        name: ContainerName,
+    ) -> (OwnedMutexGuard<Option<ContainerName>>, Option<FailedContainer>) {
+        let container = Arc::new(Mutex::new(Some(name)));
+        let locked = Arc::clone(&container).try_lock_owned().expect("INVARIANT: nobody else knows it yet");
+        let mut surplus = None;
+        self.0.send_modify(|rows| {
+            rows.push_back(Row { attempt, since: Instant::now(), container });
+            surplus = (rows.len() > KEPT_MAX).then(|| rows.pop_front()).flatten();
+        });
+        (locked, surplus.map(|row| row.container))
+    }
+
+    pub(crate) fn get(&self, attempt: AttemptKey) -> Option<FailedContainer> {
+        self.0.borrow().iter().find(|row| row.attempt == attempt).map(|row| Arc::clone(&row.container))
+    }
+
+    pub(crate) fn has_room(&self) -> bool {
+        self.0.borrow().len() < KEPT_MAX
+    }
+
+    /// When the oldest was added. Waits until there is one.
+    pub(crate) async fn oldest(&self) -> Instant {
+        let mut rows = self.0.subscribe();
+        let rows = rows.wait_for(|rows| !rows.is_empty()).await.expect("INVARIANT: `self` is the sender");
+        rows[0].since
+    }
+
+    /// Takes out those that were added until then.
+    pub(crate) fn take_until(&self, then: Instant) -> Vec<FailedContainer> {
+        let mut taken = Vec::new();
+        self.0.send_modify(|rows| {
+            let count = rows.partition_point(|row| row.since <= then);
+            taken.extend(rows.drain(..count).map(|row| row.container));
+        });
+        taken
+    }
+}
