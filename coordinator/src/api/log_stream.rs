@@ -8,6 +8,7 @@ use longshore_protocol::output::Stream;
 use longshore_protocol::{Attempt, ExecutionId, RunId, StepName};
 use tokio::time::Instant;
 
+use super::audience::{Audience, Audiences, Page};
 use super::events::Wake;
 use crate::core::view::{AttemptView, RebuildView, StepPhase, StepView};
 use crate::driver::feed::{Feed, Partial};
@@ -22,7 +23,7 @@ use crate::store::{Store, StoreError};
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 /// What a stream consists of: events or parts.
-pub(super) trait Item: Sized + Send {
+pub(super) trait Item: Clone + Send + Sync {
     /// The last item.
     fn end() -> Self;
 
@@ -97,14 +98,14 @@ impl Followed {
 }
 
 /// The log of a step or rebuild.
-pub(crate) struct NamedLog {
-    pub(crate) execution: ExecutionId,
+pub(super) struct NamedLog {
+    pub(super) execution: ExecutionId,
     pub(super) phase: StepPhase,
-    pub(crate) attempts: Vec<AttemptView>,
+    pub(super) attempts: Vec<AttemptView>,
 }
 
 /// Finds a log by the name of its step, or of its rebuild, such as `build~1` (P20).
-pub(crate) async fn find_log(store: &dyn Store, run: RunId, name: &StepName) -> Result<Option<NamedLog>, StoreError> {
+pub(super) async fn find_log(store: &dyn Store, run: RunId, name: &StepName) -> Result<Option<NamedLog>, StoreError> {
     if let Some(view) = store.step(run, name).await? {
         let StepView { execution, phase, attempts, .. } = view;
         return Ok(Some(NamedLog { execution, phase, attempts }));
@@ -147,6 +148,9 @@ pub(super) struct LogStream<T> {
     wake: Option<Wake>,
     partials: Option<Partials>,
     followed: Followed,
+    audience: Arc<Audience<T>>,
+    /// Every change before this time is one that `wake` has reported.
+    woken: Instant,
     last: Position,
     last_sent: Instant,
     next: VecDeque<(Position, T)>,
@@ -155,9 +159,28 @@ pub(super) struct LogStream<T> {
 
 impl<T: Item> LogStream<T> {
     /// Without `wake`, it ends with what exists now. Without `partials`, it has only lines that have ended.
-    pub(super) fn new(reader: LogReader, wake: Option<Wake>, partials: Option<Partials>, followed: Followed) -> Self {
-        let (last, last_sent) = (reader.position(), Instant::now());
-        Self { reader, wake, partials, followed, last, last_sent, next: VecDeque::new(), over: false }
+    pub(super) fn new(
+        reader: LogReader,
+        wake: Option<Wake>,
+        partials: Option<Partials>,
+        followed: Followed,
+        audiences: &Audiences<T>,
+    ) -> Self {
+        let (last, now) = (reader.position(), Instant::now());
+        let audience =
+            if wake.is_some() { audiences.join(&followed.selection, partials.is_some()) } else { Audience::new() };
+        Self {
+            reader,
+            wake,
+            partials,
+            followed,
+            audience,
+            woken: now,
+            last,
+            last_sent: now,
+            next: VecDeque::new(),
+            over: false,
+        }
     }
 
     /// Waits for the next item. `None` at the end.
@@ -186,28 +209,38 @@ impl<T: Item> LogStream<T> {
 
     /// Reads the next page, or waits for a change.
     async fn read(&mut self) -> Result<(), ChunkError> {
-        // Checked before the lines are read: a log that is complete now can have no line that this page misses.
-        let complete = self.wake.is_none() || self.followed.is_complete().await?;
-        // Likewise: if the page is empty, everything before the unfinished lines was sent, and nothing of them.
-        let partials = self.partials.as_ref().map(|partials| partials.feed.partials(&self.followed.selection));
-        self.next.extend(T::next_page(&mut self.reader).await?);
-        if !self.next.is_empty() {
+        let after = self.reader.position();
+        let read = async {
+            // Checked before the lines are read: a log that is complete now can have no line that this page misses.
+            let is_complete = self.wake.is_none() || self.followed.is_complete().await?;
+            // Likewise: if the page is empty, everything before the unfinished lines was sent, and nothing of them.
+            let partials = self.partials.as_ref().map(|partials| partials.feed.partials(&self.followed.selection));
+            let items = T::next_page(&mut self.reader).await?;
+            Ok::<_, ChunkError>(Page { items, is_complete, partials: partials.unwrap_or_default() })
+        };
+        let Page { items, is_complete, partials } =
+            Arc::unwrap_or_clone(self.audience.page(after, self.woken, read).await?);
+        if let Some((position, _)) = items.last() {
+            self.reader.seek(*position);
+            self.next = items.into();
             return Ok(());
         }
-        if complete {
+        if is_complete {
             self.next.push_back((self.last, T::end()));
             self.over = true;
             return Ok(());
         }
-        if let (Some(sent), Some(partials)) = (&mut self.partials, partials) {
+        if let Some(sent) = &mut self.partials {
             self.next.extend(sent.new_ones(partials).map(|line| (self.last, T::partial(line))));
         }
         if self.next.is_empty()
             && let Some(wake) = &mut self.wake
         {
-            match tokio::time::timeout_at(self.last_sent + KEEP_ALIVE, wake.wait()).await {
-                Ok(running) => self.over = !running,
-                Err(_) => self.next.extend(T::keep_alive().map(|item| (self.last, item))),
+            if let Ok(running) = tokio::time::timeout_at(self.last_sent + KEEP_ALIVE, wake.wait()).await {
+                (self.over, self.woken) = (!running, self.audience.turn().await);
+            } else {
+                self.last_sent = Instant::now();
+                self.next.extend(T::keep_alive().map(|item| (self.last, item)));
             }
         }
         Ok(())

@@ -75,11 +75,11 @@ pub(super) async fn logs(
     let followed = Followed { store: state.store.clone(), selection, step: wanted.step };
     let accepted = headers.get(ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
     Ok(if accepted.contains(parts::MEDIA_TYPE) {
-        as_parts(LogStream::new(reader, wake, partials, followed))
+        as_parts(LogStream::new(reader, wake, partials, followed, &state.part_audiences))
     } else if accepted.contains("text/event-stream") {
-        as_events(LogStream::new(reader, wake, partials, followed))
+        as_events(LogStream::new(reader, wake, partials, followed, &state.event_audiences))
     } else {
-        as_text(LogStream::new(reader, wake, partials, followed), run, one_step)
+        as_text(LogStream::new(reader, wake, partials, followed, &state.part_audiences), run, one_step)
     })
 }
 

@@ -10,6 +10,7 @@
 //!
 //! Leader and standbys answer reads from the store. Writes need the leader's driver.
 
+mod audience;
 pub(crate) mod auth;
 mod blobs;
 mod cleanup;
@@ -20,7 +21,7 @@ pub(crate) mod forward;
 mod forwarder;
 mod health;
 mod log_lines;
-pub(crate) mod log_stream;
+mod log_stream;
 mod logs;
 pub(crate) mod openapi;
 pub(crate) mod origin;

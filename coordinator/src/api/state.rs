@@ -7,6 +7,7 @@ use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
+use super::audience::Audiences;
 use super::error::ApiError;
 use super::forwarder::Forwarder;
 use super::relay::Sessions;
@@ -16,6 +17,8 @@ use crate::core::view::WorkerView;
 use crate::driver::feed::Feed;
 use crate::driver::request::{Request, ask};
 use crate::logs::chunks::ChunkFiles;
+use crate::logs::event::LogEvent;
+use crate::logs::parts::LogPart;
 use crate::retention::Collector;
 use crate::secrets::SecretSource;
 use crate::store::Store;
@@ -32,6 +35,8 @@ pub(crate) struct ApiState {
     pub(super) secrets: Arc<SecretSource>,
     pub(super) metrics: Option<PrometheusHandle>,
     pub(super) sessions: Sessions,
+    pub(super) event_audiences: Arc<Audiences<LogEvent>>,
+    pub(super) part_audiences: Arc<Audiences<LogPart>>,
     /// `None` for a past run's file, which nobody writes.
     pub(super) live: Option<Live>,
 }
@@ -63,6 +68,8 @@ impl ApiState {
             secrets: Arc::default(),
             metrics: None,
             sessions: Sessions::default(),
+            event_audiences: Arc::default(),
+            part_audiences: Arc::default(),
             live: None,
         }
     }

@@ -88,8 +88,13 @@ impl LogReader {
     /// Continues after a position.
     #[must_use]
     pub fn after(mut self, position: Position) -> Self {
-        self.position = position;
+        self.seek(position);
         self
+    }
+
+    /// The same in place.
+    pub fn seek(&mut self, position: Position) {
+        self.position = position;
     }
 
     /// Reads one log from a line on, counted from 1. If the log is shorter, it reads what comes next.

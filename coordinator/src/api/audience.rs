@@ -1,0 +1,132 @@
+//! The followers of one log share their reads of the store, so a crowd costs it no more than one does.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+
+use longshore_protocol::{Attempt, ExecutionId, RunId};
+use tokio::time::{Instant, sleep_until};
+
+use crate::driver::feed::Partial;
+use crate::logs::reader::Position;
+use crate::store::log_rows::Selection;
+
+/// More followers than this get new lines together, once in this time: a write to each socket for each line would take
+/// the writer's processor.
+const FEW: usize = 8;
+const CROWD_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The followers at a log's end need two: the new lines, and the empty page after them.
+const PAGES_KEPT: usize = 4;
+
+/// What one read found after a position.
+#[derive(Clone)]
+pub(super) struct Page<T> {
+    pub(super) items: Vec<(Position, T)>,
+    /// Nothing can follow an empty page.
+    pub(super) is_complete: bool,
+    /// They follow an empty page.
+    pub(super) partials: Vec<Partial>,
+}
+
+struct Read<T> {
+    after: Position,
+    began: Instant,
+    page: Arc<Page<T>>,
+}
+
+/// Those who follow the same logs in the same form.
+pub(super) struct Audience<T> {
+    since: Instant,
+    /// Locked during a read, so that the others wait for its page.
+    reads: tokio::sync::Mutex<VecDeque<Read<T>>>,
+}
+
+impl<T> Audience<T> {
+    pub(super) fn new() -> Arc<Self> {
+        Arc::new(Self { since: Instant::now(), reads: tokio::sync::Mutex::default() })
+    }
+
+    /// The page after a position, by `read` unless another follower has read it. Lines never change, but an empty page
+    /// counts only if its read began after `woken`: the follower will not hear of earlier changes again.
+    pub(super) async fn page<E>(
+        self: &Arc<Self>,
+        after: Position,
+        woken: Instant,
+        read: impl Future<Output = Result<Page<T>, E>>,
+    ) -> Result<Arc<Page<T>>, E> {
+        if Arc::strong_count(self) == 1 {
+            return read.await.map(Arc::new);
+        }
+        let mut reads = self.reads.lock().await;
+        let fits = |read: &&Read<T>| read.after == after && (read.began > woken || !read.page.items.is_empty());
+        if let Some(read) = reads.iter().find(fits) {
+            return Ok(Arc::clone(&read.page));
+        }
+        let began = Instant::now();
+        let page = Arc::new(read.await?);
+        reads.truncate(PAGES_KEPT - 1);
+        reads.push_front(Read { after, began, page: Arc::clone(&page) });
+        Ok(page)
+    }
+
+    /// Call after a change. In a crowd it waits for the next turn. Returns the `woken` for [`page`](Self::page).
+    pub(super) async fn turn(self: &Arc<Self>) -> Instant {
+        let now = Instant::now();
+        if Arc::strong_count(self) <= FEW {
+            return now;
+        }
+        let passed = (now - self.since).as_nanos() % CROWD_INTERVAL.as_nanos();
+        let turn = now + CROWD_INTERVAL.saturating_sub(Duration::from_nanos_u128(passed));
+        sleep_until(turn).await;
+        turn
+    }
+}
+
+/// The logs, and whether their unfinished lines are wanted.
+type Key = (RunId, Option<ExecutionId>, Option<Attempt>, bool);
+
+/// All audiences of one form.
+pub(super) struct Audiences<T>(Mutex<BTreeMap<Key, Weak<Audience<T>>>>);
+
+impl<T> Default for Audiences<T> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<T> Audiences<T> {
+    pub(super) fn join(&self, logs: &Selection, with_partials: bool) -> Arc<Audience<T>> {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|_, audience| audience.strong_count() > 0);
+        let known = all.entry((logs.run, logs.execution, logs.attempt, with_partials)).or_default();
+        let audience = known.upgrade().unwrap_or_else(Audience::new);
+        *known = Arc::downgrade(&audience);
+        audience
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The lines that a follower gets, if a read of its own would find `found`.
+    async fn lines(audience: &Arc<Audience<u8>>, change: u64, woken: Instant, found: &[u8]) -> Vec<u8> {
+        let items = found.iter().map(|line| (Position::default(), *line)).collect();
+        let read = async { Ok::<_, ()>(Page { items, is_complete: false, partials: Vec::new() }) };
+        let page = audience.page(Position { change, lines: 0 }, woken, read).await.expect("it cannot fail");
+        page.items.iter().map(|(_, line)| *line).collect()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn lines_are_read_once_and_an_empty_page_never_hides_a_later_change() {
+        let (one, woken) = (Audience::new(), Instant::now());
+        let other = Arc::clone(&one);
+        tokio::time::advance(Duration::from_millis(1)).await;
+        assert_eq!(lines(&one, 1, woken, &[1]).await, [1]);
+        assert_eq!(lines(&other, 1, Instant::now(), &[9]).await, [1]);
+        assert!(lines(&one, 2, woken, &[]).await.is_empty());
+        assert!(lines(&other, 2, woken, &[9]).await.is_empty());
+        assert_eq!(lines(&other, 2, Instant::now(), &[2]).await, [2]);
+    }
+}
