@@ -69,5 +69,6 @@ DOCKER_HOST=$LONGSHORE_TEST_DOCKER_1 "$root/scripts/base-image.sh" test
 # The fleets' state and spools must be on a disk, and /tmp may be in memory.
 export TMPDIR=$bench/tmp
 LONGSHORE_BENCH_DOCKER=$(docker_path)
-export LONGSHORE_BENCH_DOCKER LONGSHORE_BENCH_VENV=$venv
+export LONGSHORE_BENCH_DOCKER LONGSHORE_BENCH_VENV=$venv LONGSHORE_BENCH_WEB_VENV=$cache/web
+ulimit -Sn "$(ulimit -Hn)" # the row `submits` has a thousand connections
 in_group "$target/release/longshore-bench" "$@"

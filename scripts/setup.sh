@@ -6,7 +6,7 @@
 #   setup.sh chaos   what demo needs, and postgres
 #   setup.sh fleet   what demo needs, an image registry, moto as an S3 server, and what examples/ci.yaml needs:
 #                    postgres, crane and some Python packages
-#   setup.sh bench   what demo needs, an image registry, Python with venv, and perf
+#   setup.sh bench   what web needs, an image registry, and perf
 #   setup.sh web     what demo needs, Chromium, and the Python packages of tests/web
 #   setup.sh lint    rustfmt, clippy, shellcheck, cargo-deny, Biome, Ruff
 set -euo pipefail
@@ -48,7 +48,7 @@ END
     if [[ $1 =~ ^(test|chaos|fleet)$ ]]; then echo 'have_postgres       | postgresql'; fi
     if [[ $1 =~ ^(test|fleet|bench)$ ]]; then echo 'have docker-registry| docker-registry'; fi
     if [[ $1 =~ ^(fleet|bench|web)$ ]]; then echo 'python_venv         | python3-venv'; fi
-    if [ "$1" = web ]; then echo 'have chromium       | chromium fonts-dejavu-core'; fi
+    if [[ $1 =~ ^(bench|web)$ ]]; then echo 'have chromium       | chromium fonts-dejavu-core'; fi
     if [ "$1" = test ]; then cat <<'END'
 have prometheus     | prometheus
 have pgbouncer      | pgbouncer
@@ -251,7 +251,7 @@ case ${1:-} in
         install_packages $(needs "$1" | missing_packages)
         if [ "$1" = test ]; then install_helm; fi
         if [ "$1" = fleet ]; then install_moto; install_crane; download_ci_packages; fi
-        if [ "$1" = web ]; then install_web_packages; fi
+        if [[ $1 =~ ^(bench|web)$ ]]; then install_web_packages; fi
         ;;
     lint)
         # shellcheck disable=SC2046

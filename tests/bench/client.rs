@@ -80,7 +80,7 @@ pub(crate) async fn view(fleet: &Fleet, run: RunId) -> Result<RunView> {
 
 /// A parsed pipeline as the body of a request: the coordinator does the rest.
 pub(crate) struct Request {
-    run: RunId,
+    pub(crate) run: RunId,
     path: &'static str,
     body: Vec<u8>,
 }
@@ -96,10 +96,14 @@ pub(crate) fn prepare(pipeline: &str) -> Result<Request> {
 impl Request {
     /// Submits the run.
     pub(crate) async fn send(self, fleet: &Fleet) -> Result<RunId> {
-        let request = http()?.post(fleet.url(self.path)).header("content-type", "application/json").body(self.body);
-        let answer = request.send().await?;
+        let (run, answer) = (self.run, self.post(&http()?, fleet).await?);
         let (status, text) = (answer.status(), answer.text().await?);
-        if status.is_success() { Ok(self.run) } else { Err(Failure::new(format!("submit: {status}: {text}"))) }
+        if status.is_success() { Ok(run) } else { Err(Failure::new(format!("submit: {status}: {text}"))) }
+    }
+
+    /// Returns the answer, whatever its status.
+    pub(crate) async fn post(self, http: &Client, fleet: &Fleet) -> Result<reqwest::Response> {
+        Ok(http.post(fleet.url(self.path)).header("content-type", "application/json").body(self.body).send().await?)
     }
 }
 

@@ -30,6 +30,8 @@ pub(crate) struct Testbed {
     pub(crate) docker: String,
     /// Python with Celery and the Docker SDK.
     pub(crate) venv: PathBuf,
+    /// Python with Playwright.
+    pub(crate) web_venv: PathBuf,
 }
 
 impl Testbed {
@@ -43,6 +45,7 @@ impl Testbed {
             amqp: env("LONGSHORE_TEST_AMQP")?,
             docker: env("LONGSHORE_BENCH_DOCKER")?,
             venv: PathBuf::from(env("LONGSHORE_BENCH_VENV")?),
+            web_venv: PathBuf::from(env("LONGSHORE_BENCH_WEB_VENV")?),
             dir,
         };
         testbed.make_image().await?;
@@ -86,12 +89,17 @@ impl Testbed {
 
     /// That fleet, for rows that add workers.
     pub(crate) fn fleet(&self, slots: u32) -> FleetBuilder {
-        Fleet::new().worker_at("one", &self.engine, slots).amqp(&self.amqp).lease_secs(LEASE_SECS)
+        self.coordinator().worker_at("one", &self.engine, slots)
     }
 
     /// Starts a coordinator without a worker.
     pub(crate) async fn start_coordinator(&self) -> Fleet {
-        Fleet::new().amqp(&self.amqp).lease_secs(LEASE_SECS).start().await
+        self.coordinator().start().await
+    }
+
+    /// That coordinator, for rows that change it.
+    pub(crate) fn coordinator(&self) -> FleetBuilder {
+        Fleet::new().amqp(&self.amqp).lease_secs(LEASE_SECS)
     }
 
     /// `docker ARGS` on the Engine.

@@ -8,7 +8,7 @@
 //! workload count SECONDS        prints numbered lines of 100 bytes as fast as possible, then the number of bytes to
 //!                               stderr
 //! workload burn SECONDS         writes the same to /dev/null
-//! workload beat SECONDS         prints the time, in ms since 1970, twice a second and before it ends
+//! workload beat SECONDS [MS]    prints the time, in ms since 1970, every MS (500) and before it ends
 //! workload tree DIR FILES BYTES writes FILES files of BYTES in total into DIR
 //! ```
 
@@ -33,10 +33,10 @@ fn main() -> io::Result<()> {
             let mut nothing = fs::OpenOptions::new().write(true).open("/dev/null")?;
             count(Duration::from_secs(number(2) as u64), &mut nothing).map(drop)
         }
-        Some("beat") => beat(Duration::from_secs(number(2) as u64)),
+        Some("beat") => beat(Duration::from_secs(number(2) as u64), args.get(3).map_or(500, |_| number(3) as u64)),
         Some("tree") => tree(&args[2], number(3), number(4)),
         _ => Err(io::Error::other(
-            "workload stamp | spew BYTES | numbers COUNT | count SECONDS | burn SECONDS | beat SECONDS | \
+            "workload stamp | spew BYTES | numbers COUNT | count SECONDS | burn SECONDS | beat SECONDS [MS] | \
              tree DIR FILES BYTES",
         )),
     }
@@ -90,7 +90,7 @@ fn count(time: Duration, out: &mut impl Write) -> io::Result<u64> {
     Ok(n * 100)
 }
 
-fn beat(time: Duration) -> io::Result<()> {
+fn beat(time: Duration, every_ms: u64) -> io::Result<()> {
     let began = Instant::now();
     loop {
         // One write for each line: nothing waits in a buffer.
@@ -99,7 +99,7 @@ fn beat(time: Duration) -> io::Result<()> {
         if left.is_zero() {
             return Ok(());
         }
-        std::thread::sleep(left.min(Duration::from_millis(500)));
+        std::thread::sleep(left.min(Duration::from_millis(every_ms)));
     }
 }
 

@@ -4,6 +4,7 @@ mod chain;
 mod commit;
 mod commits;
 mod fan;
+mod followers;
 mod handover;
 mod idle;
 mod inject;
@@ -13,9 +14,11 @@ mod noisy;
 pub(crate) mod noop;
 mod output;
 mod outputs;
+mod page;
 mod rerun;
 pub(crate) mod scale;
 mod start;
+mod submits;
 
 use crate::failure::Result;
 use crate::figure::{Entry, Figure};
@@ -44,11 +47,14 @@ pub(crate) enum Name {
     Commit100,
     Idle,
     Scale,
+    Page,
+    Followers,
+    Submits,
 }
 
 impl Name {
     /// All rows, in the table's order.
-    pub(crate) const ALL: [Self; 19] = [
+    pub(crate) const ALL: [Self; 22] = [
         Self::Chain10,
         Self::Chain10Keys,
         Self::Handover,
@@ -68,6 +74,9 @@ impl Name {
         Self::Commit100,
         Self::Idle,
         Self::Scale,
+        Self::Page,
+        Self::Followers,
+        Self::Submits,
     ];
 
     pub(crate) fn as_str(self) -> &'static str {
@@ -91,6 +100,9 @@ impl Name {
             Self::Commit100 => "commit100",
             Self::Idle => "idle",
             Self::Scale => "scale",
+            Self::Page => "page",
+            Self::Followers => "followers",
+            Self::Submits => "submits",
         }
     }
 
@@ -120,6 +132,9 @@ impl Name {
             Self::Commit100 => commit::Commit::FIGURES,
             Self::Idle => idle::Idle::FIGURES,
             Self::Scale => scale::Scale::FIGURES,
+            Self::Page => page::Page::FIGURES,
+            Self::Followers => followers::Followers::FIGURES,
+            Self::Submits => submits::Submits::FIGURES,
         }
     }
 
@@ -144,6 +159,9 @@ impl Name {
             Self::Commit100 => measure::<commit::Commit>(testbed, runs).await,
             Self::Idle => measure::<idle::Idle>(testbed, runs).await,
             Self::Scale => measure::<scale::Scale>(testbed, runs).await,
+            Self::Page => measure::<page::Page>(testbed, runs).await,
+            Self::Followers => measure::<followers::Followers>(testbed, runs).await,
+            Self::Submits => measure::<submits::Submits>(testbed, runs).await,
         }
     }
 }

@@ -1,0 +1,93 @@
+//! A chain of steps, while a crowd follows the log of another step of its run.
+
+use std::fmt::Write as _;
+use std::time::Instant;
+
+use futures_util::future::try_join_all;
+use longshore_protocol::RunId;
+use longshore_tests::Fleet;
+
+use crate::client::{self, last_attempt};
+use crate::failure::{Failure, Result};
+use crate::figure::{Figure, Goal};
+use crate::measure::Row;
+use crate::testbed::{self, IMAGE, Testbed, WORKLOAD};
+
+const FOLLOWERS: usize = 200;
+
+/// Each is several transactions, and each of those wakes all who follow anything of the run.
+const STEPS: usize = 200;
+
+/// Longer than the chain takes.
+const TALK_SECS: u64 = 8;
+
+pub(crate) struct Followers {
+    fleet: Fleet,
+}
+
+impl Row for Followers {
+    const FIGURES: &'static [Figure] = &[Figure {
+        name: "followers",
+        title: "chain of 200 steps while 200 clients follow a log of its run, 50 lines a second",
+        unit: "s",
+        baseline: "the same without followers",
+        // Two runs of the baseline differ by as much.
+        goal: Goal::RatioAtMost(1.1),
+        limit: None,
+    }];
+
+    async fn set_up(testbed: &Testbed) -> Result<Self> {
+        Ok(Self { fleet: testbed.start_fleet(2).await })
+    }
+
+    async fn ours(&mut self) -> Result<Vec<f64>> {
+        self.chain(FOLLOWERS).await
+    }
+
+    async fn baseline(&mut self) -> Result<Vec<f64>> {
+        self.chain(0).await
+    }
+
+    fn settings(&self) -> String {
+        "they read the page's stream of lines, on the same cores; each must get every line".to_owned()
+    }
+
+    async fn finish(self) -> Result<()> {
+        testbed::stop(self.fleet).await;
+        Ok(())
+    }
+}
+
+impl Followers {
+    async fn chain(&self, followers: usize) -> Result<Vec<f64>> {
+        // The followers connect during the chain's first step.
+        let mut pipeline = format!(
+            "name: followed\ndefaults: {{image: '{IMAGE}'}}\nsteps:\n\
+             - {{name: talk, run: '{WORKLOAD} beat {TALK_SECS} 20'}}\n- {{name: s0, run: sleep 1}}\n"
+        );
+        for n in 1..=STEPS {
+            writeln!(pipeline, "- {{name: s{n}, from: s{}, run: 'true'}}", n - 1)?;
+        }
+        let run = client::submit(&self.fleet, &pipeline).await?;
+        let http = client::http()?;
+        let following = try_join_all((0..followers).map(|_| self.follow(&http, run)));
+        let (passed, seen) = tokio::try_join!(client::passes(&self.fleet, run, Instant::now()), following)?;
+        let printed = client::log(&self.fleet, run, "talk").await?.lines().count();
+        if let Some(lines) =
+            seen.iter().map(|stream| stream.matches("\"type\":\"line\"").count()).find(|lines| *lines != printed)
+        {
+            return Err(Failure::new(format!("a follower got {lines} of {printed} lines")));
+        }
+        let ended = |step: usize| Ok::<_, Failure>(last_attempt(&passed.view.steps[step])?.ended_at_ms.unwrap_or(0));
+        let (talked, first, last) = (ended(0)?, ended(1)?, ended(STEPS + 1)?);
+        if talked < last {
+            return Err(Failure::new("the followed step ended before the chain"));
+        }
+        Ok(vec![(last - first) as f64 / 1e3])
+    }
+
+    async fn follow(&self, http: &reqwest::Client, run: RunId) -> Result<String> {
+        let url = self.fleet.url(&format!("/v1/runs/{run}/logs?step=talk&attempt=1&follow=true&partial=true"));
+        Ok(http.get(url).header("accept", "text/event-stream").send().await?.error_for_status()?.text().await?)
+    }
+}
