@@ -114,6 +114,7 @@ def test_after_a_run_on_this_machine_the_parents_files_are_rebuilt(tmp_path):
     (tmp_path / "src").mkdir()
     (tmp_path / "src/words").write_text("words\n")
     steps = [CHAIN[0] | {"sources": [{"path": "src", "target": "/src"}]}, *CHAIN[1:]]
+    steps[0] |= {"caches": [{"path": "/cache"}], "run": "touch /cache/x; " + steps[0]["run"]}
     steps += [{"name": "kept", "snapshot": "always", "run": "echo kept > /kept; exit 1"}]
     steps += [
         {"name": "deploy", "exclusive": True, "run": "echo x > /deployed"},
@@ -163,7 +164,7 @@ def test_on_a_fleet_a_session_goes_to_the_worker_with_the_files_and_ends_with_it
             worker.terminate()
             worker.wait(TIMEOUT_S)
         fleet.stop()
-    assert {name for name in on_engine() - before if name.startswith("longshore.")} == set()
+    assert on_engine() <= before
 
 
 def test_failed_containers_are_limited_in_number_and_in_time(tmp_path):

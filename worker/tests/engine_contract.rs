@@ -97,6 +97,7 @@ in_both_ways!(
     snapshots::a_chain_of_snapshots_keeps_the_images_own_environment,
     snapshots::a_snapshot_is_found_listed_and_removed,
     snapshots::a_snapshot_in_use_can_be_removed,
+    snapshots::a_retired_container_keeps_its_files_until_it_is_destroyed,
     snapshots::a_snapshot_can_be_replaced,
     snapshots::a_running_or_missing_container_is_not_committed,
     snapshots::a_containers_own_paths_are_not_committed,

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use longshore_protocol::{Attempt, ExecutionId, RunId};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::driver::feed::Partial;
 use crate::logs::reader::Position;
@@ -15,6 +15,9 @@ use crate::store::log_rows::Selection;
 /// the writer's processor.
 const FEW: usize = 8;
 const CROWD_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A read at a log's end takes a millisecond. Nobody waits long for one that hangs in a bucket, or whose client has stalled.
+const OTHERS_READ_MAX: Duration = Duration::from_millis(100);
 
 /// The followers at a log's end need two: the new lines, and the empty page after them.
 const PAGES_KEPT: usize = 4;
@@ -58,7 +61,7 @@ impl<T> Audience<T> {
         if Arc::strong_count(self) == 1 {
             return read.await.map(Arc::new);
         }
-        let mut reads = self.reads.lock().await;
+        let Ok(mut reads) = timeout(OTHERS_READ_MAX, self.reads.lock()).await else { return read.await.map(Arc::new) };
         let fits = |read: &&Read<T>| read.after == after && (read.began > woken || !read.page.items.is_empty());
         if let Some(read) = reads.iter().find(fits) {
             return Ok(Arc::clone(&read.page));

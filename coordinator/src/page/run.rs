@@ -73,7 +73,7 @@ pub(super) async fn show(
         let lines = last_lines(&state, run, step).await?;
         failures.push(Failure { step: &step.step, status: Status::of_step(step), lines });
     }
-    let summaries = Summaries::of(&state, &view.steps).await?;
+    let summaries = Summaries::of(&state, &view.steps).await;
     let groups = by_name_in_file(&view.steps);
     let (large, small): (Vec<_>, Vec<_>) = groups.iter().partition(|(_, steps)| steps.len() > ROWS_OF_MATRIX_MAX);
     let rows = small.into_iter().flat_map(|(_, steps)| steps.iter().copied());

@@ -51,7 +51,7 @@ pub(super) async fn show(
     let (summary, done) = state.run_of(&caller, run).await?;
     let (step, why) = state.explain(&caller, run, name).await?;
     let earlier = earlier(&state, &summary, &step.step).await?;
-    let summaries = Summaries::of(&state, slice::from_ref(&step)).await?;
+    let summaries = Summaries::of(&state, slice::from_ref(&step)).await;
     let usual = usual_ms(earlier.iter().map(|(_, step)| step));
     let all = || [(&summary, &step)].into_iter().chain(earlier.iter().map(|(run, step)| (run, step)));
     let longest = all().filter_map(|(_, step)| command_ms(step)).max().unwrap_or(0).max(1);

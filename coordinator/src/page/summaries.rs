@@ -5,7 +5,7 @@ use longshore_protocol::process::blocking;
 use serde::Serialize;
 
 use super::markdown;
-use crate::api::{ApiError, ApiState};
+use crate::api::ApiState;
 use crate::core::view::StepView;
 
 /// A page shows so many, and begins no other after so many bytes. The rest are on the pages of their steps.
@@ -20,7 +20,7 @@ pub(super) struct Summaries<'a> {
 }
 
 impl<'a> Summaries<'a> {
-    pub(super) async fn of(state: &ApiState, steps: &'a [StepView]) -> Result<Self, ApiError> {
+    pub(super) async fn of(state: &ApiState, steps: &'a [StepView]) -> Self {
         let has_one = |step: &&StepView| step.outputs.as_ref().is_some_and(|outputs| outputs.summary.is_some());
         let all: Vec<&StepView> = steps.iter().filter(has_one).collect();
         let (mut rest, mut shown, mut bytes) = (all.into_iter(), Vec::new(), 0);
@@ -28,11 +28,14 @@ impl<'a> Summaries<'a> {
             && bytes < SHOWN_BYTES
             && let Some(step) = rest.next()
         {
-            let text = state.summary_of(step).await?.unwrap_or_else(|| "*It is lost from the blob store.*".to_owned());
+            // The rest of the page must not fail with the blob store.
+            let read =
+                state.summary_of(step).await.inspect_err(|error| tracing::warn!(%error, "cannot read a summary"));
+            let text = read.ok().flatten().unwrap_or_else(|| "*The blob store does not have it now.*".to_owned());
             let html = blocking(move || markdown::to_html(&text)).await;
             bytes += html.len();
             shown.push((&step.step, html));
         }
-        Ok(Self { shown, more: rest.count() })
+        Self { shown, more: rest.count() }
     }
 }

@@ -21,7 +21,7 @@ impl Client {
         inputs: mpsc::Receiver<DebugInput>,
         outputs: mpsc::Sender<DebugOutput>,
     ) -> Result<(), ClientError> {
-        let broke_off = |error: io::Error| ClientError::BadResponse { reason: error.to_string() };
+        let broke_off = |error: io::Error| ClientError::SessionLost { reason: error.to_string() };
         let session = async {
             let path = format!("/v1/runs/{run}/steps/{}/debug", path_segment(step.as_str())?);
             let opened = self.send(post(path, request)).await.map_err(|error| error.or_too_old("debug sessions"))?;

@@ -22,6 +22,9 @@ pub(crate) enum ClientError {
     /// The coordinator answers, but cannot take runs now.
     #[error("the coordinator is not ready: it has no {missing}")]
     NotReady { missing: String },
+    /// A debug session ended without its last output.
+    #[error("the connection of the session is lost ({reason}): its worker or the coordinator went away")]
+    SessionLost { reason: String },
     /// The response broke off, or does not come from a coordinator.
     #[error("cannot read the coordinator's response: {reason}")]
     BadResponse { reason: String },
@@ -38,7 +41,7 @@ impl ClientError {
         match self {
             Self::Transport(error) => matches!(error, TransportError::Unreachable { .. }),
             Self::Refused { status, .. } => status.is_server_error() || *status == StatusCode::TOO_MANY_REQUESTS,
-            Self::StepName { .. } | Self::TooOld { .. } => false,
+            Self::StepName { .. } | Self::TooOld { .. } | Self::SessionLost { .. } => false,
             Self::NotReady { .. } | Self::BadResponse { .. } => true,
         }
     }
@@ -49,7 +52,7 @@ impl ClientError {
             Self::Transport(error) => !matches!(error, TransportError::Unreachable { .. }),
             Self::Refused { status, .. } => status.is_client_error() && *status != StatusCode::TOO_MANY_REQUESTS,
             Self::StepName { .. } => true,
-            Self::NotReady { .. } | Self::BadResponse { .. } | Self::TooOld { .. } => false,
+            Self::NotReady { .. } | Self::BadResponse { .. } | Self::TooOld { .. } | Self::SessionLost { .. } => false,
         }
     }
 
@@ -65,7 +68,7 @@ impl ClientError {
             Self::Refused { hint, .. } => hint.clone(),
             Self::TooOld { .. } => Some("upgrade the coordinators, then the workers".to_owned()),
             Self::NotReady { .. } => Some("its stderr says what it waits for".to_owned()),
-            Self::Transport(_) | Self::StepName { .. } | Self::BadResponse { .. } => None,
+            Self::Transport(_) | Self::StepName { .. } | Self::BadResponse { .. } | Self::SessionLost { .. } => None,
         }
     }
 }

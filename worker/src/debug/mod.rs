@@ -14,6 +14,7 @@ use longshore_protocol::debug::{DebugInput, DebugOrder, DebugOutput};
 use tokio::sync::mpsc;
 
 use self::sandbox::Sandbox;
+pub(crate) use self::sandbox::sweep;
 use self::user::{Failed, User};
 use crate::config::DEBUG_SESSIONS_MAX;
 use crate::engine::Engine;

@@ -83,7 +83,8 @@ impl Link {
             match self.post("output", &batch).await.map(|answer| answer.status()) {
                 Ok(StatusCode::NO_CONTENT) => batch.clear(),
                 Ok(StatusCode::TOO_MANY_REQUESTS) => {} // the coordinator has waited for the user already
-                Ok(_) | Err(_) => return,
+                Ok(StatusCode::NOT_FOUND) => return,    // the user has left
+                answer => return tracing::warn!(?answer, "cannot send the output of a debug session"),
             }
         }
     }

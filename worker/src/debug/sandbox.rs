@@ -1,19 +1,27 @@
 //! The files of a session, and the container that has them now. No call here may be dropped half-way: the Engine would
 //! finish it after [`Sandbox::clear`].
 
+use std::io::Cursor;
+
 use longshore_protocol::debug::{Lineage, PastStep};
 use longshore_protocol::extras::Shape;
-use longshore_protocol::{Attempt, ExecutionId, Fence, SnapshotId};
+use longshore_protocol::{Attempt, ExecutionId, Fence, SnapshotId, WorkerId};
+use uuid::Uuid;
 
 use crate::engine::{Cleaned, CommandSpec, ContainerName, ContainerSpec, Engine, EngineError, Entrypoint};
 use crate::state::context::Context;
 use crate::step::command::{self, Paths};
 use crate::step::{prepare, remove, snapshot};
 
+const EMPTY_TAR: [u8; 1024] = [0; 1024];
+
+/// No real attempt has this number, so the snapshots of sessions are known by it.
+const NO_ATTEMPT: Attempt = Attempt(0);
+
 pub(super) struct Sandbox<'a, E> {
     pub(super) context: &'a Context<E>,
     lineage: &'a Lineage,
-    /// Names what is made next: the session is its execution.
+    /// Names the last container or command: the session is its execution.
     fence: Fence,
     /// What the next container is created from, unless there is one.
     pub(super) image: String,
@@ -24,7 +32,7 @@ pub(super) struct Sandbox<'a, E> {
 
 impl<'a, E: Engine> Sandbox<'a, E> {
     pub(super) fn new(context: &'a Context<E>, session: ExecutionId, lineage: &'a Lineage) -> Self {
-        let fence = Fence { execution: session, attempt: Attempt(0), owner: context.id.clone() };
+        let fence = Fence { execution: session, attempt: NO_ATTEMPT, owner: context.id.clone() };
         Self { context, lineage, fence, image: String::new(), own_snapshot: None, container: None }
     }
 
@@ -39,20 +47,28 @@ impl<'a, E: Engine> Sandbox<'a, E> {
 
     /// Continues with the files of a container in which no command runs.
     pub(super) async fn copy_from(&mut self, container: &ContainerName) -> Result<(), EngineError> {
-        let (context, id) = (self.context, SnapshotId::ephemeral(self.next_fence()));
+        let (context, id) = (self.context, new_snapshot(&self.context.id));
         self.image = id.to_string();
         self.own_snapshot = Some(id.clone());
         let _permit = context.call_limits.commit.acquire().await;
         context.engine.commit(container, &id).await.map(drop)
     }
 
-    /// A container with the files so far and the settings of `step`, in which `command` can start. It has no caches:
-    /// what is written there would outlive the session.
+    /// A container with the files so far and the settings of `step`, in which `command` can start. Its caches are plain
+    /// directories: what is written to the real ones would outlive the session.
     pub(super) async fn container_for(
         &mut self,
         step: &PastStep,
         command: &CommandSpec,
     ) -> Result<ContainerName, EngineError> {
+        let name = self.reuse_or_create(step, command).await?;
+        for cache in &step.spec.extras.shape.caches {
+            self.context.engine.inject(&name, step.spec.user.as_deref(), &cache.path, Cursor::new(EMPTY_TAR)).await?;
+        }
+        Ok(name)
+    }
+
+    async fn reuse_or_create(&mut self, step: &PastStep, command: &CommandSpec) -> Result<ContainerName, EngineError> {
         let shape = Shape { caches: Vec::new(), ..step.spec.extras.shape.clone() };
         if let Some(ContainerSpec { name, network, shape: had, .. }) = self.container.clone() {
             let engine = &self.context.engine;
@@ -76,7 +92,7 @@ impl<'a, E: Engine> Sandbox<'a, E> {
         };
         self.container = Some(spec.clone());
         prepare::create(self.context, &spec).await?;
-        // Its files stay with the container, and a crash leaves no snapshot.
+        // Its files stay with the container.
         self.remove_own_snapshot().await;
         Ok(spec.name)
     }
@@ -109,5 +125,19 @@ impl<'a, E: Engine> Sandbox<'a, E> {
     fn next_fence(&mut self) -> &Fence {
         self.fence.attempt = self.fence.attempt.next();
         &self.fence
+    }
+}
+
+fn new_snapshot(owner: &WorkerId) -> SnapshotId {
+    SnapshotId::ephemeral(&Fence { execution: ExecutionId(Uuid::new_v4()), attempt: NO_ATTEMPT, owner: owner.clone() })
+}
+
+/// Removes the snapshots of the sessions of a killed incarnation. Call before any session begins.
+pub(crate) async fn sweep<E: Engine>(context: &Context<E>) {
+    let is_own = |id: &SnapshotId| id.owner().is_some_and(|owner| owner.eq_ignore_ascii_case(context.id.as_str()));
+    for id in context.snapshots.all() {
+        if is_own(&id) && id.as_str().ends_with(&format!("-{NO_ATTEMPT}")) {
+            snapshot::remove(context, &id).await;
+        }
     }
 }

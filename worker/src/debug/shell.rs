@@ -27,8 +27,9 @@ pub(super) async fn run<E: Engine>(
     inputs: mpsc::Receiver<DebugInput>,
 ) -> Result<u8, Failed> {
     let (context, step, request) = (sandbox.context, &order.lineage.step, &order.request);
-    // The container lives as long as its own command. The shell runs beside that.
-    let wait = format!("PATH=$PATH:/usr/bin:/bin; exec sleep {}", SESSION_MAX.as_secs());
+    // The container lives as long as its own command. The shell runs beside that, and must not find the passwords of
+    // proxies in its environment.
+    let wait = format!("PATH=$PATH:/usr/bin:/bin; exec env -i sleep {}", SESSION_MAX.as_secs());
     let waiting =
         CommandSpec { argv: script(&wait), limit: SESSION_MAX, ..sandbox.command(step, &Entrypoint::default()) };
     let container = sandbox.container_for(step, &waiting).await?;
@@ -38,7 +39,7 @@ pub(super) async fn run<E: Engine>(
     if let Some(left_out) = left_out(step) {
         user.note(format!("a session does not get the step's {left_out}")).await;
     }
-    let unusable = |error| Failed(format!("a session needs /bin/sh and sleep in the image: {error}"));
+    let unusable = |error| Failed(format!("a session needs /bin/sh, env and sleep in the image: {error}"));
     let _waiting = context.engine.start(&container, &waiting).await.map_err(unusable)?;
 
     let argv = if request.command.is_empty() { script(DEFAULT_SHELL) } else { request.command.clone() };

@@ -212,6 +212,7 @@ async fn start<E: Engine>(
     let adopted = adopt::adopt(context, &records).await;
     sweep::sweep(context).await;
     let changes = snapshot_watch::list(context).await;
+    debug::sweep(context).await;
     tasks.spawn(snapshot_watch::run(Arc::clone(context), changes));
     disk_watch::measure(context).await; // P27: before the first claim
     let (evictions, allowed) = watch::channel(Vec::new());

@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use longshore_protocol::process::watch;
 use tokio::sync::{Mutex, OwnedMutexGuard};
@@ -48,8 +49,10 @@ impl FailedContainers {
         self.0.borrow().iter().find(|row| row.attempt == attempt).map(|row| Arc::clone(&row.container))
     }
 
-    pub(crate) fn has_room(&self) -> bool {
-        self.0.borrow().len() < KEPT_MAX
+    /// Whether as many as are kept have come within the last minute.
+    pub(crate) fn is_flooded(&self) -> bool {
+        let rows = self.0.borrow();
+        rows.len() == KEPT_MAX && rows[0].since.elapsed() < Duration::from_mins(1)
     }
 
     /// When the oldest was added. Waits until there is one.

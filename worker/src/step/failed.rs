@@ -16,7 +16,7 @@ use crate::state::failed::FailedContainer;
 pub(super) fn is_wanted<E: Engine>(context: &Context<E>, task: &Task, end: &End) -> bool {
     let has_only_copy = end.outcome.is_users_failure() && !end.may_still_run && end.snapshot.is_none();
     // Where most siblings fail, they must not lose the reuse of containers.
-    let can_do_without = task.spare.is_none() || context.failed.has_room();
+    let can_do_without = task.spare.is_none() || !context.failed.is_flooded();
     let is_allowed = !context.config.failed_for.is_zero() && task.job.spec.extras.secrets.is_empty();
     is_allowed && has_only_copy && can_do_without && !*context.host_disk.pressure.borrow()
 }

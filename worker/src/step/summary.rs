@@ -5,6 +5,7 @@ use std::time::Duration;
 use backon::{ExponentialBuilder, Retryable as _};
 use longshore_protocol::extras::SUMMARY_BYTES_MAX;
 use longshore_protocol::{BlobHash, InfraStage};
+use tokio::time::timeout;
 
 use super::extras::receive_secrets;
 use super::outputs::in_time;
@@ -14,7 +15,8 @@ use crate::remote::store::Stored;
 use crate::remote::{Content, RemoteError};
 use crate::state::context::Context;
 
-/// 0.2 s to 6.4 s, 13 s in all: longer than a change of leader takes. The step's result waits meanwhile.
+/// Longer than a change of leader takes. The step's result waits meanwhile.
+const UPLOAD_MAX: Duration = Duration::from_secs(15);
 const UPLOAD_WAIT_FIRST: Duration = Duration::from_millis(200);
 const UPLOAD_RETRIES: usize = 6;
 
@@ -47,7 +49,8 @@ async fn store<E: Engine>(context: &Context<E>, task: &Task) -> Result<Option<Bl
     let (blob, content) = (BlobHash::of(text.as_bytes()), Content::Memory(text.into()));
     let backoff = ExponentialBuilder::default().with_min_delay(UPLOAD_WAIT_FIRST).with_max_times(UPLOAD_RETRIES);
     let upload = (|| context.blobs.store.put_outputs(&blob, content.clone())).retry(backoff);
-    match upload.when(|error| matches!(error, RemoteError::Transient { .. })).await {
+    let upload = timeout(UPLOAD_MAX, upload.when(|error| matches!(error, RemoteError::Transient { .. })));
+    match upload.await.map_err(|_| "the coordinator does not answer".to_owned())? {
         Ok(Stored::Whole) => Ok(Some(blob)),
         Ok(Stored::TooLarge) => Err("the coordinator takes no blob of its size".to_owned()),
         Err(error) => Err(error.to_string()),

@@ -81,11 +81,14 @@ async fn give_parents_of_mounts(parts: &Parts, spec: &ContainerSpec, user: &str)
 }
 
 pub(super) async fn retire(parts: &Parts, container: &ContainerName) -> Result<(), EngineError> {
-    shut_down(parts, container, containers::stop(&parts.api, container, Duration::ZERO)).await
+    shut_down(parts, container, containers::stop(&parts.api, container, Duration::ZERO)).await?;
+    parts.snapshots.hold(container, &parts.api.inspect(container.as_str()).await?.image.unwrap_or_default());
+    Ok(())
 }
 
 pub(super) async fn destroy(parts: &Parts, container: &ContainerName) -> Result<(), EngineError> {
     shut_down(parts, container, containers::remove(&parts.api, container.as_str())).await?;
+    parts.snapshots.release(container);
     // This container may have been the last to use a removed snapshot. The container itself is gone, as was asked for, so
     // a failure here is only logged.
     if let Err(error) = parts.snapshots.remove_unused().await {

@@ -1,7 +1,7 @@
 //! Removes snapshots. The Engine keeps an image as long as a container uses it; such a snapshot loses its name at once, and
 //! is removed with its last container.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use longshore_protocol::SnapshotId;
 use tokio::time::Instant;
 
 use super::listing;
-use crate::engine::EngineError;
 use crate::engine::docker::api::{Api, QUESTION, errors};
+use crate::engine::{ContainerName, EngineError};
 use crate::locks::Locks;
 
 /// Removing an image removes its layers from the disk.
@@ -44,9 +44,16 @@ pub(crate) struct Snapshots {
 struct Removed {
     names: BTreeSet<String>,
     listed: Option<Instant>,
+    /// The name that the image of each retired container has once it is removed. It is not tried meanwhile: that may be an
+    /// hour, and would cost every step a call.
+    held: BTreeMap<ContainerName, String>,
 }
 
 impl Removed {
+    fn free(&self) -> Vec<String> {
+        self.names.iter().filter(|name| self.held.values().all(|held| held != *name)).cloned().collect()
+    }
+
     /// Whether to ask the Engine now. Only one caller is told to.
     fn is_listing_due(&mut self) -> bool {
         let due = self.listed.is_none_or(|listed| listed.elapsed() >= LIST_EVERY);
@@ -60,6 +67,17 @@ impl Removed {
 impl Snapshots {
     pub(crate) fn new(api: Api) -> Self {
         Self { api, names: Arc::default(), removed: Arc::default() }
+    }
+
+    /// A container stays for long, and its image with it.
+    pub(crate) fn hold(&self, container: &ContainerName, image_id: &str) {
+        let name = format!("{REMOVED}:{}", image_id.trim_start_matches("sha256:"));
+        self.removed().held.insert(container.clone(), name);
+    }
+
+    /// A container is gone.
+    pub(crate) fn release(&self, container: &ContainerName) {
+        self.removed().held.remove(container);
     }
 
     /// Removes a snapshot's name, and the image unless something still needs it.
@@ -114,7 +132,7 @@ impl Snapshots {
             let found = listing::images(&self.api, REMOVED).await?;
             self.removed().names.extend(found.into_iter().flat_map(|image| image.repo_tags));
         }
-        let names = self.removed().names.clone();
+        let names = self.removed().free();
         for name in names {
             match self.remove_image(&name).await {
                 Ok(()) => drop(self.removed().names.remove(&name)),
