@@ -14,7 +14,7 @@ use crate::store::log_rows::Selection;
 /// More followers than this get new lines together, once in this time: a write to each socket for each line would take
 /// the writer's processor.
 const FEW: usize = 8;
-const CROWD_INTERVAL: Duration = Duration::from_millis(100);
+const CROWD_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A read at a log's end takes a millisecond. Nobody waits long for one that hangs in a bucket, or whose client has stalled.
 const OTHERS_READ_MAX: Duration = Duration::from_millis(100);

@@ -91,7 +91,7 @@ pub(super) async fn follow(
 }
 
 /// An event with its id.
-pub(super) fn sse<T: serde::Serialize>(id: &str, event: &T) -> Event {
+fn sse<T: serde::Serialize>(id: &str, event: &T) -> Event {
     // JSON of our own types has no line breaks and always serializes.
     Event::default().id(id).json_data(event).expect("our types have string keys and no failing serializers")
 }

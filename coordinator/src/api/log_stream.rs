@@ -13,13 +13,13 @@ use super::events::Wake;
 use crate::core::view::{AttemptView, RebuildView, StepPhase, StepView};
 use crate::driver::feed::{Feed, Partial};
 use crate::logs::chunks::ChunkError;
-use crate::logs::event::{LogEvent, PartialLine};
+use crate::logs::event::PartialLine;
 use crate::logs::parts::LogPart;
 use crate::logs::reader::{LogReader, Position};
 use crate::store::log_rows::Selection;
 use crate::store::{Store, StoreError};
 
-/// Silence after which a client gets a sign that the connection is alive: as often as with server-sent events.
+/// Silence after which a client gets a sign that the connection is alive.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 /// What a stream consists of: events or parts.
@@ -27,8 +27,8 @@ pub(super) trait Item: Clone + Send + Sync {
     /// The last item.
     fn end() -> Self;
 
-    /// Keeps the connection alive. `None` if the stream's format does that itself.
-    fn keep_alive() -> Option<Self>;
+    /// Keeps the connection alive.
+    fn keep_alive() -> Self;
 
     /// The beginning of a line that has not ended.
     fn partial(line: PartialLine) -> Self;
@@ -37,31 +37,13 @@ pub(super) trait Item: Clone + Send + Sync {
     fn next_page(reader: &mut LogReader) -> impl Future<Output = Result<Vec<(Position, Self)>, ChunkError>> + Send;
 }
 
-impl Item for LogEvent {
-    fn end() -> Self {
-        Self::End
-    }
-
-    fn keep_alive() -> Option<Self> {
-        None
-    }
-
-    fn partial(line: PartialLine) -> Self {
-        Self::Partial(line)
-    }
-
-    async fn next_page(reader: &mut LogReader) -> Result<Vec<(Position, Self)>, ChunkError> {
-        reader.next_lines().await
-    }
-}
-
 impl Item for LogPart {
     fn end() -> Self {
         Self::End
     }
 
-    fn keep_alive() -> Option<Self> {
-        Some(Self::Idle)
+    fn keep_alive() -> Self {
+        Self::Idle
     }
 
     fn partial(line: PartialLine) -> Self {
@@ -239,8 +221,7 @@ impl<T: Item> LogStream<T> {
             if let Ok(running) = tokio::time::timeout_at(self.last_sent + KEEP_ALIVE, wake.wait()).await {
                 (self.over, self.woken) = (!running, self.audience.turn().await);
             } else {
-                self.last_sent = Instant::now();
-                self.next.extend(T::keep_alive().map(|item| (self.last, item)));
+                self.next.push_back((self.last, T::keep_alive()));
             }
         }
         Ok(())

@@ -9,9 +9,8 @@ use axum::body::Body;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
-use axum::http::header::{ACCEPT, CONTENT_TYPE};
-use axum::response::sse::KeepAlive;
-use axum::response::{IntoResponse, Response, Sse};
+use axum::http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::stream;
 use longshore_protocol::{Attempt, RunId, StepName};
@@ -20,11 +19,11 @@ use serde::Deserialize;
 
 use super::auth::Caller;
 use super::error::ApiError;
-use super::events::{Wake, last_event_id, sse};
+use super::events::{Wake, last_event_id};
+use super::log_events::Events;
 use super::log_stream::{Followed, LogStream, Partials, find_log};
 use super::state::ApiState;
 use super::steps::known_name;
-use crate::logs::event::LogEvent;
 use crate::logs::parts::{self, LogPart};
 use crate::logs::reader::{LogReader, Position};
 use crate::logs::text::Text;
@@ -128,12 +127,12 @@ fn as_parts(log: LogStream<LogPart>) -> Response {
     ([(CONTENT_TYPE, parts::MEDIA_TYPE)], Body::from_stream(parts)).into_response()
 }
 
-fn as_events(log: LogStream<LogEvent>) -> Response {
+fn as_events(log: LogStream<Events>) -> Response {
     let events = stream::unfold(log, async |mut log| {
-        let (position, event) = log.next().await?;
-        Some((Ok::<_, Infallible>(sse(&position.to_string(), &event)), log))
+        let (position, events) = log.next().await?;
+        Some((Ok::<_, Infallible>(events.into_bytes(position)), log))
     });
-    Sse::new(events).keep_alive(KeepAlive::default()).into_response()
+    ([(CONTENT_TYPE, "text/event-stream"), (CACHE_CONTROL, "no-cache")], Body::from_stream(events)).into_response()
 }
 
 fn as_text(log: LogStream<LogPart>, run: RunId, one_step: bool) -> Response {

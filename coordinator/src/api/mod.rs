@@ -20,6 +20,7 @@ mod events;
 pub(crate) mod forward;
 mod forwarder;
 mod health;
+mod log_events;
 mod log_lines;
 mod log_stream;
 mod logs;

@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::audience::Audiences;
 use super::error::ApiError;
 use super::forwarder::Forwarder;
+use super::log_events::Events;
 use super::relay::Sessions;
 use crate::accounts::{TenantLimits, Tokens};
 use crate::blobs::Blobs;
@@ -17,7 +18,6 @@ use crate::core::view::WorkerView;
 use crate::driver::feed::Feed;
 use crate::driver::request::{Request, ask};
 use crate::logs::chunks::ChunkFiles;
-use crate::logs::event::LogEvent;
 use crate::logs::parts::LogPart;
 use crate::retention::Collector;
 use crate::secrets::SecretSource;
@@ -35,7 +35,7 @@ pub(crate) struct ApiState {
     pub(super) secrets: Arc<SecretSource>,
     pub(super) metrics: Option<PrometheusHandle>,
     pub(super) sessions: Sessions,
-    pub(super) event_audiences: Arc<Audiences<LogEvent>>,
+    pub(super) event_audiences: Arc<Audiences<Events>>,
     pub(super) part_audiences: Arc<Audiences<LogPart>>,
     /// `None` for a past run's file, which nobody writes.
     pub(super) live: Option<Live>,

@@ -56,7 +56,7 @@ impl Row for Page {
             name: "page-error",
             title: "the same for a step that failed, until its first error is marked, in the last line",
             unit: "ms",
-            baseline: "docker logs | grep -m1 error:",
+            baseline: "docker logs | grep -m1 error",
             goal: Goal::Shown,
             limit: None,
         },
