@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
+use longshore_protocol::process::watch;
 use longshore_protocol::{Attempt, ExecutionId, RunId};
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -32,22 +33,31 @@ pub(super) struct Page<T> {
     pub(super) partials: Vec<Partial>,
 }
 
+/// `None` while it is being read, and if that has failed.
+type Shared<T> = Option<Arc<Page<T>>>;
+
 struct Read<T> {
     after: Position,
     began: Instant,
-    page: Arc<Page<T>>,
+    page: watch::Receiver<Shared<T>>,
+}
+
+impl<T> Read<T> {
+    fn has_lines(&self) -> bool {
+        self.page.borrow().as_ref().is_some_and(|page| !page.items.is_empty())
+    }
 }
 
 /// Those who follow the same logs in the same form.
 pub(super) struct Audience<T> {
     since: Instant,
-    /// Locked during a read, so that the others wait for its page.
-    reads: tokio::sync::Mutex<VecDeque<Read<T>>>,
+    /// Newest first.
+    reads: Mutex<VecDeque<Read<T>>>,
 }
 
 impl<T> Audience<T> {
     pub(super) fn new() -> Arc<Self> {
-        Arc::new(Self { since: Instant::now(), reads: tokio::sync::Mutex::default() })
+        Arc::new(Self { since: Instant::now(), reads: Mutex::default() })
     }
 
     /// The page after a position, by `read` unless another follower has read it. Lines never change, but an empty page
@@ -61,16 +71,36 @@ impl<T> Audience<T> {
         if Arc::strong_count(self) == 1 {
             return read.await.map(Arc::new);
         }
-        let Ok(mut reads) = timeout(OTHERS_READ_MAX, self.reads.lock()).await else { return read.await.map(Arc::new) };
-        let fits = |read: &&Read<T>| read.after == after && (read.began > woken || !read.page.items.is_empty());
-        if let Some(read) = reads.iter().find(fits) {
-            return Ok(Arc::clone(&read.page));
+        match self.join_or_begin(after, woken) {
+            Ok(mut of_other) => {
+                let shared = async { of_other.wait_for(Option::is_some).await.ok()?.clone() };
+                match timeout(OTHERS_READ_MAX, shared).await {
+                    Ok(Some(page)) => Ok(page),
+                    Ok(None) | Err(_) => read.await.map(Arc::new),
+                }
+            }
+            Err(for_others) => {
+                let page = Arc::new(read.await?);
+                for_others.send_replace(Some(Arc::clone(&page)));
+                Ok(page)
+            }
         }
-        let began = Instant::now();
-        let page = Arc::new(read.await?);
+    }
+
+    /// Another follower's read that will do, else a new one that the caller must make.
+    fn join_or_begin(
+        &self,
+        after: Position,
+        woken: Instant,
+    ) -> Result<watch::Receiver<Shared<T>>, watch::Sender<Shared<T>>> {
+        let mut reads = self.reads.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(read) = reads.iter().find(|read| read.after == after && (read.began > woken || read.has_lines())) {
+            return Ok(read.page.clone());
+        }
+        let (sender, page) = watch::channel(None);
         reads.truncate(PAGES_KEPT - 1);
-        reads.push_front(Read { after, began, page: Arc::clone(&page) });
-        Ok(page)
+        reads.push_front(Read { after, began: Instant::now(), page });
+        Err(sender)
     }
 
     /// Call after a change. In a crowd it waits for the next turn. Returns the `woken` for [`page`](Self::page).

@@ -4,8 +4,8 @@ use std::fmt::Write as _;
 use std::time::Instant;
 
 use futures_util::future::try_join_all;
-use longshore_protocol::RunId;
 use longshore_tests::Fleet;
+use tokio::sync::oneshot;
 
 use crate::client::{self, last_attempt};
 use crate::failure::{Failure, Result};
@@ -49,7 +49,8 @@ impl Row for Followers {
     }
 
     fn settings(&self) -> String {
-        "they read the page's stream of lines, on the same cores; each must get every line".to_owned()
+        "they read the page's stream of lines, on the same cores at the lowest priority; each must get every line"
+            .to_owned()
     }
 
     async fn finish(self) -> Result<()> {
@@ -69,8 +70,10 @@ impl Followers {
             writeln!(pipeline, "- {{name: s{n}, from: s{}, run: 'true'}}", n - 1)?;
         }
         let run = client::submit(&self.fleet, &pipeline).await?;
-        let http = client::http()?;
-        let following = try_join_all((0..followers).map(|_| self.follow(&http, run)));
+        let url = self.fleet.url(&format!("/v1/runs/{run}/logs?step=talk&attempt=1&follow=true&partial=true"));
+        let (done, seen) = oneshot::channel();
+        std::thread::spawn(move || done.send(follow(&url, followers)));
+        let following = async { seen.await? };
         let (passed, seen) = tokio::try_join!(client::passes(&self.fleet, run, Instant::now()), following)?;
         let printed = client::log(&self.fleet, run, "talk").await?.lines().count();
         if let Some(lines) =
@@ -85,9 +88,15 @@ impl Followers {
         }
         Ok(vec![(last - first) as f64 / 1e3])
     }
+}
 
-    async fn follow(&self, http: &reqwest::Client, run: RunId) -> Result<String> {
-        let url = self.fleet.url(&format!("/v1/runs/{run}/logs?step=talk&attempt=1&follow=true&partial=true"));
+/// Returns what each follower got. Real ones have processors of their own, so this thread takes only what is idle.
+fn follow(url: &str, followers: usize) -> Result<Vec<String>> {
+    // On Linux this is the priority of the calling thread.
+    rustix::process::setpriority_process(None, 19)?;
+    let http = client::http()?;
+    let one = async |_| {
         Ok(http.get(url).header("accept", "text/event-stream").send().await?.error_for_status()?.text().await?)
-    }
+    };
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(try_join_all((0..followers).map(one)))
 }
