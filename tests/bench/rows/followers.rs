@@ -1,7 +1,6 @@
 //! A chain of steps, while a crowd follows the log of another step of its run.
 
 use std::fmt::Write as _;
-use std::time::Instant;
 
 use futures_util::future::try_join_all;
 use longshore_tests::Fleet;
@@ -18,8 +17,8 @@ const FOLLOWERS: usize = 200;
 /// Each is several transactions, and each of those wakes all who follow anything of the run.
 const STEPS: usize = 200;
 
-/// Longer than the chain takes.
-const TALK_SECS: u64 = 8;
+/// Far longer than the chain takes: it is cancelled then.
+const TALK_SECS: u64 = 120;
 
 pub(crate) struct Followers {
     fleet: Fleet,
@@ -73,20 +72,17 @@ impl Followers {
         let url = self.fleet.url(&format!("/v1/runs/{run}/logs?step=talk&attempt=1&follow=true&partial=true"));
         let (done, seen) = oneshot::channel();
         std::thread::spawn(move || done.send(follow(&url, followers)));
-        let following = async { seen.await? };
-        let (passed, seen) = tokio::try_join!(client::passes(&self.fleet, run, Instant::now()), following)?;
+        let view = client::until_passed(&self.fleet, run, &format!("s{STEPS}")).await?;
+        client::http()?.post(self.fleet.url(&format!("/v1/runs/{run}/cancel"))).send().await?.error_for_status()?;
+        let seen = seen.await??;
         let printed = client::log(&self.fleet, run, "talk").await?.lines().count();
         if let Some(lines) =
             seen.iter().map(|stream| stream.matches("\"type\":\"line\"").count()).find(|lines| *lines != printed)
         {
             return Err(Failure::new(format!("a follower got {lines} of {printed} lines")));
         }
-        let ended = |step: usize| Ok::<_, Failure>(last_attempt(&passed.view.steps[step])?.ended_at_ms.unwrap_or(0));
-        let (talked, first, last) = (ended(0)?, ended(1)?, ended(STEPS + 1)?);
-        if talked < last {
-            return Err(Failure::new("the followed step ended before the chain"));
-        }
-        Ok(vec![(last - first) as f64 / 1e3])
+        let ended = |step: usize| Ok::<_, Failure>(last_attempt(&view.steps[step])?.ended_at_ms.unwrap_or(0));
+        Ok(vec![(ended(STEPS + 1)? - ended(1)?) as f64 / 1e3])
     }
 }
 
