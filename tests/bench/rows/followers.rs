@@ -30,7 +30,7 @@ impl Row for Followers {
         title: "chain of 200 steps while 200 clients follow a log of its run, 50 lines a second",
         unit: "s",
         baseline: "the same without followers",
-        // Two runs of the baseline differ by as much.
+        // Runs of the baseline differ by more than this.
         goal: Goal::RatioAtMost(1.1),
         limit: None,
     }];
