@@ -23,6 +23,22 @@ pub const METRICS: &[MetricDoc] = &[
         "Ready steps that wait for a worker, by pool. `(no worker)` stands for all pools that never had one.",
         &[("pool", &[])],
     ),
+    gauge(
+        "longshore_pool_oldest_wait_seconds",
+        "How long the oldest ready step has waited for a worker; 0 if none waits. Also of up to 100 pools without workers.",
+        &[("pool", &[])],
+    ),
+    gauge("longshore_pool_slots", "Slots of alive workers, by pool.", &[("pool", &[]), ("state", &["free", "busy"])]),
+    histogram(
+        "longshore_pool_wait_seconds",
+        "Time from when an attempt was ready until a worker claimed it, by pool.",
+        &[("pool", &[])],
+    ),
+    histogram(
+        "longshore_pool_start_seconds",
+        "Time from the claim of an attempt until its command started, by pool.",
+        &[("pool", &[])],
+    ),
     histogram(
         "longshore_ready_to_dispatch_seconds",
         "Time that ready attempts waited to be dispatched: for their turn, a slot or their concurrency group.",
@@ -178,11 +194,18 @@ pub(crate) fn entry_saved(entry: &Entry) {
     }
 }
 
-/// Records how long an attempt waited to be dispatched, or to be claimed.
-pub(crate) fn attempt_waited(waited: &Waited) {
-    match waited {
-        Waited::Ready(ms) => metrics::histogram!("longshore_ready_to_dispatch_seconds").record(seconds(*ms)),
-        Waited::Queued(ms) => metrics::histogram!("longshore_dispatch_to_accept_seconds").record(seconds(*ms)),
+/// Records how long an attempt waited to be dispatched, to be claimed, or to start.
+pub(crate) fn attempt_waited(waited: &Waited<'_>) {
+    match *waited {
+        Waited::Dispatched(ms) => metrics::histogram!("longshore_ready_to_dispatch_seconds").record(seconds(ms)),
+        Waited::Claimed { pool, since_ready, since_dispatch } => {
+            metrics::histogram!("longshore_dispatch_to_accept_seconds").record(seconds(since_dispatch));
+            metrics::histogram!("longshore_pool_wait_seconds", "pool" => pool.to_string()).record(seconds(since_ready));
+        }
+        Waited::Started { pool, since_claim } => {
+            metrics::histogram!("longshore_pool_start_seconds", "pool" => pool.to_string())
+                .record(seconds(since_claim));
+        }
     }
 }
 
@@ -200,6 +223,6 @@ pub(crate) fn attempt_started(attempt: &AttemptView) {
     }
 }
 
-fn seconds(ms: u64) -> f64 {
+pub(crate) fn seconds(ms: u64) -> f64 {
     ms as f64 / 1_000.0
 }

@@ -61,6 +61,8 @@ async fn the_documented_metrics_are_exactly_the_exported_ones() {
     assert_eq!(value("longshore_runs_total{outcome=\"passed\"} "), "1");
     assert_eq!(value("longshore_steps_total{outcome=\"passed\"} "), "2");
     assert_eq!(value("longshore_queue_to_start_seconds_count "), "2");
+    assert_eq!(value("longshore_pool_wait_seconds_count{pool=\"default\"} "), "2");
+    assert_eq!(value("longshore_pool_start_seconds_count{pool=\"default\"} "), "2");
     assert_eq!(value("longshore_output_bytes_total{stream=\"stdout\"} "), "31");
     assert_eq!(value("longshore_leader "), "1");
     for metric in METRICS {

@@ -1,5 +1,7 @@
 //! The worker's metrics, in one table: it describes them, exports them at zero and is checked against the docs.
 
+use std::time::Duration;
+
 use longshore_protocol::Outcome;
 use longshore_protocol::broker::DEAD_LETTERS_METRIC;
 use longshore_protocol::metric::{MetricDoc, MetricKind, describe_and_touch};
@@ -9,6 +11,7 @@ use crate::engine::docker::NAMESPACE_METRICS;
 use crate::keep::Cause;
 
 pub(crate) const COMMIT_SECONDS: &str = "longshore_worker_commit_seconds";
+pub(crate) const COMMIT_BY_SIZE_SECONDS: &str = "longshore_worker_commit_by_size_seconds";
 pub(crate) const RETRIES: &str = "longshore_worker_retries_total";
 pub(crate) const PHASE_SECONDS: &str = "longshore_worker_phase_seconds";
 pub(crate) const STEPS: &str = "longshore_worker_steps_total";
@@ -36,8 +39,12 @@ pub(crate) const TRANSFER_BYTES: &str = "longshore_worker_transfer_bytes_total";
 pub(crate) const TRANSFER_RETRIES: &str = "longshore_worker_transfer_retries_total";
 pub(crate) const EVICTIONS: &str = "longshore_worker_evictions_total";
 pub(crate) const DISK_FULL: &str = "longshore_worker_disk_full";
+pub(crate) const DISK_BYTES: &str = "longshore_worker_disk_bytes";
 pub(crate) const SOURCES: &str = "longshore_worker_source_cache_total";
 pub(crate) const SOURCE_BYTES: &str = "longshore_worker_source_cache_bytes";
+
+/// The values of `size`: each ten times the one before.
+const COMMIT_SIZES: [&str; 5] = ["1MB", "10MB", "100MB", "1GB", "more"];
 
 /// The Engine calls that are retried: the values of `operation`.
 pub(crate) const OPERATIONS: [&str; 12] = [
@@ -70,6 +77,12 @@ pub const METRICS: &[MetricDoc] = &[
         kind: MetricKind::Histogram,
         help: "Time that the Engine took for a successful commit, without retries.",
         labels: &[],
+    },
+    MetricDoc {
+        name: COMMIT_BY_SIZE_SECONDS,
+        kind: MetricKind::Histogram,
+        help: "The same by what the commit wrote: up to this size, if the Engine says it.",
+        labels: &[("size", &COMMIT_SIZES)],
     },
     MetricDoc {
         name: RETRIES,
@@ -218,6 +231,12 @@ pub const METRICS: &[MetricDoc] = &[
         labels: &[],
     },
     MetricDoc {
+        name: DISK_BYTES,
+        kind: MetricKind::Gauge,
+        help: "The disk of the Engine's data; both 0 if the worker cannot see it.",
+        labels: &[("state", &["used", "free"])],
+    },
+    MetricDoc {
         name: DISK_FULL,
         kind: MetricKind::Gauge,
         help: "1 while the Engine's disk is nearly full, so that the worker takes no jobs.",
@@ -244,10 +263,13 @@ pub const METRICS: &[MetricDoc] = &[
     NAMESPACE_METRICS[4],
 ];
 
+/// A commit takes 50 ms and 6 ms a megabyte on the reference machine; its own limit is 10 min.
+const COMMIT_BUCKETS: &[f64] = &[0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 180.0, 600.0];
+
 /// The buckets of the histograms, for the recorder that the process installs. Without them it exports summaries.
 pub const BUCKETS: &[(&str, &[f64])] = &[
-    // A commit takes 50 ms and 6 ms a megabyte on the reference machine; its own limit is 10 min.
-    (COMMIT_SECONDS, &[0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 180.0, 600.0]),
+    (COMMIT_SECONDS, COMMIT_BUCKETS),
+    (COMMIT_BY_SIZE_SECONDS, COMMIT_BUCKETS),
     // From a removal (6 ms) to a build that takes hours.
     (
         PHASE_SECONDS,
@@ -265,6 +287,15 @@ pub(crate) fn start(slots: u32) {
     describe_and_touch(METRICS);
     metrics::gauge!(SLOTS).set(f64::from(slots));
     metrics::gauge!(SLOTS_FREE).set(f64::from(slots));
+}
+
+/// Records a successful commit.
+pub(crate) fn committed(took: Duration, bytes: Option<u64>) {
+    metrics::histogram!(COMMIT_SECONDS).record(took);
+    if let Some(bytes) = bytes {
+        let exceeded = [1, 10, 100, 1000].into_iter().filter(|megabytes| bytes > megabytes * 1_000_000).count();
+        metrics::histogram!(COMMIT_BY_SIZE_SECONDS, "size" => COMMIT_SIZES[exceeded]).record(took);
+    }
 }
 
 #[cfg(test)]

@@ -33,6 +33,9 @@ pub(super) async fn readyz(State(state): State<Arc<ApiState>>) -> Response {
 /// For Prometheus.
 pub(super) async fn metrics(State(state): State<Arc<ApiState>>) -> Result<Response, ApiError> {
     let metrics = state.metrics.as_ref().ok_or(ApiError::NotFound("page: this process records no metrics"))?;
+    // Not by the writer: a standby has none.
+    let connected = state.live.as_ref().is_some_and(|live| (live.broker_connected)());
+    metrics::gauge!("longshore_broker_connected").set(u8::from(connected));
     // Prometheus reads the format's version from the content type.
     Ok(([(CONTENT_TYPE, "text/plain; version=0.0.4")], metrics.render()).into_response())
 }

@@ -18,6 +18,7 @@ mod lease_clock;
 mod log_copies;
 mod open_steps;
 mod outbox;
+mod pool_gauges;
 mod recover;
 pub(crate) mod request;
 mod tasks;

@@ -28,3 +28,21 @@ fn a_step_shows_the_next_thing_that_it_waits_for() {
     core.accept("a", &claim(run, "t", 1));
     assert_eq!(core.waits_for(run, t), None, "a worker has claimed it");
 }
+
+#[test]
+fn the_oldest_wait_of_a_pool_lasts_until_a_worker_claims_that_step() {
+    let oldest = |core: &TestCore| core.oldest_by_pool().get(&PoolName::default()).copied();
+    let mut core = TestCore::new();
+    let (first, _) = core.submit(vec![grouped(1, step("s")), grouped(1, step("t")), child("u", "s")]);
+    core.ticks(5);
+    let (second, _) = core.submit(vec![step("v")]);
+    let submitted = |core: &TestCore, run| Some(core.run_summary(run).unwrap().submitted_at_ms);
+    assert!(submitted(&core, first) < submitted(&core, second));
+    assert_eq!(oldest(&core), submitted(&core, first), "the pool has no worker");
+    core.join("a", "e", 4);
+    assert_eq!(oldest(&core), submitted(&core, first), "its job is on the queue");
+    core.accept("a", &claim(first, "s", 1));
+    assert_eq!(oldest(&core), submitted(&core, second), "no worker would help `t` or `u`");
+    core.accept("a", &claim(second, "v", 1));
+    assert_eq!(oldest(&core), None);
+}

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::engine::Engine;
 use crate::engine::layers::DiskUsage;
-use crate::metrics::{DISK_FULL, EVICTIONS};
+use crate::metrics::{DISK_BYTES, DISK_FULL, EVICTIONS};
 use crate::state::context::Context;
 use crate::step::snapshot;
 
@@ -26,6 +26,8 @@ pub(super) async fn measure<E: Engine>(context: &Context<E>) {
     let (disk, config) = (&context.host_disk, &context.config);
     let free_bytes = usage.map(|usage| usage.available);
     disk.free_bytes.send_replace(free_bytes);
+    metrics::gauge!(DISK_BYTES, "state" => "used").set(usage.map_or(0.0, |usage| usage.used as f64));
+    metrics::gauge!(DISK_BYTES, "state" => "free").set(free_bytes.unwrap_or(0) as f64);
     let usage = usage.filter(|_| config.watches_disk);
     let mark = if *disk.pressure.borrow() { config.disk_low.min(config.disk_high) } else { config.disk_high };
     set(&disk.pressure, usage.is_some_and(|usage| usage.reaches(mark)));

@@ -11,7 +11,7 @@ use super::task::{End, Task, record_phase};
 use crate::disk::records::CommandResult;
 use crate::engine::{Cleaned, ContainerName, Engine, EngineError};
 use crate::keep::{self, Cause, Facts, Plan};
-use crate::metrics::{COMMIT_SECONDS, COMMITS};
+use crate::metrics::COMMITS;
 use crate::state::context::Context;
 use crate::state::handle::StopReason;
 
@@ -155,8 +155,8 @@ pub(super) async fn commit<E: Engine>(
         let began = Instant::now();
         let committed = context.engine.commit(container, id).await;
         let took = began.elapsed();
-        if committed.is_ok() {
-            metrics::histogram!(COMMIT_SECONDS).record(took);
+        if let Ok(committed) = &committed {
+            crate::metrics::committed(took, committed.bytes);
             context.add_commit(took);
         }
         committed

@@ -40,7 +40,7 @@ impl Core {
         if let Lane::Engine(_, engine) = &lane {
             self.add_demand(id, index, Some(engine.clone()), now);
         }
-        self.ready.put(lane, &step);
+        self.ready.put(lane, &step, self.state.step(id, index).ready_at);
     }
 
     /// Fills the queues that have room, fairest first. Returns `false` once nothing is left to do.

@@ -78,7 +78,7 @@ impl Core {
             for (id, index) in steps.iter().rev().take(count).filter(may_move).copied().collect::<Vec<_>>() {
                 let step = ready_step(&self.state.runs[&id], id, index);
                 self.ready.remove(&step);
-                self.ready.put(lane_of(engine), &step);
+                self.ready.put(lane_of(engine), &step, self.state.step(id, index).ready_at);
                 self.demands.put(Arc::clone(key), Some(engine.clone()), (id, index), now);
             }
         }

@@ -157,6 +157,11 @@ impl Queues {
         queue.map(|queue| queue.jobs.values().map(|job| job.key).collect()).unwrap_or_default()
     }
 
+    /// All unclaimed jobs. Queues are kept short, so there are about as many as slots at most.
+    pub(crate) fn jobs(&self) -> impl Iterator<Item = AttemptKey> {
+        self.places.keys().copied()
+    }
+
     /// The number of unclaimed jobs in a queue.
     pub(crate) fn len(&self, name: &JobQueue) -> usize {
         self.by_name.get(name).map_or(0, |queue| queue.jobs.len())

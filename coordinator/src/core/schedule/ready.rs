@@ -11,6 +11,7 @@ use longshore_protocol::{EngineId, PoolName, RunId, WorkerId};
 
 use super::fair_share::FairShare;
 use super::least_first::LeastFirst;
+use crate::core::journal::Millis;
 
 /// Where steps can go.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,8 +35,8 @@ impl Lane {
 pub(crate) struct Ready {
     /// INVARIANT: none is empty.
     lanes: BTreeMap<Lane, Waiting>,
-    /// The lane of each step. INVARIANT: the exact reverse of the lanes' contents.
-    places: BTreeMap<RunId, BTreeMap<u32, Arc<Lane>>>,
+    /// The lane of each step, and since when it is ready. INVARIANT: the exact reverse of the lanes' contents.
+    places: BTreeMap<RunId, BTreeMap<u32, (Arc<Lane>, Millis)>>,
     /// Lanes that may have room now. Workers' lanes first: a step that continues in a parked container frees it.
     changed: BTreeSet<Lane>,
 }
@@ -44,6 +45,8 @@ pub(crate) struct Ready {
 struct Waiting {
     lane: Arc<Lane>,
     steps: usize,
+    /// How many of them became ready at each moment.
+    since: BTreeMap<Millis, u32>,
     /// For a pool's lane, where many tenants may wait. Few wait in the others, which are searched one by one.
     order: LeastFirst<Arc<str>, (u64, usize)>,
     /// INVARIANT: none is empty.
@@ -83,18 +86,20 @@ fn index(step: usize) -> u32 {
 
 impl Ready {
     pub(crate) fn lane_of(&self, run: RunId, step: usize) -> Option<&Arc<Lane>> {
-        self.places.get(&run)?.get(&index(step))
+        self.places.get(&run)?.get(&index(step)).map(|(lane, _)| lane)
     }
 
-    pub(crate) fn put(&mut self, lane: Lane, step: &ReadyStep) {
+    pub(crate) fn put(&mut self, lane: Lane, step: &ReadyStep, since: Millis) {
         let waiting = self.lanes.entry(lane).or_insert_with_key(|lane| Waiting {
             lane: Arc::new(lane.clone()),
             steps: 0,
+            since: BTreeMap::new(),
             order: LeastFirst::default(),
             tenants: BTreeMap::new(),
         });
         waiting.steps += 1;
-        self.places.entry(step.run).or_default().insert(index(step.step), Arc::clone(&waiting.lane));
+        *waiting.since.entry(since).or_default() += 1;
+        self.places.entry(step.run).or_default().insert(index(step.step), (Arc::clone(&waiting.lane), since));
         waiting.order.insert(&step.tenant);
         let levels = waiting.tenants.entry(Arc::clone(&step.tenant)).or_default();
         let level = levels.entry(Reverse(step.priority)).or_default();
@@ -107,12 +112,17 @@ impl Ready {
     /// Returns the lane in which the step waited.
     pub(crate) fn remove(&mut self, step: &ReadyStep) -> Option<Arc<Lane>> {
         let of_run = self.places.get_mut(&step.run)?;
-        let lane = of_run.remove(&index(step.step))?;
+        let (lane, since) = of_run.remove(&index(step.step))?;
         if of_run.is_empty() {
             self.places.remove(&step.run);
         }
         let waiting = self.lanes.get_mut(&*lane).expect("a place names a lane");
         waiting.steps -= 1;
+        let of_moment = waiting.since.get_mut(&since).expect("a place names a moment of its lane");
+        *of_moment -= 1;
+        if *of_moment == 0 {
+            waiting.since.remove(&since);
+        }
         let levels = waiting.tenants.get_mut(&step.tenant).expect("a place names its tenant's lane");
         let level = levels.get_mut(&Reverse(step.priority)).expect("a step keeps its priority");
         let steps = level.runs.get_mut(&step.run).expect("a place names its run's lane");
@@ -183,6 +193,11 @@ impl Ready {
             *pools.entry(lane.pool()).or_default() += waiting.steps;
         }
         pools
+    }
+
+    /// For each lane its pool, and since when its oldest step is ready.
+    pub(crate) fn oldest(&self) -> impl Iterator<Item = (&PoolName, Millis)> {
+        self.lanes.iter().filter_map(|(lane, waiting)| Some((lane.pool(), *waiting.since.first_key_value()?.0)))
     }
 
     /// A lane may have room now, or another turn.

@@ -1,5 +1,6 @@
 //! What people are shown: the API answers with these types, and the store's read tables hold them as JSON.
 
+mod backlog;
 mod live;
 mod steps;
 mod waiting;
@@ -13,8 +14,8 @@ use longshore_protocol::{Attempt, EngineId, ExecutionId, Outcome, PoolName, RunI
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::backlog::Waited;
 pub use self::live::{LiveStep, Reach};
-pub(crate) use self::waiting::Waited;
 pub use self::waiting::WaitsFor;
 use super::journal::Millis;
 pub use super::journal::{Origin, RunOutcome};

@@ -1,9 +1,9 @@
-//! What a step waits for, and how long steps waited.
+//! What a step waits for.
 
 use longshore_protocol::{PoolName, RunId, StepName, WorkerId};
 
 use crate::core::decide::{Core, group_member};
-use crate::core::journal::{Entry, ImageName, JobQueue, Millis};
+use crate::core::journal::{ImageName, JobQueue, Millis};
 use crate::core::schedule::Lane;
 use crate::core::state::Stage;
 
@@ -74,14 +74,6 @@ pub enum WaitsFor {
     },
     /// A worker that claims its job, which is on this queue.
     Claim(JobQueue),
-}
-
-/// How long an attempt waited until a journal entry.
-pub(crate) enum Waited {
-    /// From ready to dispatched, ms.
-    Ready(Millis),
-    /// From dispatched to claimed, ms.
-    Queued(Millis),
 }
 
 impl Core {
@@ -170,40 +162,5 @@ impl Core {
         };
         let (waiting, priority) = (self.ready.len(lane), planned.priority);
         Some(WaitsFor::Turn { pool, slots: slots.slots, queued, waiting, priority })
-    }
-
-    /// The number of ready steps that are not dispatched, for each pool that has or had a worker. `None` counts those of all
-    /// other pools together, since pipeline files can name any.
-    pub fn ready_by_pool(&self) -> Vec<(Option<PoolName>, usize)> {
-        let mut waiting = self.ready.by_pool();
-        // Steps that need a first worker to resolve their image: a pool that scales from zero must see them.
-        for (id, index) in &self.stranded {
-            if let Some(run) = self.state.runs.get(id)
-                && run.parent(*index).is_none()
-                && run.steps[*index].stage != Stage::Settled
-            {
-                *waiting.entry(&run.planned(*index).spec.pool).or_default() += 1;
-            }
-        }
-        let mut known: Vec<_> =
-            (self.slots.pools()).map(|pool| (Some(pool.clone()), waiting.get(pool).copied().unwrap_or(0))).collect();
-        let all: usize = waiting.values().sum();
-        known.push((None, all - known.iter().map(|(_, count)| count).sum::<usize>()));
-        known
-    }
-
-    /// How long an attempt had waited when an entry was written. For entries that were written just now.
-    pub(crate) fn waited(&self, entry: &Entry, at: Millis) -> Option<Waited> {
-        let (Entry::Dispatched { run, execution, attempt, .. } | Entry::Accepted { run, execution, attempt, .. }) =
-            entry
-        else {
-            return None;
-        };
-        let run = self.state.runs.get(run)?;
-        let step = &run.steps[run.find(execution)?];
-        Some(match entry {
-            Entry::Accepted { .. } => Waited::Queued(at.saturating_sub(step.attempt(*attempt)?.dispatched_at)),
-            _ => Waited::Ready(at.saturating_sub(step.ready_at)),
-        })
     }
 }

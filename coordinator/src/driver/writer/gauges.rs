@@ -1,10 +1,10 @@
-//! The gauges, and the list of workers that the API shows. Updated each tick, and when a worker joins or is lost.
+//! The gauges, and the list of workers that the API shows. Updated each tick, each second without one, and when a worker joins or is lost.
 
 use super::Writer;
 use crate::metrics::steps_ready;
 
 impl Writer {
-    pub(super) fn update_gauges(&self) {
+    pub(super) fn update_gauges(&mut self) {
         let workers = self.core.workers();
         let alive: Vec<_> = workers.iter().filter(|worker| worker.alive).collect();
         let free: u32 = alive.iter().map(|worker| worker.slots_free).sum();
@@ -16,9 +16,8 @@ impl Writer {
         for (pool, steps) in self.core.ready_by_pool() {
             steps_ready(pool.as_ref(), steps);
         }
+        self.pool_gauges.update(&workers, &self.core.oldest_by_pool(), self.now);
         metrics::gauge!("longshore_outbox_rows").set(self.outbox.unconfirmed.len() as f64);
-        let connected = if self.shared.broker.connected() { 1.0 } else { 0.0 };
-        metrics::gauge!("longshore_broker_connected").set(connected);
         for (phase, steps) in self.open_steps.by_phase() {
             metrics::gauge!("longshore_steps_open", "phase" => phase).set(f64::from(steps));
         }

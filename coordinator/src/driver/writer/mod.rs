@@ -32,6 +32,7 @@ use super::job_queues::broker_queue;
 use super::lease_clock::ReturnedTicks;
 use super::log_copies::LogCopies;
 use super::open_steps::OpenSteps;
+use super::pool_gauges::PoolGauges;
 use super::recover::{Outbox, Recovered};
 use super::tasks::TaskHandles;
 use super::usage::TenantUsage;
@@ -61,6 +62,7 @@ pub(super) struct Writer {
     early: BTreeSet<(RunId, ExecutionId, Attempt)>,
     ticks: ReturnedTicks,
     open_steps: OpenSteps,
+    pool_gauges: PoolGauges,
     usage: TenantUsage,
     last_save: Instant,
     clock: WallClock,
@@ -85,6 +87,7 @@ impl Writer {
             early: BTreeSet::new(),
             ticks: ReturnedTicks::new(),
             open_steps,
+            pool_gauges: PoolGauges::default(),
             usage,
             last_save: Instant::now(),
             clock: WallClock::after(newest),
@@ -123,7 +126,8 @@ impl Writer {
                 Arrival::TaskResult(report) => self.report(report, &mut changes),
                 Arrival::Delivery(source, delivery) => self.delivery(source, delivery, &mut changes),
                 Arrival::Timer => self.apply(&Input::WakeUp, &mut changes),
-                Arrival::Renew => renew = true,
+                // Without a broker no ticks come, and steps wait all the same.
+                Arrival::Renew => (renew, changes.workers_changed) = (true, true),
             }
         }
         self.serve_cache(&mut changes).await?;
