@@ -29,11 +29,20 @@ fn version(info: &EngineInfo) -> Check {
     Check::new("Docker", State::Ok, format!("Engine {}, API {}, id {}", info.version, info.api_version, info.id))
 }
 
-/// Longshore knows the speed and the maximum depth of snapshots only for overlay2.
+/// Names the store, and what it costs (`docs/decisions/layers.md`).
 fn storage_driver(info: &EngineInfo) -> Check {
     let driver = &info.storage_driver;
-    if matches!(driver.as_str(), "overlay2" | "overlayfs") {
-        return Check::new("storage driver", State::Ok, driver.as_str());
+    let known = match driver.as_str() {
+        "overlay2" => Some("overlay2: a commit reads only what the step has written"),
+        // Only the containerd store has a driver of this name.
+        "overlayfs" => Some(
+            "overlayfs, of the containerd image store: a commit compares whole trees, so it takes longer on a large image, \
+             and snapshots move between hosts by `docker save`",
+        ),
+        _ => None,
+    };
+    if let Some(text) = known {
+        return Check::new("storage driver", State::Ok, text);
     }
     Check::new("storage driver", State::Warning, format!("{driver}: snapshots may be slow or large"))
         .hint("use overlay2 if the kernel supports it")
