@@ -8,6 +8,8 @@
 #                    postgres, crane and some Python packages
 #   setup.sh bench   what web needs, an image registry, and perf
 #   setup.sh web     what demo needs, Chromium, and the Python packages of tests/web
+#   setup.sh charts, setup.sh dashboards
+#                    what demo needs, postgres, prometheus, the Python packages of that suite, and helm for charts
 #   setup.sh lint    rustfmt, clippy, shellcheck, cargo-deny, Biome, Ruff
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
@@ -45,12 +47,12 @@ have xz             | xz-utils
 have bzip2          | bzip2
 have curl           | curl
 END
-    if [[ $1 =~ ^(test|chaos|fleet)$ ]]; then echo 'have_postgres       | postgresql'; fi
+    if [[ $1 =~ ^(test|chaos|fleet|charts|dashboards)$ ]]; then echo 'have_postgres       | postgresql'; fi
     if [[ $1 =~ ^(test|fleet|bench)$ ]]; then echo 'have docker-registry| docker-registry'; fi
-    if [[ $1 =~ ^(fleet|bench|web)$ ]]; then echo 'python_venv         | python3-venv'; fi
+    if [[ $1 =~ ^(fleet|bench|web|charts|dashboards)$ ]]; then echo 'python_venv         | python3-venv'; fi
     if [[ $1 =~ ^(bench|web)$ ]]; then echo 'have chromium       | chromium fonts-dejavu-core'; fi
+    if [[ $1 =~ ^(test|charts|dashboards)$ ]]; then echo 'have prometheus     | prometheus'; fi
     if [ "$1" = test ]; then cat <<'END'
-have prometheus     | prometheus
 have pgbouncer      | pgbouncer
 have openssl        | openssl
 END
@@ -220,8 +222,9 @@ download_ci_packages() {
     mv "$dir.new" "$dir"
 }
 
-install_web_packages() {
-    local venv=$cache/web wanted=$root/tests/web/requirements.txt
+# install_python_packages SUITE
+install_python_packages() {
+    local venv=$cache/$1 wanted=$root/tests/$1/requirements.txt
     if cmp -s "$wanted" "$venv/wanted"; then return; fi
     say "installing the packages of $wanted from PyPI into $venv"
     python3 -m venv --clear "$venv"
@@ -246,12 +249,13 @@ install_web_linters() {
 have cargo || die "needs cargo: install Rust first"
 have apt-get || die "needs Debian: it installs with apt-get"
 case ${1:-} in
-    demo | test | bench | chaos | fleet | web)
+    demo | test | bench | chaos | fleet | web | charts | dashboards)
         # shellcheck disable=SC2046  # a list of package names
         install_packages $(needs "$1" | missing_packages)
-        if [ "$1" = test ]; then install_helm; fi
+        if [[ $1 =~ ^(test|charts)$ ]]; then install_helm; fi
         if [ "$1" = fleet ]; then install_moto; install_crane; download_ci_packages; fi
-        if [[ $1 =~ ^(bench|web)$ ]]; then install_web_packages; fi
+        if [[ $1 =~ ^(bench|web)$ ]]; then install_python_packages web; fi
+        if [[ $1 =~ ^(charts|dashboards)$ ]]; then install_python_packages "$1"; fi
         ;;
     lint)
         # shellcheck disable=SC2046

@@ -6,23 +6,7 @@ set -euo pipefail
 . "$(dirname "$0")/lib/common.sh"
 # shellcheck source=scripts/lib/session.sh
 . "$(dirname "$0")/lib/session.sh"
-cd "$root"
+# shellcheck source=scripts/lib/pytest.sh
+. "$(dirname "$0")/lib/pytest.sh"
 
-"$root/scripts/setup.sh" web
-mkdir -p "$target"
-services=$(mktemp -d "$target/web-services.XXXX")
-
-stop() {
-    "$root/scripts/services.sh" down "$services" || say "some services did not stop; see $services"
-    if [ "$1" = 0 ]; then rm -rf "$services"; else say "failed; the services' logs are in $services/log"; fi
-}
-at_exit stop
-
-# The binary of `make test`. `cargo build` would compile it again, with other features of its dependencies.
-in_group cargo test --workspace --locked --no-run --test cli
-"$root/scripts/services.sh" up "$services" --only rabbitmq,docker-1 --while $$
-load_env "$services/env"
-DOCKER_HOST=$LONGSHORE_TEST_DOCKER_1 "$root/scripts/base-image.sh" test
-
-export LONGSHORE_BINARY=$target/debug/longshore PYTHONDONTWRITEBYTECODE=1
-in_group "$cache/web/bin/pytest" -p no:cacheprovider -p no:schemathesis -p no:hypothesispytest tests/web "$@"
+run_pytest web rabbitmq,docker-1 "$@"
