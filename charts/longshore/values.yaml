@@ -1,48 +1,53 @@
-# The image with the `longshore` binary. There is no public one yet: build it and set its name here.
+# README.md is generated from this file: the comment above a key describes it.
+
 image:
+  # The image with the `longshore` binary in its `PATH`. Required. There is no public one: build it.
   repository: ""
-  tag: ""            # default: the chart's appVersion
+  # Empty: the chart's `appVersion`.
+  tag: ""
+  # `Always`, `IfNotPresent` or `Never`.
   pullPolicy: IfNotPresent
+# Secrets with which Kubernetes pulls `image`. The images of steps use `worker.registry`.
 imagePullSecrets: []
 
-# RabbitMQ 3.10 or newer, with quorum queues. The chart does not install it.
 broker:
-  # amqp://user:password@host:5672/vhost. The chart stores it in a Secret.
+  # RabbitMQ 3.10 or newer: `amqp://user:password@host:5672/vhost`. The chart stores the URL in a Secret, and does not
+  # install RabbitMQ. This or `existingSecret` is required.
   url: ""
-  # Alternatively, an existing Secret that has it under this key.
+  # An existing Secret that has the URL.
   existingSecret: ""
+  # The URL's key in that Secret.
   existingSecretKey: url
   # Fleets with different prefixes can share a broker.
   prefix: longshore
 
-# Postgres for the journal. Required for more than one coordinator. Without it the journal is a SQLite file on the
-# coordinator's volume. The chart does not install Postgres. If it has a failover, that must not lose a confirmed
-# transaction.
-#
-# Adding or removing the database in an existing release starts an empty journal on another volume, and changes fields
-# that Kubernetes does not allow to change: `helm upgrade` fails. To do it, wait until all runs have ended, scale the
-# coordinator to 0, run `kubectl delete statefulset FULLNAME-coordinator`, and upgrade. The old volume stays until you
-# delete its claim.
 database:
-  # postgres://user:password@host:5432/database. The chart stores it in a Secret.
+  # Postgres for the journal: `postgres://user:password@host:5432/database`. Required for more than one coordinator.
+  # Empty: the journal is a SQLite file on the coordinator's volume. The chart stores the URL in a Secret, and does not
+  # install Postgres. Its failover must not lose a confirmed transaction. `helm upgrade` alone cannot add or remove the
+  # database: see `docs/kubernetes.md`.
   url: ""
-  # Alternatively, an existing Secret that has it under this key.
+  # An existing Secret that has the URL.
   existingSecret: ""
+  # The URL's key in that Secret.
   existingSecretKey: url
 
-# The token of clients and workers for the coordinator. Required, since the coordinator listens beyond loopback.
 auth:
+  # The token of clients and workers for the coordinator. The chart stores it in a Secret. This or `existingSecret` is
+  # required, since the coordinator listens beyond loopback.
   token: ""
+  # An existing Secret that has the token.
   existingSecret: ""
+  # The token's key in that Secret.
   existingSecretKey: token
 
-# The key that encrypts the secrets of `longshore secret set`: at least 32 random characters. Without one, the fleet
-# stores no secrets. With another one, all secrets must be set again.
 secrets:
-  # The chart stores it in a Secret.
+  # Encrypts the secrets of `longshore secret set`: at least 32 random characters. The chart stores it in a Secret.
+  # Without one, the fleet stores no secrets. With another one, all secrets must be set again.
   key: ""
-  # Alternatively, an existing Secret that has it under this key.
+  # An existing Secret that has it.
   existingSecret: ""
+  # Its key in that Secret.
   existingSecretKey: secrets-key
 
 # After this many seconds without a message from a worker, the coordinator considers it lost. All processes use this
@@ -50,74 +55,146 @@ secrets:
 leaseSeconds: 30
 
 coordinator:
-  # One coordinator leads; the others are standbys and forward requests to it (P21). Use 2 for failover. More than one
-  # requires `database`.
+  # One coordinator leads; the others are standbys and forward requests to it. Use 2 for failover. More than one
+  # requires `database`, and gets a PodDisruptionBudget.
   replicas: 1
+  # The port of the API, the page and the metrics.
   port: 8080
-  # Deletes runs after this time (30d), and the oldest beyond this size (15GiB). Empty: never.
+  # Deletes runs after this time, such as `30d`. Empty: never.
   keep: ""
+  # Deletes the oldest runs beyond this size, such as `15GiB`. Empty: never.
   keepBytes: ""
   persistence:
+    # The volume for uploaded sources and logs, and for the journal without `database`.
     size: 20Gi
-    # With `database`, all coordinators share one volume (ReadWriteMany: NFS, CephFS …) for uploaded sources and logs.
+    # Empty: the cluster's default. With `database`, all coordinators share one volume, which needs a class with
+    # ReadWriteMany, such as NFS or CephFS.
     storageClass: ""
+  # Of the coordinator's container.
   resources:
     requests: {cpu: 250m, memory: 128Mi}
     limits: {memory: 1Gi}
+  # The nodes on which coordinators may run.
   nodeSelector: {}
+  # The taints that they tolerate.
   tolerations: []
+  # Further variables, as in a container's `env`. Each flag has one: `--blobs` is `LONGSHORE_BLOBS`.
+  extraEnv: []
   service:
+    # The type of the coordinator's Service.
     type: ClusterIP
 
-# Each pool runs a worker on each of its nodes, beside the node's Docker Engine.
+# Each pool runs at most one worker on a node, beside the node's Docker Engine. Your list replaces this one: a pool
+# needs `name` and `slots`, and gets no `resources` unless it states them.
 pools:
+  # What a step names as its `pool`.
   - name: default
+    # How many steps a worker runs at once.
     slots: 4
     # Lets pipelines start privileged services, such as a Docker Engine. Whoever can submit a run is then root on these
     # nodes.
     allowPrivileged: false
+    # The pool's nodes. Each needs a Docker Engine.
     nodeSelector: {}
+    # The taints that its workers tolerate.
     tolerations: []
+    # Of the worker alone. Steps run in the Engine, where Kubernetes does not count them.
     resources:
       requests: {cpu: 100m, memory: 64Mi}
       limits: {memory: 512Mi}
+    autoscaling:
+      # False: a DaemonSet, with a worker on each of the pool's nodes. True: a Deployment that KEDA scales by how long
+      # steps have waited, with a PodDisruptionBudget. `minReplicas`, `maxReplicas`, `waitSeconds` and
+      # `scaleInAfterSeconds` beside this key replace those of `autoscaling` for this pool.
+      enabled: false
 
 worker:
+  # The port of a worker's metrics and probes.
   metricsPort: 9464
   docker:
-    # The Engine's socket on the node. Write access to it means root on the node, so use dedicated nodes.
+    # The Engine's socket on the node, not a link to it. Workers mount its directory, because a restarted Engine makes
+    # a new socket. Write access to it means root on the node, so use dedicated nodes.
     socket: /var/run/docker.sock
     # The Engine's data directory, mounted read-only. Empty: workers do not see how full the disk is, and pack layers
     # with `docker save`.
     dataRoot: /var/lib/docker
+  registry:
+    # Snapshots move between nodes through this repository, such as `registry.example.com/ci/snapshots`. Empty: through
+    # the coordinator.
+    repository: ""
+    # Logins for that repository and for the images of steps: a list of `{registry, username, password}`. The chart
+    # stores them in a Secret.
+    credentials: []
+    # An existing Secret that has the logins, as `kubectl create secret docker-registry` makes it. Workers read it at
+    # each pull, so a changed one needs no restart.
+    existingSecret: ""
+    # The key of Docker's `config.json` in that Secret.
+    existingSecretKey: .dockerconfigjson
   # Lets the worker see all processes of its node, and signal them as root. Access to the Engine's socket already allows
   # as much. Workers identify supervisors by their process ids. Without this they use none: no container is parked, no
   # step survives a restart of its worker, and `exclusive` steps are refused.
   hostPID: true
   # A directory on the node for the worker's id, records and spool. A restarted worker adopts its steps from there.
   stateHostPath: /var/lib/longshore
-  # Seconds from SIGTERM, when the worker stops taking jobs, to SIGKILL. Running steps get all but 25 of them to finish
-  # (`--drain`). Then the worker hands back the others and commits parked containers.
+  # Seconds from SIGTERM, when the worker stops taking jobs, to SIGKILL. Running steps get all but 25 of them to finish.
+  # Then the worker hands back the others and commits parked containers.
   terminationGracePeriodSeconds: 60
+  # How many workers of a pool an update drains at once: a number or a percentage. In a scaled pool it also limits
+  # evictions.
+  maxUnavailable: 1
+  # Further variables, as in a container's `env`. Each flag has one: `--disk-high` is `LONGSHORE_DISK_HIGH`.
+  extraEnv: []
+
+autoscaling:
+  # The fewest workers of a scaled pool. 0 lets it scale to zero.
+  minReplicas: 1
+  # The most workers of a scaled pool. Each needs a node of its own.
+  maxReplicas: 10
+  # The pool grows while its oldest ready step has waited longer than this.
+  waitSeconds: 30
+  # The pool shrinks once waits have been shorter for this many seconds, at most 3600.
+  scaleInAfterSeconds: 900
+  prometheus:
+    # The Prometheus that scrapes the coordinator, which KEDA asks. Required for a scaled pool.
+    url: ""
+    # Label matchers for the series of this release's coordinators, such as `job="ci"`. Empty: by `namespace` and `pod`,
+    # as the PodMonitor labels them.
+    selector: ""
+    # How KEDA signs in to Prometheus, such as `bearer` or `basic`. Empty: not at all.
+    authModes: ""
+    # KEDA's TriggerAuthentication with the credentials for that: `{name: NAME}`.
+    authenticationRef: {}
 
 metrics:
-  # prometheus.io/* annotations on the workers' pods. The coordinator's metrics need the token, which annotations cannot
-  # have: use the PodMonitor or your own scrape job for them.
+  # `prometheus.io/*` annotations on the workers' pods. The coordinator's metrics need the token, which annotations
+  # cannot have: use the PodMonitor or your own scrape job for them.
   annotations: true
-  # For the Prometheus operator.
   podMonitor:
+    # A PodMonitor of coordinators and workers, for the Prometheus operator.
     enabled: false
+    # The time between two scrapes.
     interval: 15s
+    # The labels by which your Prometheus selects PodMonitors.
     labels: {}
-  # Alert rules, for the Prometheus operator.
   alerts:
+    # The alert rules as a PrometheusRule, for the Prometheus operator.
     enabled: false
+    # The labels by which your Prometheus selects rules.
     labels: {}
-  # The dashboard as a ConfigMap, for Grafana's sidecar.
   dashboard:
+    # The dashboards as a ConfigMap, for Grafana's sidecar.
     enabled: false
+    # The labels by which the sidecar selects ConfigMaps.
     labels: {grafana_dashboard: "1"}
 
+tests:
+  # The pod of `helm test`, which runs a step in each pool.
+  enabled: true
+  # The image of those steps. It needs `/bin/sh`.
+  stepImage: busybox:1.37
+  # The test fails after this time, for example if a pool has no worker. Keep it below the `--timeout` of `helm test`.
+  timeoutSeconds: 240
+
 serviceAccount:
-  # Coordinator and workers do not use the Kubernetes API.
+  # For a cloud's workload identity, say. Coordinator and workers do not use the Kubernetes API.
   annotations: {}

@@ -50,6 +50,18 @@ key: {{ if .Values.auth.existingSecret }}{{ .Values.auth.existingSecretKey }}{{ 
 {{- else if .Values.secrets.key }}{{ include "longshore.fullname" . }}{{ end }}
 {{- end }}
 
+{{- /* Empty without logins for registries. */ -}}
+{{- define "longshore.registrySecret" -}}
+{{- with .Values.worker.registry }}
+{{- if .existingSecret }}{{ .existingSecret }}
+{{- else if .credentials }}{{ include "longshore.fullname" $ }}-registry{{ end }}
+{{- end }}
+{{- end }}
+
+{{- define "longshore.coordinatorUrl" -}}
+http://{{ include "longshore.fullname" . }}-coordinator:{{ .Values.coordinator.port }}
+{{- end }}
+
 {{- /* Settings of both processes. They are variables, since arguments would show the secrets to other users. */ -}}
 {{- define "longshore.env" -}}
 - name: LONGSHORE_AMQP

@@ -108,6 +108,7 @@ spec:
             - name: LONGSHORE_ADVERTISE
               value: http://$(POD_NAME).{{ include "longshore.fullname" . }}-coordinators.{{ .Release.Namespace }}.svc:{{ .Values.coordinator.port }}
             {{- end }}
+            {{- with .Values.coordinator.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             - name: http
               containerPort: {{ .Values.coordinator.port }}

@@ -28,7 +28,10 @@ metadata:
     {{- include "longshore.labels" . | nindent 4 }}
     {{- with .Values.metrics.dashboard.labels }}{{ toYaml . | nindent 4 }}{{ end }}
 data:
-  longshore.json: |- {{- .Files.Get "files/dashboard.json" | nindent 4 }}
+  {{- /* Grafana's sidecar writes the files of all ConfigMaps into one directory, hence the prefix. */}}
+  {{- range $path, $_ := .Files.Glob "files/dashboards/*.json" }}
+  longshore-{{ base $path }}: |- {{- $.Files.Get $path | nindent 4 }}
+  {{- end }}
 {{- end }}
 {{- if .Values.metrics.alerts.enabled }}
 ---

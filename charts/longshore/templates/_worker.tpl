@@ -1,0 +1,147 @@
+{{- /* What the objects of a pool share. Each template takes a dict of `root` and `pool`. */ -}}
+
+{{- define "longshore.pool.name" -}}
+{{ include "longshore.fullname" .root }}-worker-{{ .pool.name }}
+{{- end }}
+
+{{- define "longshore.pool.labels" -}}
+{{ include "longshore.labels" .root }}
+app.kubernetes.io/component: worker
+longshore/pool: {{ quote .pool.name }}
+{{- end }}
+
+{{- define "longshore.pool.selector" -}}
+{{ include "longshore.selector" .root }}
+app.kubernetes.io/component: worker
+longshore/pool: {{ quote .pool.name }}
+{{- end }}
+
+{{- /* Empty unless KEDA scales the pool. */ -}}
+{{- define "longshore.pool.scaled" -}}
+{{- if dig "autoscaling" "enabled" false .pool }}true{{ end }}
+{{- end }}
+
+{{- define "longshore.pool.pod" -}}
+{{- $root := .root }}
+{{- $pool := .pool }}
+{{- $worker := $root.Values.worker }}
+{{- $logins := include "longshore.registrySecret" $root -}}
+metadata:
+  labels: {{- include "longshore.pool.labels" . | nindent 4 }}
+  annotations:
+    checksum/secret: {{ include (print $root.Template.BasePath "/secret.yaml") $root | sha256sum }}
+    {{- include "longshore.annotations" (dict "root" $root "port" $worker.metricsPort) | nindent 4 }}
+spec:
+  serviceAccountName: {{ include "longshore.fullname" $root }}
+  automountServiceAccountToken: false
+  {{- if $worker.hostPID }}
+  # Workers identify a supervisor by the process id of its socket's peer, which is 0 across sibling pid namespaces.
+  hostPID: true
+  {{- end }}
+  terminationGracePeriodSeconds: {{ int $worker.terminationGracePeriodSeconds }}
+  {{- with $root.Values.imagePullSecrets }}
+  imagePullSecrets: {{- toYaml . | nindent 4 }}
+  {{- end }}
+  containers:
+    - name: worker
+      image: {{ include "longshore.image" $root }}
+      imagePullPolicy: {{ $root.Values.image.pullPolicy }}
+      command: [longshore, worker]
+      args:
+        - --coordinator={{ include "longshore.coordinatorUrl" $root }}
+        - --docker=unix:///run/engine/{{ base $worker.docker.socket }}
+        - --state={{ $worker.stateHostPath }}/{{ $root.Release.Name }}-{{ $pool.name }}
+        - --pool={{ $pool.name }}
+        - --slots={{ $pool.slots }}
+        {{- if $pool.allowPrivileged }}
+        - --allow-privileged
+        {{- end }}
+        {{- with $worker.registry.repository }}
+        - --registry={{ . }}
+        {{- end }}
+        # SIGTERM drains. A preStop hook with `longshore drain` would leave the node's next worker drained too.
+        - --drain={{ max 0 (sub (int $worker.terminationGracePeriodSeconds) 25) }}
+        - --metrics=0.0.0.0:{{ $worker.metricsPort }}
+      env: {{- include "longshore.env" $root | nindent 8 }}
+        {{- if $logins }}
+        - name: DOCKER_CONFIG
+          value: /etc/longshore/docker
+        {{- end }}
+        {{- with $worker.extraEnv }}{{ toYaml . | nindent 8 }}{{ end }}
+      ports:
+        - name: metrics
+          containerPort: {{ $worker.metricsPort }}
+      livenessProbe:
+        httpGet: {path: /healthz, port: metrics}
+      readinessProbe:
+        httpGet: {path: /readyz, port: metrics}
+      {{- with $pool.resources }}
+      resources: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      securityContext:
+        # The Engine's socket belongs to root. The container needs no other rights of root.
+        runAsUser: 0
+        allowPrivilegeEscalation: false
+        readOnlyRootFilesystem: true
+        capabilities: {drop: [ALL], add: [DAC_OVERRIDE]}
+      volumeMounts:
+        # The socket's directory, since a restarted Engine makes a new socket. Not at its path on the node: /var/run is
+        # a link to /run, and would cover what Kubernetes mounts there. A socket works on a read-only mount.
+        - name: docker
+          mountPath: /run/engine
+          readOnly: true
+          # Otherwise the pod would hold on to the mounts of all containers that ran when it started.
+          mountPropagation: HostToContainer
+        # At the same path as on the node: the worker gives the Engine paths in this directory.
+        - name: state
+          mountPath: {{ $worker.stateHostPath }}
+        - name: tmp
+          mountPath: /tmp
+        {{- with $worker.docker.dataRoot }}
+        - name: data-root
+          mountPath: {{ . }}
+          readOnly: true
+          mountPropagation: HostToContainer
+        {{- end }}
+        {{- if $logins }}
+        # Without subPath, so that a changed Secret reaches the running worker.
+        - name: registry
+          mountPath: /etc/longshore/docker
+          readOnly: true
+        {{- end }}
+  volumes:
+    - name: docker
+      hostPath: {path: {{ dir $worker.docker.socket }}, type: Directory}
+    - name: state
+      hostPath: {path: {{ $worker.stateHostPath }}, type: DirectoryOrCreate}
+    - name: tmp
+      emptyDir: {}
+    {{- with $worker.docker.dataRoot }}
+    - name: data-root
+      hostPath: {path: {{ . }}, type: DirectoryOrCreate}
+    {{- end }}
+    {{- if $logins }}
+    - name: registry
+      secret:
+        secretName: {{ $logins }}
+        defaultMode: 0400
+        items:
+          - key: {{ if $worker.registry.existingSecret }}{{ $worker.registry.existingSecretKey }}{{ else }}.dockerconfigjson{{ end }}
+            path: config.json
+    {{- end }}
+  {{- if include "longshore.pool.scaled" . }}
+  # Two workers of a pool on one node would share a state directory.
+  affinity:
+    podAntiAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+        - topologyKey: kubernetes.io/hostname
+          labelSelector:
+            matchLabels: {{- include "longshore.pool.selector" . | nindent 14 }}
+  {{- end }}
+  {{- with $pool.nodeSelector }}
+  nodeSelector: {{- toYaml . | nindent 4 }}
+  {{- end }}
+  {{- with $pool.tolerations }}
+  tolerations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+{{- end }}

@@ -1,0 +1,289 @@
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: fleet-longshore-worker-default
+  labels:
+    helm.sh/chart: longshore-0.1.0
+    app.kubernetes.io/name: longshore
+    app.kubernetes.io/instance: fleet
+    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/component: worker
+    longshore/pool: default
+spec:
+  minReadySeconds: 10
+  updateStrategy:
+    type: RollingUpdate
+    rollingUpdate:
+      maxSurge: 0
+      maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: longshore
+      app.kubernetes.io/instance: fleet
+      app.kubernetes.io/component: worker
+      longshore/pool: default
+  template:
+    metadata:
+      labels:
+        helm.sh/chart: longshore-0.1.0
+        app.kubernetes.io/name: longshore
+        app.kubernetes.io/instance: fleet
+        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/managed-by: Helm
+        app.kubernetes.io/component: worker
+        longshore/pool: default
+      annotations:
+        checksum/secret: 92652b28373db5b87e222fa96bc31e7b21796b6a67b720a9e9da9cd38d00003d
+        prometheus.io/scrape: 'true'
+        prometheus.io/path: /metrics
+        prometheus.io/port: '9000'
+    spec:
+      serviceAccountName: fleet-longshore
+      automountServiceAccountToken: false
+      terminationGracePeriodSeconds: 10
+      containers:
+      - name: worker
+        image: registry.example.com/longshore:0.1.0
+        imagePullPolicy: IfNotPresent
+        command:
+        - longshore
+        - worker
+        args:
+        - --coordinator=http://fleet-longshore-coordinator:7420
+        - --docker=unix:///run/engine/engine.sock
+        - --state=/srv/longshore/fleet-default
+        - --pool=default
+        - --slots=4
+        - --drain=0
+        - --metrics=0.0.0.0:9000
+        env:
+        - name: LONGSHORE_AMQP
+          valueFrom:
+            secretKeyRef:
+              name: fleet-longshore
+              key: url
+        - name: LONGSHORE_TOKEN
+          valueFrom:
+            secretKeyRef:
+              name: fleet-longshore
+              key: token
+        - name: LONGSHORE_PREFIX
+          value: longshore
+        - name: LONGSHORE_LEASE
+          value: '60'
+        - name: LONGSHORE_LOG_FORMAT
+          value: json
+        - name: LONGSHORE_DISK_HIGH
+          value: '80'
+        ports:
+        - name: metrics
+          containerPort: 9000
+        livenessProbe:
+          httpGet:
+            path: /healthz
+            port: metrics
+        readinessProbe:
+          httpGet:
+            path: /readyz
+            port: metrics
+        resources:
+          limits:
+            memory: 512Mi
+          requests:
+            cpu: 100m
+            memory: 64Mi
+        securityContext:
+          runAsUser: 0
+          allowPrivilegeEscalation: false
+          readOnlyRootFilesystem: true
+          capabilities:
+            drop:
+            - ALL
+            add:
+            - DAC_OVERRIDE
+        volumeMounts:
+        - name: docker
+          mountPath: /run/engine
+          readOnly: true
+          mountPropagation: HostToContainer
+        - name: state
+          mountPath: /srv/longshore
+        - name: tmp
+          mountPath: /tmp
+      volumes:
+      - name: docker
+        hostPath:
+          path: /srv/engine/run
+          type: Directory
+      - name: state
+        hostPath:
+          path: /srv/longshore
+          type: DirectoryOrCreate
+      - name: tmp
+        emptyDir: {}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: fleet-longshore
+  labels:
+    helm.sh/chart: longshore-0.1.0
+    app.kubernetes.io/name: longshore
+    app.kubernetes.io/instance: fleet
+    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/managed-by: Helm
+type: Opaque
+stringData:
+  url: amqp://user:pass@rabbitmq:5672
+  token: the-token
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: fleet-longshore-coordinator
+  labels:
+    helm.sh/chart: longshore-0.1.0
+    app.kubernetes.io/name: longshore
+    app.kubernetes.io/instance: fleet
+    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/component: coordinator
+spec:
+  type: LoadBalancer
+  selector:
+    app.kubernetes.io/name: longshore
+    app.kubernetes.io/instance: fleet
+    app.kubernetes.io/component: coordinator
+  ports:
+  - name: http
+    port: 7420
+    targetPort: http
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: fleet-longshore
+  labels:
+    helm.sh/chart: longshore-0.1.0
+    app.kubernetes.io/name: longshore
+    app.kubernetes.io/instance: fleet
+    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/managed-by: Helm
+  annotations:
+    example.com/role: longshore
+automountServiceAccountToken: false
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: fleet-longshore-coordinator
+  labels:
+    helm.sh/chart: longshore-0.1.0
+    app.kubernetes.io/name: longshore
+    app.kubernetes.io/instance: fleet
+    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/component: coordinator
+spec:
+  serviceName: fleet-longshore-coordinator
+  replicas: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: longshore
+      app.kubernetes.io/instance: fleet
+      app.kubernetes.io/component: coordinator
+  template:
+    metadata:
+      labels:
+        helm.sh/chart: longshore-0.1.0
+        app.kubernetes.io/name: longshore
+        app.kubernetes.io/instance: fleet
+        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/managed-by: Helm
+        app.kubernetes.io/component: coordinator
+      annotations:
+        checksum/secret: 92652b28373db5b87e222fa96bc31e7b21796b6a67b720a9e9da9cd38d00003d
+    spec:
+      serviceAccountName: fleet-longshore
+      automountServiceAccountToken: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        fsGroup: 10001
+        seccompProfile:
+          type: RuntimeDefault
+      containers:
+      - name: coordinator
+        image: registry.example.com/longshore:0.1.0
+        imagePullPolicy: IfNotPresent
+        command:
+        - longshore
+        - coordinator
+        args:
+        - --listen=0.0.0.0:7420
+        - --state=/var/lib/longshore
+        env:
+        - name: LONGSHORE_AMQP
+          valueFrom:
+            secretKeyRef:
+              name: fleet-longshore
+              key: url
+        - name: LONGSHORE_TOKEN
+          valueFrom:
+            secretKeyRef:
+              name: fleet-longshore
+              key: token
+        - name: LONGSHORE_PREFIX
+          value: longshore
+        - name: LONGSHORE_LEASE
+          value: '60'
+        - name: LONGSHORE_LOG_FORMAT
+          value: json
+        - name: LONGSHORE_LIMIT
+          value: runs=100
+        ports:
+        - name: http
+          containerPort: 7420
+        livenessProbe:
+          httpGet:
+            path: /healthz
+            port: http
+        readinessProbe:
+          httpGet:
+            path: /readyz
+            port: http
+        resources:
+          limits:
+            memory: 1Gi
+          requests:
+            cpu: 250m
+            memory: 128Mi
+        securityContext:
+          allowPrivilegeEscalation: false
+          readOnlyRootFilesystem: true
+          capabilities:
+            drop:
+            - ALL
+        volumeMounts:
+        - name: state
+          mountPath: /var/lib/longshore
+        - name: tmp
+          mountPath: /tmp
+      volumes:
+      - name: tmp
+        emptyDir: {}
+      nodeSelector:
+        example.com/role: control
+      tolerations:
+      - key: example.com/control
+        operator: Exists
+  volumeClaimTemplates:
+  - metadata:
+      name: state
+    spec:
+      accessModes:
+      - ReadWriteOnce
+      resources:
+        requests:
+          storage: 20Gi

@@ -1,0 +1,392 @@
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: fleet-longshore-worker-default
+  labels:
+    helm.sh/chart: longshore-0.1.0
+    app.kubernetes.io/name: longshore
+    app.kubernetes.io/instance: fleet
+    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/component: worker
+    longshore/pool: default
+spec:
+  minReadySeconds: 10
+  updateStrategy:
+    type: RollingUpdate
+    rollingUpdate:
+      maxSurge: 0
+      maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: longshore
+      app.kubernetes.io/instance: fleet
+      app.kubernetes.io/component: worker
+      longshore/pool: default
+  template:
+    metadata:
+      labels:
+        helm.sh/chart: longshore-0.1.0
+        app.kubernetes.io/name: longshore
+        app.kubernetes.io/instance: fleet
+        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/managed-by: Helm
+        app.kubernetes.io/component: worker
+        longshore/pool: default
+      annotations:
+        checksum/secret: 92652b28373db5b87e222fa96bc31e7b21796b6a67b720a9e9da9cd38d00003d
+        prometheus.io/scrape: 'true'
+        prometheus.io/path: /metrics
+        prometheus.io/port: '9464'
+    spec:
+      serviceAccountName: fleet-longshore
+      automountServiceAccountToken: false
+      hostPID: true
+      terminationGracePeriodSeconds: 60
+      imagePullSecrets:
+      - name: pull
+      containers:
+      - name: worker
+        image: registry.example.com/longshore:0.1.0
+        imagePullPolicy: IfNotPresent
+        command:
+        - longshore
+        - worker
+        args:
+        - --coordinator=http://fleet-longshore-coordinator:8080
+        - --docker=unix:///run/engine/docker.sock
+        - --state=/var/lib/longshore/fleet-default
+        - --pool=default
+        - --slots=4
+        - --registry=registry.example.com/ci/snapshots
+        - --drain=35
+        - --metrics=0.0.0.0:9464
+        env:
+        - name: LONGSHORE_AMQP
+          valueFrom:
+            secretKeyRef:
+              name: fleet-longshore
+              key: url
+        - name: LONGSHORE_TOKEN
+          valueFrom:
+            secretKeyRef:
+              name: fleet-longshore
+              key: token
+        - name: LONGSHORE_PREFIX
+          value: longshore
+        - name: LONGSHORE_LEASE
+          value: '30'
+        - name: LONGSHORE_LOG_FORMAT
+          value: json
+        - name: DOCKER_CONFIG
+          value: /etc/longshore/docker
+        ports:
+        - name: metrics
+          containerPort: 9464
+        livenessProbe:
+          httpGet:
+            path: /healthz
+            port: metrics
+        readinessProbe:
+          httpGet:
+            path: /readyz
+            port: metrics
+        resources:
+          limits:
+            memory: 512Mi
+          requests:
+            cpu: 100m
+            memory: 64Mi
+        securityContext:
+          runAsUser: 0
+          allowPrivilegeEscalation: false
+          readOnlyRootFilesystem: true
+          capabilities:
+            drop:
+            - ALL
+            add:
+            - DAC_OVERRIDE
+        volumeMounts:
+        - name: docker
+          mountPath: /run/engine
+          readOnly: true
+          mountPropagation: HostToContainer
+        - name: state
+          mountPath: /var/lib/longshore
+        - name: tmp
+          mountPath: /tmp
+        - name: data-root
+          mountPath: /var/lib/docker
+          readOnly: true
+          mountPropagation: HostToContainer
+        - name: registry
+          mountPath: /etc/longshore/docker
+          readOnly: true
+      volumes:
+      - name: docker
+        hostPath:
+          path: /var/run
+          type: Directory
+      - name: state
+        hostPath:
+          path: /var/lib/longshore
+          type: DirectoryOrCreate
+      - name: tmp
+        emptyDir: {}
+      - name: data-root
+        hostPath:
+          path: /var/lib/docker
+          type: DirectoryOrCreate
+      - name: registry
+        secret:
+          secretName: fleet-longshore-registry
+          defaultMode: 256
+          items:
+          - key: .dockerconfigjson
+            path: config.json
+---
+apiVersion: v1
+kind: Pod
+metadata:
+  name: fleet-longshore-test
+  labels:
+    helm.sh/chart: longshore-0.1.0
+    app.kubernetes.io/name: longshore
+    app.kubernetes.io/instance: fleet
+    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/component: test
+  annotations:
+    helm.sh/hook: test
+    helm.sh/hook-delete-policy: before-hook-creation
+    longshore/pipeline: |
+      name: helm-test
+      timeout: 240s
+      steps:
+        - name: pool-default
+          pool: "default"
+          image: "registry.example.com/busybox:1.37"
+          run: echo the pool default runs steps
+spec:
+  restartPolicy: Never
+  serviceAccountName: fleet-longshore
+  automountServiceAccountToken: false
+  imagePullSecrets:
+  - name: pull
+  securityContext:
+    runAsNonRoot: true
+    runAsUser: 10001
+    seccompProfile:
+      type: RuntimeDefault
+  containers:
+  - name: test
+    image: registry.example.com/longshore:0.1.0
+    imagePullPolicy: IfNotPresent
+    command:
+    - longshore
+    - submit
+    args:
+    - --coordinator=http://fleet-longshore-coordinator:8080
+    - --watch
+    - /etc/longshore/pipeline.yaml
+    env:
+    - name: LONGSHORE_TOKEN
+      valueFrom:
+        secretKeyRef:
+          name: fleet-longshore
+          key: token
+    resources:
+      requests:
+        cpu: 10m
+        memory: 32Mi
+      limits:
+        memory: 128Mi
+    securityContext:
+      allowPrivilegeEscalation: false
+      readOnlyRootFilesystem: true
+      capabilities:
+        drop:
+        - ALL
+    volumeMounts:
+    - name: pipeline
+      mountPath: /etc/longshore
+      readOnly: true
+  volumes:
+  - name: pipeline
+    downwardAPI:
+      items:
+      - path: pipeline.yaml
+        fieldRef:
+          fieldPath: metadata.annotations['longshore/pipeline']
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: fleet-longshore
+  labels:
+    helm.sh/chart: longshore-0.1.0
+    app.kubernetes.io/name: longshore
+    app.kubernetes.io/instance: fleet
+    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/managed-by: Helm
+type: Opaque
+stringData:
+  url: amqp://user:pass@rabbitmq:5672
+  token: the-token
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: fleet-longshore-registry
+  labels:
+    helm.sh/chart: longshore-0.1.0
+    app.kubernetes.io/name: longshore
+    app.kubernetes.io/instance: fleet
+    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/managed-by: Helm
+type: kubernetes.io/dockerconfigjson
+stringData:
+  .dockerconfigjson: '{"auths":{"mirror.example.org:5000":{"auth":"cmVhZGVyOm90aGVy"},"registry.example.com":{"auth":"Y2k6cXVvdGUiYW5kOmNvbG9u"}}}'
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: fleet-longshore-coordinator
+  labels:
+    helm.sh/chart: longshore-0.1.0
+    app.kubernetes.io/name: longshore
+    app.kubernetes.io/instance: fleet
+    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/component: coordinator
+spec:
+  type: ClusterIP
+  selector:
+    app.kubernetes.io/name: longshore
+    app.kubernetes.io/instance: fleet
+    app.kubernetes.io/component: coordinator
+  ports:
+  - name: http
+    port: 8080
+    targetPort: http
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: fleet-longshore
+  labels:
+    helm.sh/chart: longshore-0.1.0
+    app.kubernetes.io/name: longshore
+    app.kubernetes.io/instance: fleet
+    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/managed-by: Helm
+automountServiceAccountToken: false
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: fleet-longshore-coordinator
+  labels:
+    helm.sh/chart: longshore-0.1.0
+    app.kubernetes.io/name: longshore
+    app.kubernetes.io/instance: fleet
+    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/component: coordinator
+spec:
+  serviceName: fleet-longshore-coordinator
+  replicas: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: longshore
+      app.kubernetes.io/instance: fleet
+      app.kubernetes.io/component: coordinator
+  template:
+    metadata:
+      labels:
+        helm.sh/chart: longshore-0.1.0
+        app.kubernetes.io/name: longshore
+        app.kubernetes.io/instance: fleet
+        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/managed-by: Helm
+        app.kubernetes.io/component: coordinator
+      annotations:
+        checksum/secret: 92652b28373db5b87e222fa96bc31e7b21796b6a67b720a9e9da9cd38d00003d
+    spec:
+      serviceAccountName: fleet-longshore
+      automountServiceAccountToken: false
+      imagePullSecrets:
+      - name: pull
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        fsGroup: 10001
+        seccompProfile:
+          type: RuntimeDefault
+      containers:
+      - name: coordinator
+        image: registry.example.com/longshore:0.1.0
+        imagePullPolicy: IfNotPresent
+        command:
+        - longshore
+        - coordinator
+        args:
+        - --listen=0.0.0.0:8080
+        - --state=/var/lib/longshore
+        env:
+        - name: LONGSHORE_AMQP
+          valueFrom:
+            secretKeyRef:
+              name: fleet-longshore
+              key: url
+        - name: LONGSHORE_TOKEN
+          valueFrom:
+            secretKeyRef:
+              name: fleet-longshore
+              key: token
+        - name: LONGSHORE_PREFIX
+          value: longshore
+        - name: LONGSHORE_LEASE
+          value: '30'
+        - name: LONGSHORE_LOG_FORMAT
+          value: json
+        ports:
+        - name: http
+          containerPort: 8080
+        livenessProbe:
+          httpGet:
+            path: /healthz
+            port: http
+        readinessProbe:
+          httpGet:
+            path: /readyz
+            port: http
+        resources:
+          limits:
+            memory: 1Gi
+          requests:
+            cpu: 250m
+            memory: 128Mi
+        securityContext:
+          allowPrivilegeEscalation: false
+          readOnlyRootFilesystem: true
+          capabilities:
+            drop:
+            - ALL
+        volumeMounts:
+        - name: state
+          mountPath: /var/lib/longshore
+        - name: tmp
+          mountPath: /tmp
+      volumes:
+      - name: tmp
+        emptyDir: {}
+  volumeClaimTemplates:
+  - metadata:
+      name: state
+    spec:
+      accessModes:
+      - ReadWriteOnce
+      resources:
+        requests:
+          storage: 20Gi

@@ -1,0 +1,137 @@
+"""The rendered pods, started as node.py describes."""
+
+import os
+import subprocess
+import sys
+
+import guide
+import pytest
+import requests
+from chart import HERE, ROOT, render, value_set
+from conftest import TOKEN, Client, docker
+from node import AS_ROOT, until
+
+MINIMAL = value_set("minimal")
+
+needs_own_engine = pytest.mark.skipif(
+    "LONGSHORE_TEST_DOCKER_1_PID" not in os.environ, reason="needs an Engine that the suite has started"
+)
+
+
+def start(node):
+    [coordinator], worker = node.start_coordinators(), node.start_worker()
+    return Client(coordinator.ready()), worker.ready()
+
+
+def test_helm_test_passes_only_when_each_pool_runs_steps(install, site):
+    pools = {"pools": [{"name": "default", "slots": 1}, {"name": "2024", "slots": 1}]}
+    node = install(MINIMAL, site, pools, {"tests": {"timeoutSeconds": 1}})
+    start(node)
+    failed = node.helm_test()
+    assert failed.exit_code() == 1 and "pool-2024" in failed.log()
+
+    node.rendering = render(MINIMAL, site, pools)
+    node.start_worker("2024").ready()
+    passed = node.helm_test()
+    assert passed.exit_code() == 0
+    assert "the pool default runs steps" in passed.log() and "the pool 2024 runs steps" in passed.log()
+
+
+@pytest.mark.parametrize("plain", [False, True], ids=["default", "without hostPID and dataRoot"])
+def test_a_step_hands_its_files_on(install, site, plain):
+    less = {"worker": {"hostPID": False, "docker": {"dataRoot": ""}}} if plain else {}
+    client, worker = start(install(MINIMAL, site, less))
+    # Not as root: the worker has no capability to act as the owner of other users' files.
+    parent = {"user": "tester", "run": "umask 077; echo from the parent > /tmp/file"}
+    assert "from the parent" in client.passes(parent, {"name": "child", "from": "step", "run": "cat /tmp/file"})
+    assert (client.objects("workers")[0]["disk_free_bytes"] is None) == plain
+    # Only a supervisor can run a child in its parent's container.
+    metrics = requests.get(worker.url("metrics") + "/metrics").text
+    assert ('longshore_worker_parents_total{found="parked"} 1' in metrics) != plain
+
+
+def test_a_replaced_worker_finishes_its_step_and_takes_no_other(install, site):
+    node = install(MINIMAL, site)
+    client, old = start(node)
+    [before] = client.objects("workers")
+    running = client.submit({"run": "echo started; until [ -e /tmp/go ]; do sleep 0.1; done"})
+    until(lambda: "started" in client.run("logs", running))
+
+    old.terminate()
+    until(lambda: client.objects("workers")[0]["slots_free"] == 0)
+    waiting = client.submit({"run": "true"})
+    names = docker("ps", "--format", "{{.Names}}", "--filter", f"name=longshore.{before['worker']}.").split()
+    [container] = [name for name in names if ".net." not in name]
+    docker("exec", "--detach", container, "touch", "/tmp/go")
+    assert old.exit_code() == 0
+    assert len(client.objects("watch", running)[-1]["steps"][0]["attempts"]) == 1
+    assert client.objects("show", waiting)[0]["steps_settled"] == 0
+
+    node.start_worker().ready()
+    client.run("watch", waiting)
+    assert [worker["worker"] for worker in client.objects("workers")] == [before["worker"]]
+
+
+@needs_own_engine
+def test_a_worker_finds_a_restarted_engine(install, site):
+    client, worker = start(install(MINIMAL, site))
+    services = [ROOT / "scripts/services.sh"]
+    subprocess.run([*services, "kill", os.environ["LONGSHORE_TEST_DIR"], "docker-1"], check=True)
+    try:
+        until(lambda: not worker.probe("readiness"))
+        assert worker.probe("liveness")
+    finally:
+        subprocess.run([*services, "start", os.environ["LONGSHORE_TEST_DIR"], "docker-1"], check=True)
+    worker.ready()
+    client.passes({"run": "true"})
+
+
+@pytest.fixture
+def registry():
+    namespace = f"--net=/run/netns/longshore-{os.environ['LONGSHORE_TEST_MARK']}-1"
+    command = [*AS_ROOT, "nsenter", namespace, sys.executable, HERE / "registry.py", 'ci:quote"and:colon']
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        yield process.stdout.readline().strip()
+
+
+@needs_own_engine
+def test_a_worker_pulls_with_the_login_that_the_secret_has_now(install, site, registry):
+    def values(password: str) -> dict:
+        login = {"registry": registry, "username": "ci", "password": password}
+        return {"worker": {"registry": {"credentials": [login], "repository": f"http://{registry}/snapshots"}}}
+
+    node = install(MINIMAL, site, values("expired"))
+    client, worker = start(node)
+    step = {"image": f"{registry}/private:latest", "run": "echo pulled"}
+    refused = client.submit(step)
+    until(lambda: "unauthorized" in client.run("logs", refused))
+    client.run("cancel", refused)
+
+    secret = render(MINIMAL, site, values('quote"and:colon')).one("Secret", "-registry")
+    node.secrets[secret["metadata"]["name"]] = secret["stringData"]
+    worker.volume("registry")
+    assert "pulled" in client.passes(step)
+
+
+def test_the_fleet_of_the_guide_survives_its_leader(database, install, site):
+    """With all that the page adds: two coordinators, a key for secrets, logins, a scaled pool."""
+    contents = {"amqp": os.environ["LONGSHORE_TEST_AMQP"], "token": TOKEN, "database": database}
+    contents |= {"secrets-key": "k" * 32, ".dockerconfigjson": '{"auths": {}}'}
+    secrets = {name: {key: contents[key] for key in keys} for name, keys in guide.secret_keys().items()}
+    # The page's registry does not exist.
+    rendering = guide.install(*guide.VALUES, site, {"worker": {"registry": {"repository": ""}}})
+    node = install(rendering=rendering, namespace="longshore", secrets=secrets)
+    coordinators, worker = node.start_coordinators(), node.start_worker()
+    for pod in [*coordinators, worker]:
+        pod.ready()
+    standby, leader = sorted(coordinators, key=lambda pod: requests.get(pod.url("http") + "/readyz").json()["leading"])
+
+    # The standby forwards these to the address that the leader advertises.
+    client = Client(standby)
+    client.run("secret", "set", "WORD", stdin="open sesame")
+    client.passes({"secrets": ["WORD"], "run": 'test "$WORD" = "open sesame"'})
+
+    leader.terminate()
+    assert leader.exit_code() == 0
+    until(lambda: requests.get(standby.url("http") + "/readyz").json()["leading"])
+    assert node.helm_test().exit_code() == 0
