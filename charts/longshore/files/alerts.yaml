@@ -1,6 +1,16 @@
+# `runbook` is a path in Longshore's repository. A standby may hold old values, so a coordinator's gauge counts only
+# while it leads.
 groups:
   - name: longshore
     rules:
+      - alert: LongshoreStepsWait
+        expr: max by (pool) (longshore_pool_oldest_wait_seconds and on (instance) longshore_leader == 1) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A step has waited {{ $value | humanizeDuration }} for a worker of the pool {{ $labels.pool }}"
+          description: The pool has no worker that takes steps, or too few.
+          runbook: docs/runbooks/LongshoreStepsWait.md
       - alert: LongshoreNoCoordinator
         expr: absent(longshore_leader == 1)
         for: 1m
@@ -8,13 +18,17 @@ groups:
         annotations:
           summary: No coordinator leads
           description: New runs are refused and no steps are dispatched. Running steps continue, and nothing is lost.
+          runbook: docs/runbooks/LongshoreNoCoordinator.md
       - alert: LongshoreBrokerAway
-        expr: longshore_broker_connected == 0 or longshore_worker_broker_connected == 0
+        expr: >-
+          (longshore_broker_connected and on (instance) longshore_leader == 1) == 0
+          or longshore_worker_broker_connected == 0
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has no connection to RabbitMQ"
           description: It keeps trying to reconnect. Run `longshore doctor` on that host to find the cause.
+          runbook: docs/runbooks/LongshoreBrokerAway.md
       - alert: LongshoreEngineAway
         expr: longshore_worker_engine_reachable == 0
         for: 2m
@@ -22,36 +36,67 @@ groups:
         annotations:
           summary: "The Docker Engine beside {{ $labels.instance }} does not answer"
           description: The worker takes no jobs until it does.
+          runbook: docs/runbooks/LongshoreEngineAway.md
+      - alert: LongshoreDiskFilling
+        # The default of --disk-high. Above it the worker evicts snapshots, so it fires only if that does not help.
+        expr: >-
+          sum by (instance) (longshore_worker_disk_bytes{state="used"})
+          / sum by (instance) (longshore_worker_disk_bytes) > 0.9
+          unless on (instance) longshore_worker_disk_full == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The Engine's disk on {{ $labels.instance }} is {{ $value | humanizePercentage }} full"
+          description: The worker cannot free enough of it, and will stop taking jobs when it is nearly full.
+          runbook: docs/runbooks/LongshoreDiskFilling.md
+      - alert: LongshoreDiskFull
+        expr: longshore_worker_disk_full == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The Engine's disk on {{ $labels.instance }} is nearly full"
+          description: Less than 1 GiB and less than 3% are free. The worker takes no jobs until there is room.
+          runbook: docs/runbooks/LongshoreDiskFull.md
       - alert: LongshoreLeasesEnd
-        expr: increase(longshore_leases_ended_total[15m]) > 2
+        # Rounded, because `increase` extrapolates: two leases come out as a little more than 2.
+        expr: round(sum(increase(longshore_leases_ended_total[15m]))) > 2
         labels: {severity: warning}
         annotations:
           summary: The fleet loses workers
           description: More than two leases ended within 15 minutes. The steps of these workers are retried elsewhere.
+          runbook: docs/runbooks/LongshoreLeasesEnd.md
       - alert: LongshoreCommitsSlow
-        expr: histogram_quantile(0.95, sum by (le) (rate(longshore_worker_commit_seconds_bucket[15m]))) > 30
+        # By host: the commits of a large fleet would hide those of one slow Engine.
+        expr: histogram_quantile(0.95, sum by (le, instance) (rate(longshore_worker_commit_seconds_bucket[15m]))) > 30
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Docker commits take more than 30 s
-          description: Steps write much data, or an Engine's disk is slow. See the phases of a step in the dashboard.
+          summary: "Docker commits on {{ $labels.instance }} take more than 30 s"
+          description: Steps write much data, or the Engine's disk is slow.
+          runbook: docs/runbooks/LongshoreCommitsSlow.md
       - alert: LongshoreCommitRetries
-        expr: sum(rate(longshore_worker_retries_total{operation="commit"}[15m])) > 0.1
+        # A share, so that it fits a fleet of any size. One commit alone is retried up to three times.
+        expr: >-
+          round(sum by (instance) (increase(longshore_worker_retries_total{operation="commit"}[15m]))) > 3
+          > 0.1 * sum by (instance) (increase(longshore_worker_commit_seconds_count[15m]))
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Docker commits are being retried
-          description: An Engine refuses some commits. See the log of its daemon.
+          summary: "Docker commits on {{ $labels.instance }} are being retried"
+          description: The Engine refuses more than one commit in ten. See the log of its daemon.
+          runbook: docs/runbooks/LongshoreCommitRetries.md
       - alert: LongshoreDeadLetters
         expr: sum by (queue) (increase(longshore_dead_letters_total[15m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "Messages in {{ $labels.queue }} could not be parsed"
           description: The header x-longshore-reason of each dead letter has the reason. A common one is two versions of Longshore with the same prefix.
+          runbook: docs/runbooks/LongshoreDeadLetters.md
       - alert: LongshoreOutboxGrows
-        expr: longshore_outbox_rows > 1000
+        expr: (longshore_outbox_rows and on (instance) longshore_leader == 1) > 1000
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: The coordinator's messages wait for RabbitMQ
           description: RabbitMQ confirms messages too slowly. Check it for a memory or disk alarm first.
+          runbook: docs/runbooks/LongshoreOutboxGrows.md

@@ -1,5 +1,6 @@
 # shellcheck shell=bash
-# RabbitMQ: a node with its own data, ports and port mapper.
+# RabbitMQ: a node with its own data, ports and port mapper. If `--only` also names rabbitmq-metrics, its Prometheus
+# plugin listens at LONGSHORE_TEST_RABBITMQ_METRICS.
 
 # A broker answers a protocol header with a frame of type 1. This is faster than rabbitmqctl, which starts an Erlang VM.
 amqp_answers() {
@@ -55,6 +56,15 @@ END
     chmod +x "$dir/rabbitmqctl"
 }
 
+# rabbitmq_enable_metrics PORT. Only on request: the plugin slows down every start.
+rabbitmq_enable_metrics() {
+    local home=$data/rabbitmq
+    echo '[rabbitmq_prometheus].' >"$home/plugins"
+    # By default the numbers of a queue are up to 5 s old.
+    printf '%s\n' 'prometheus.tcp.ip = 127.0.0.1' "prometheus.tcp.port = $1" 'collect_statistics_interval = 1000' \
+        >>"$home/rabbitmq.conf"
+}
+
 # Calls the script behind Debian's wrapper, which would use the machine's user and directories. With
 # RUNNING_UNDER_SYSTEMD it execs the broker, so that the noted pid is the broker's own.
 rabbitmq_start() {
@@ -69,14 +79,24 @@ rabbitmq_start() {
 }
 
 rabbitmq_up() {
+    local metrics_port=''
     if [ "$LONGSHORE_TEST_AMQP" ]; then
         echo "LONGSHORE_TEST_AMQP=$LONGSHORE_TEST_AMQP" >"$run/env.rabbitmq"
         return
     fi
-    rabbitmq_prepare && rabbitmq_start || return 1
+    rabbitmq_prepare || return 1
+    if named rabbitmq-metrics; then
+        metrics_port=$(free_port)
+        rabbitmq_enable_metrics "$metrics_port"
+    fi
+    rabbitmq_start || return 1
     cat >"$run/env.rabbitmq" <<END
 LONGSHORE_TEST_AMQP=amqp://guest:guest@127.0.0.1:$AMQP_PORT
 LONGSHORE_TEST_RABBITMQ_PID=$(pid_of rabbitmq)
 LONGSHORE_TEST_RABBITMQCTL=$dir/rabbitmqctl
 END
+    if [ "$metrics_port" ]; then
+        await_service rabbitmq listening "$metrics_port" || return 1
+        echo "LONGSHORE_TEST_RABBITMQ_METRICS=127.0.0.1:$metrics_port" >>"$run/env.rabbitmq"
+    fi
 }

@@ -1,0 +1,30 @@
+"""Plays the scenario once. The tests then read what Prometheus has stored."""
+
+import os
+import tempfile
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+import pytest
+from fleet import TOKEN, Fleet
+from load import Load
+from processes import Processes
+from prometheus import Prometheus
+from scenario import Scenario
+
+
+@pytest.fixture(scope="session")
+def played():
+    with ExitStack() as session:
+        # Not pytest's directory: the path of a unix socket has at most 108 bytes.
+        home = Path(session.enter_context(tempfile.TemporaryDirectory(prefix="longshore-", ignore_cleanup_errors=True)))
+        # Beside the services' logs, which belong to root. Both stay if the suite fails.
+        logs = Path(os.environ["LONGSHORE_TEST_DIR"], "suite-log")
+        logs.mkdir()
+        prometheus = Prometheus(home, session.enter_context(closing(Processes(logs))), TOKEN)
+        with ExitStack() as proxies, closing(Processes(logs)) as processes:
+            scenario = Scenario(Fleet(home, processes, proxies), prometheus)
+            scenario.start_fleet()
+            with closing(Load(scenario.fleet)):
+                scenario.play()
+        yield scenario
