@@ -4,6 +4,7 @@
 #   base-image.sh busybox [TAG]     Debian's static busybox; default busybox:latest
 #   base-image.sh debian-cc [TAG]   Debian bookworm with gcc and make;
 #                                   default longshore-demo/debian-cc:bookworm
+#   base-image.sh debian-cc-files   only downloads for that, so that it can be made without a network
 #   base-image.sh python [TAG]      this machine's Python with pip; default python:3.11-slim
 #   base-image.sh postgres [TAG]    this machine's Postgres; default postgres:15
 #   base-image.sh crane [TAG]       this machine's crane; default alpine/crane:latest
@@ -98,11 +99,13 @@ debian_pulled() {
     docker_cli image inspect "$tag" >/dev/null 2>&1
 }
 
-debian_bootstrapped() {
-    local tag=$1 tar=$cache/debian-cc-bookworm.tar list
+debian_tar=$cache/debian-cc-bookworm.tar
+
+debian_files() {
+    local tar=$debian_tar list
     if [ ! -f "$tar" ]; then
         have debootstrap || die "no debootstrap: scripts/setup.sh demo installs it"
-        say "no image registry answers: building a Debian with debootstrap (once; kept in $tar)"
+        say "building a Debian with debootstrap (once; kept in $tar)"
         list=$(IFS=,; echo "${packages[*]}")
         as_root debootstrap --variant=minbase --include="$list" bookworm "$work/debian" "$(debian_mirror)" \
             >"$work/debootstrap.log" 2>&1 || { tail -n 20 "$work/debootstrap.log" >&2; die "debootstrap failed"; }
@@ -112,7 +115,11 @@ debian_bootstrapped() {
         as_root rm -rf "$work/debian"
         mv "$tar.$$" "$tar"
     fi
-    import "$tar" "$tag" 'ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin' 'CMD ["bash"]'
+}
+
+debian_bootstrapped() {
+    debian_files
+    import "$debian_tar" "$1" 'ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin' 'CMD ["bash"]'
 }
 
 debian_cc() {
@@ -128,6 +135,7 @@ case ${1:-} in
         import "$work/busybox.tar" "${2:-busybox:latest}" 'ENV PATH=/usr/bin:/bin' 'CMD ["sh"]'
         ;;
     debian-cc) debian_cc "${2:-longshore-demo/debian-cc:bookworm}" ;;
+    debian-cc-files) debian_files ;;
     python) host_image python "${2:-python:3.11-slim}" 'CMD ["python"]' ;;
     postgres)
         host_image postgres "${2:-postgres:15}" 'USER postgres' 'ENTRYPOINT ["entrypoint"]' 'CMD ["postgres"]'

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds zlib on a fleet on this machine: a coordinator and two workers with RabbitMQ and Docker. Uses the broker at
 # port 5672 and the engine at Docker's default socket if they run, and starts its own otherwise. Stops everything that
-# it started.
+# it started. With LONGSHORE_TEST_BINARY it uses that program, and neither installs nor compiles anything.
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"
@@ -13,7 +13,7 @@ cd "$root"
 
 demo=$target/demo
 services=$demo/services
-longshore=$target/release/longshore
+longshore=${LONGSHORE_TEST_BINARY:-$target/release/longshore}
 # One for each checkout: their demos may use the same broker.
 vhost=longshore-demo-$(printf %s "$demo" | sha256sum | cut -c1-8)
 
@@ -123,7 +123,7 @@ unpack_zlib() {
 
 # ---- the demo ---------------------------------------------------------------------------
 
-"$root/scripts/setup.sh" demo
+[ "${LONGSHORE_TEST_BINARY:-}" ] || "$root/scripts/setup.sh" demo
 mkdir -p "$demo/log"
 only_one "$demo/lock" "a demo"
 rm -f "$demo"/log/*.log
@@ -135,8 +135,10 @@ make_vhost
 say "base image longshore-demo/debian-cc:bookworm"
 in_group "$root/scripts/base-image.sh" debian-cc
 unpack_zlib
-say "cargo build --release"
-in_group cargo build --release --locked -p longshore
+if [ -z "${LONGSHORE_TEST_BINARY:-}" ]; then
+    say "cargo build --release"
+    in_group cargo build --release --locked -p longshore
+fi
 rm -rf "$demo/state"
 say "coordinator and two workers"
 start_fleet

@@ -9,7 +9,8 @@
 #   services.sh down DIR           stops and removes everything but DIR/log
 #
 # `up` writes DIR/env, lines of NAME=value. Run twice, it leaves running services alone. It uses a service that
-# LONGSHORE_TEST_AMQP, _POSTGRES, _DOCKER_1, _DOCKER_2 or _REGISTRY names, if that service answers.
+# LONGSHORE_TEST_AMQP, _POSTGRES, _DOCKER_1, _DOCKER_2 or _REGISTRY names, if that service answers. With
+# DOCKER_STORE=containerd, Engines of version 24 or newer use the containerd image store in place of overlay2.
 #
 #   --only NAME,...  start these. A third Engine (docker-3) and an S3 server (s3) start only if named here
 #   --while PID      stop everything when the last such process has ended; without it, `down` does
@@ -171,7 +172,7 @@ verb=$1
 [[ $verb =~ ^(up|down|env|kill|start|watch)$ ]] || usage
 if [ "$(id -u)" != 0 ] && [ "$verb" != env ]; then
     have sudo || die "needs root: it starts Docker Engines in network namespaces"
-    exec sudo --preserve-env=LONGSHORE_TEST_AMQP,LONGSHORE_TEST_POSTGRES,LONGSHORE_TEST_DOCKER_1,LONGSHORE_TEST_DOCKER_2,LONGSHORE_TEST_REGISTRY "$0" "$@"
+    exec sudo --preserve-env=DOCKER_STORE,LONGSHORE_TEST_AMQP,LONGSHORE_TEST_POSTGRES,LONGSHORE_TEST_DOCKER_1,LONGSHORE_TEST_DOCKER_2,LONGSHORE_TEST_REGISTRY "$0" "$@"
 fi
 if [ "$verb" = up ]; then mkdir -p "$2"; fi
 # The directory may be missing: `down` also works after somebody has removed it.

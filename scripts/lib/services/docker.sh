@@ -51,8 +51,9 @@ docker_flags() {
     printf '%s\n' --host "unix://$run/d$n.sock" --containerd "$run/c$n.sock" \
         --data-root "$data/docker-$n" --exec-root "$run/d$n" --pidfile "$run/dockerd-$n.pid" \
         --group "${SUDO_GID:-0}" --config-file "$data/docker-$n.json" \
-        --exec-opt native.cgroupdriver=cgroupfs --cgroup-parent "/longshore-$id-$n" \
-        --storage-driver overlay2
+        --exec-opt native.cgroupdriver=cgroupfs --cgroup-parent "/longshore-$id-$n"
+    # With this flag the containerd store does not start.
+    [ "${DOCKER_STORE:-}" = containerd ] || printf '%s\n' --storage-driver overlay2
     if [ "${HOST_NETWORK:-}" ]; then
         # Engines share the bridge, so each gives out its own quarter of the addresses.
         printf '%s\n' --bridge "ls-$id" --iptables=false --ip6tables=false --ip-masq=false \
@@ -67,6 +68,8 @@ docker_start() {
     # for one host.
     if dockerd --version | grep -qE 'version (1[0-9]|2[0-3])\.'; then
         echo "{\"deprecated-key-path\": \"$data/docker-$n.key\"}" >"$data/docker-$n.json"
+    elif [ "${DOCKER_STORE:-}" = containerd ]; then
+        echo '{"features": {"containerd-snapshotter": true}}' >"$data/docker-$n.json"
     else
         echo '{}' >"$data/docker-$n.json"
     fi
