@@ -300,6 +300,33 @@ fn a_coordinator_waits_for_its_broker() {
 }
 
 #[test]
+fn health_tells_alive_from_ready_and_from_gone() {
+    let sandbox = Sandbox::new();
+    let args = ["coordinator", "--listen", "127.0.0.1:0", "--amqp", "amqp://127.0.0.1:1"];
+    let mut child = sandbox.longshore(&args).stderr(Stdio::piped()).spawn().unwrap();
+    let mut errors = BufReader::new(child.stderr.take().unwrap()).lines();
+    let address = errors.find_map(|line| Some(line.unwrap().split_once("listens on http://")?.1.to_owned())).unwrap();
+    let health = |args: &[&str]| {
+        let mut command = sandbox.longshore(args);
+        command.env("LONGSHORE_HEALTH", &address).env("http_proxy", "http://127.0.0.1:1");
+        finish(command)
+    };
+    let (alive, json) = (health(&["health", "--live"]), health(&["--output", "json", "health", "--live"]));
+    let without_broker = health(&["health"]);
+    child.kill().unwrap();
+    child.wait().unwrap();
+    let gone = health(&["health", "--live", "127.0.0.1:1"]);
+
+    assert_eq!((exit_code(&alive), stdout(&alive).as_str()), (0, "alive\n"), "{}", stderr(&alive));
+    assert_eq!(objects(&stdout(&json)), [serde_json::json!({"type": "health", "address": address, "state": "alive"})]);
+    let said = stderr(&without_broker);
+    assert_eq!(exit_code(&without_broker), 3);
+    assert!(said.contains("is not ready") && said.contains(r#""broker":false"#), "{said}");
+    assert_eq!(exit_code(&gone), 3);
+    assert!(stderr(&gone).contains("127.0.0.1:1 does not answer: Connection refused"), "{}", stderr(&gone));
+}
+
+#[test]
 fn no_help_text_and_no_error_shows_a_secret() {
     let sandbox = Sandbox::new();
     for args in [&["worker", "--help"][..], &["coordinator", "--help"], &["doctor", "--help"], &["ls"], &["doctor"]] {

@@ -1,4 +1,4 @@
-//! The flags of the two daemons.
+//! The flags of the two daemons, and of their health check.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -238,6 +238,17 @@ pub(crate) struct WorkerArgs {
     /// Address that serves /metrics, /healthz and /readyz [default: none]
     #[arg(long, env = "LONGSHORE_METRICS", value_name = "ADDRESS")]
     pub(crate) metrics: Option<SocketAddr>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct HealthArgs {
+    /// The --listen of a coordinator or the --metrics of a worker
+    #[arg(env = "LONGSHORE_HEALTH", default_value = "127.0.0.1:7420")]
+    pub(crate) address: SocketAddr,
+
+    /// Ask only whether the process answers, even if its broker, database or Engine is away
+    #[arg(long)]
+    pub(crate) live: bool,
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use longshore_protocol::RunId;
 
 pub(crate) use self::cleanup::{GcArgs, KeepArgs, PinArgs, SnapshotsArgs};
 use self::daemons::SLOTS_MAX;
-pub(crate) use self::daemons::{CoordinatorArgs, FleetArgs, LogFormat, WorkerArgs};
+pub(crate) use self::daemons::{CoordinatorArgs, FleetArgs, HealthArgs, LogFormat, WorkerArgs};
 pub(crate) use self::secrets::{SecretArgs, SecretCommand};
 pub(crate) use self::service::{DebugArgs, DrainArgs, TokenArgs, TokenCommand, UpArgs};
 
@@ -93,6 +93,8 @@ pub(crate) enum Command {
     Unpin(PinArgs),
     /// Check what Longshore needs, and say how to fix problems
     Doctor(DoctorArgs),
+    /// Ask a coordinator or a worker whether it is ready; for health checks
+    Health(HealthArgs),
     /// Start a fleet's coordinator
     Coordinator(CoordinatorArgs),
     /// Start a worker of a fleet, beside a Docker Engine

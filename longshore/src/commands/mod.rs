@@ -7,6 +7,7 @@ mod doctor;
 mod drain;
 mod gc;
 mod get;
+mod health;
 mod log_tail;
 mod logs;
 mod ls;
@@ -59,6 +60,7 @@ pub(crate) async fn run(cli: Cli) -> Result<u8, Failure> {
         Command::Pin(args) => pin::run(&args, true, output).await,
         Command::Unpin(args) => pin::run(&args, false, output).await,
         Command::Doctor(args) => Box::pin(doctor::run(&args, output)).await,
+        Command::Health(args) => health::run(&args, output).await,
         Command::Coordinator(args) => Box::pin(coordinator::run(args)).await,
         Command::Worker(args) => Box::pin(worker::run(args)).await,
     }

@@ -1,0 +1,46 @@
+//! `longshore health`: asks a coordinator or a worker whether it is ready. For images without a shell or curl.
+
+use std::time::Duration;
+
+use longshore_protocol::http;
+use reqwest::redirect::Policy;
+use serde_json::json;
+
+use crate::cli::{HealthArgs, Output};
+use crate::failure::Failure;
+use crate::render::sanitize::sanitize;
+use crate::render::{json, screen};
+
+/// Below the timeout of the image's `HEALTHCHECK`, so that Docker records our reason and not its own.
+const TIMEOUT: Duration = Duration::from_secs(4);
+
+/// Our reasons are shorter. Another server on that port may send a whole page.
+const REASON_CHARS_MAX: usize = 200;
+
+pub(super) async fn run(args: &HealthArgs, output: Output) -> Result<u8, Failure> {
+    let (path, state) = if args.live { ("healthz", "alive") } else { ("readyz", "ready") };
+    let address = args.address;
+    let silent = |error: reqwest::Error| {
+        Failure::infra(format!("{address} does not answer: {}", http::first_cause(&error)))
+            .hint("name the --listen of a coordinator or the --metrics of a worker")
+    };
+    // Docker sets a host's proxy in every container, and the proxy's loopback is not ours.
+    let client = http::plain().no_proxy().redirect(Policy::none()).timeout(TIMEOUT).build().map_err(silent)?;
+    let response = client.get(format!("http://{address}/{path}")).send().await.map_err(silent)?;
+    let status = response.status();
+    if !status.is_success() {
+        let reason = one_line(&response.text().await.map_err(silent)?);
+        return Err(Failure::infra(format!("{address} is not {state} ({status}): {reason}")));
+    }
+    let text = match output {
+        Output::Json => json::line("health", &json!({ "address": address, "state": state })),
+        Output::Text => format!("{state}\n"),
+    };
+    screen::print(text.as_bytes())?;
+    Ok(0)
+}
+
+fn one_line(body: &str) -> String {
+    let lines: Vec<_> = body.lines().map(|line| sanitize(line.as_bytes(), false)).collect();
+    lines.join(", ").chars().take(REASON_CHARS_MAX).collect()
+}
