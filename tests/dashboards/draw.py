@@ -20,7 +20,8 @@ DPI = 100
 
 COLORS = {"green": "#2e8540", "orange": "#e08700", "red": "#d32f2f", "purple": "#8f3bb8", "gray": "#999999"}
 COLORS |= {"text": "#24292e", "dim": "#666c73"}
-PALETTE = ["#3274d9", "#56a64b", "#e0b400", "#a352cc", "#ff780a", "#19a5b8", "#e02f44", "#8a6d3b", "#777777"]
+PALETTE = ["#3274d9", "#56a64b", "#e0b400", "#a352cc", "#ff780a", "#19a5b8"]
+PALETTE += ["#e02f44", "#8a6d3b", "#777777", "#f28cb8", "#1f3a68", "#a3c93a"]
 
 Lines = list[tuple[str, np.ndarray]]
 

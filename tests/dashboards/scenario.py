@@ -14,7 +14,7 @@ from dataclasses import dataclass
 
 import pika
 from fleet import Fleet, fill, rabbitmqctl, service
-from load import pipeline_file
+from load import TEST, pipeline_file
 from prometheus import Prometheus
 
 COORDINATORS = ["coordinator-1", "coordinator-2"]
@@ -111,6 +111,8 @@ class Scenario:
         workers = self.fleet.workers
         # A window of 15 minutes is then a minute: it always holds the end of a slow commit.
         with self.episode("faulty hosts", stretch=15) as episode:
+            slow = 'longshore_worker_commit_seconds_sum{instance="release-1"}'
+            before = self.prometheus.until(slow)[0]["value"][1]
             workers["release-1"].engine.commit_delay_s = 31
             workers["build-1"].engine.refuses_commits = True
             fill(workers["build-2"].engine.disk, 0.93)
@@ -120,9 +122,10 @@ class Scenario:
             for name in SPOT_WORKERS:
                 workers[name].process.kill()
             publish_garbage()
+            # The load's own run may hang on the lost Engine, with no step left to wait.
+            self.prometheus.until("longshore_worker_disk_full == 1 and on () longshore_worker_engine_reachable == 0")
+            self.fleet.cli("submit", pipeline_file(self.fleet.home / "waits.json", "test", TEST))
 
-            slow = 'longshore_worker_commit_seconds_sum{instance="release-1"}'
-            before = self.prometheus.until(slow)[0]["value"][1]
             self.until_for(episode, 15, slow, f"> {before} + 30")
             self.until_for(episode, 15, 'longshore_worker_retries_total{operation="commit"}', "> 3")
             self.until_for(episode, 5, 'longshore_pool_oldest_wait_seconds{pool="test"}', "> 60")
@@ -163,7 +166,5 @@ class Scenario:
 
 
 def publish_garbage() -> None:
-    with pika.BlockingConnection(pika.URLParameters(os.environ["LONGSHORE_TEST_AMQP"])) as connection:
-        channel = connection.channel()
-        channel.confirm_delivery()
-        channel.basic_publish("longshore.events", "0", b"not JSON", mandatory=True)
+    with pika.Connection(pika.URLParameters(os.environ["LONGSHORE_TEST_AMQP"])) as connection:
+        connection.channel().basic_publish("longshore.events", "0", b"not JSON")
