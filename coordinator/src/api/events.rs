@@ -4,7 +4,6 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Extension;
 use axum::extract::rejection::PathRejection;
@@ -14,47 +13,14 @@ use axum::response::Sse;
 use axum::response::sse::{Event, KeepAlive};
 use futures_util::{Stream, stream};
 use longshore_protocol::RunId;
-use longshore_protocol::process::watch;
-use tokio_util::sync::CancellationToken;
 
 use super::auth::Caller;
 use super::error::ApiError;
 use super::state::ApiState;
 use super::types::RunEvent;
+use super::wake::Wake;
 use crate::store::runs::Changed;
 use crate::store::{Store, StoreError};
-
-/// How often a standby looks at the store: another process writes it, and wakes nobody here.
-const POLL: Duration = Duration::from_secs(1);
-
-/// Waits until something of a run was saved.
-pub(super) struct Wake {
-    saved: watch::Receiver<()>,
-    leading: watch::Receiver<bool>,
-    closing: CancellationToken,
-}
-
-impl Wake {
-    /// Create this before the first look at the store ([`Feed::subscribe`](crate::driver::feed::Feed::subscribe)).
-    /// `None` for a past run's file, which does not change.
-    pub(super) fn new(state: &ApiState, run: RunId) -> Option<Self> {
-        let live = state.live.as_ref()?;
-        let saved = live.feed.subscribe(run);
-        Some(Self { saved, leading: live.leading.clone(), closing: live.closing.clone() })
-    }
-
-    /// `false` when the process ends. The client connects again and continues where it was.
-    pub(super) async fn wait(&mut self) -> bool {
-        let leading = *self.leading.borrow();
-        tokio::select! {
-            biased;
-            () = self.closing.cancelled() => false,
-            saved = self.saved.changed() => saved.is_ok(),
-            _ = self.leading.changed() => true,
-            () = tokio::time::sleep(POLL), if !leading => true,
-        }
-    }
-}
 
 /// The id of the last event that the client has, if it has one.
 pub(super) fn last_event_id<T: std::str::FromStr>(headers: &HeaderMap) -> Result<Option<T>, ApiError> {
@@ -72,7 +38,7 @@ pub(super) async fn follow(
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, ApiError> {
     let Path(run) = run?;
     let detached = state.run_of(&caller, run).await?.0.detached;
-    let wake = Wake::new(&state, run);
+    let wake = state.wake(run);
     let mut follower =
         Follower { store: state.store.clone(), run, wake, detached, seen: 0, next: VecDeque::new(), over: false };
     if let Some(seen) = last_event_id(&headers)? {

@@ -8,8 +8,7 @@ use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, COOKIE, ORIGIN};
 use axum::http::request::Parts;
 
 use super::origin::FETCH_SITE;
-use super::submit::IDEMPOTENCY_KEY;
-use super::types::answer_timeout;
+use super::types::{IDEMPOTENCY_KEY, answer_timeout};
 
 /// Marks a forwarded request, which is not forwarded again: two standbys that take each other for the leader would send
 /// it back and forth.

@@ -9,7 +9,7 @@ use longshore_protocol::{Attempt, ExecutionId, RunId, StepName};
 use tokio::time::Instant;
 
 use super::audience::{Audience, Audiences, Page};
-use super::events::Wake;
+use super::wake::Wake;
 use crate::core::view::{AttemptView, RebuildView, StepPhase, StepView};
 use crate::driver::feed::{Feed, Partial};
 use crate::logs::chunks::ChunkError;

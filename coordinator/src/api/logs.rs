@@ -19,7 +19,7 @@ use serde::Deserialize;
 
 use super::auth::Caller;
 use super::error::ApiError;
-use super::events::{Wake, last_event_id};
+use super::events::last_event_id;
 use super::log_events::Events;
 use super::log_stream::{Followed, LogStream, Partials, find_log};
 use super::state::ApiState;
@@ -66,7 +66,7 @@ pub(super) async fn logs(
         wanted.step = Some(known_name(&*state.store, run, step).await?);
     }
     // Created before the first look at the store, so that no change in between is missed.
-    let wake = if wanted.follow { Wake::new(&state, run) } else { None };
+    let wake = if wanted.follow { state.wake(run) } else { None };
     let live = state.live.as_ref().filter(|_| wanted.follow && wanted.partial);
     let partials = live.map(|live| Partials::of(Arc::clone(&live.feed)));
     let (reader, selection) = reader(&state, run, &wanted, last_event_id(&headers)?).await?;

@@ -37,6 +37,7 @@ mod steps;
 mod submit;
 mod tokens;
 pub mod types;
+mod wake;
 mod webhooks;
 mod workers;
 

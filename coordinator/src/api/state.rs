@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use longshore_protocol::RunId;
 use longshore_protocol::process::watch;
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::sync::{mpsc, oneshot};
@@ -12,6 +13,7 @@ use super::error::ApiError;
 use super::forwarder::Forwarder;
 use super::log_events::Events;
 use super::relay::Sessions;
+use super::wake::Wake;
 use crate::accounts::{TenantLimits, Tokens};
 use crate::blobs::Blobs;
 use crate::core::view::WorkerView;
@@ -109,6 +111,13 @@ impl ApiState {
         (leader.starts_with("http://") && !forwarder.is_own(&leader)).then_some((forwarder, leader))
     }
 
+    /// Call this before the first look at the store ([`Feed::subscribe`]). `None` for a past run's file, which does not
+    /// change.
+    pub(super) fn wake(&self, run: RunId) -> Option<Wake> {
+        let live = self.live.as_ref()?;
+        Some(Wake { saved: live.feed.subscribe(run), leading: live.leading.clone(), closing: live.closing.clone() })
+    }
+
     /// Stores or removes documents.
     pub(crate) async fn save(&self, changes: DocumentChanges) -> Result<(), ApiError> {
         self.command(|reply| Request::Documents { changes, reply }).await
@@ -128,7 +137,6 @@ impl ApiState {
 mod tests {
     #![allow(clippy::unwrap_used)] // a test's helper that fails has failed its test
 
-    use longshore_protocol::RunId;
     use longshore_protocol::outcome::CancelledBy;
 
     use super::*;

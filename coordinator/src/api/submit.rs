@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::extract::rejection::JsonRejection;
-use axum::http::{HeaderMap, HeaderName, StatusCode};
+use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
 use longshore_protocol::{BlobHash, RunId};
 
 use super::auth::Caller;
 use super::error::ApiError;
 use super::state::ApiState;
+use super::types::IDEMPOTENCY_KEY;
 use super::types::SubmitRequest;
 use crate::accounts::Usage;
 use crate::core::view::RunSummary;
@@ -19,8 +20,6 @@ use crate::driver::request::{Request, Submit, SubmitReply};
 use crate::pipeline::{Pipeline, validate};
 use crate::store::documents::Kind;
 use crate::store::runs::Submitted;
-
-pub(super) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
 /// As other APIs have it.
 const KEY_BYTES_MAX: usize = 255;

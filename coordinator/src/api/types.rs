@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use axum::http::HeaderName;
 use longshore_protocol::RunId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -16,6 +17,8 @@ use crate::core::view::{RunSummary, RunView, SnapshotView, StepView, WorkerView}
 use crate::pipeline::Pipeline;
 use crate::retention::KeptSnapshot;
 use crate::webhooks::{Delivery, Webhook, WebhookEvent};
+
+pub(super) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
 /// The largest JSON body. The texts of a pipeline have at most 32 MiB, and JSON may double them.
 pub(super) const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
