@@ -9,6 +9,11 @@
 #   base-image.sh postgres [TAG]    this machine's Postgres; default postgres:15
 #   base-image.sh crane [TAG]       this machine's crane; default alpine/crane:latest
 #   base-image.sh docker [TAG]      this machine's Docker Engine and client; default docker:dind
+#   base-image.sh rabbitmq TAG, registry TAG, prometheus TAG
+#                                   this machine's, set up like the public images
+#   base-image.sh no-grafana TAG    a placeholder that passes Grafana's health check
+#   base-image.sh distroless TAG    this machine's glibc, without a shell
+#   base-image.sh rust TAG          debian-cc with this machine's Rust and our crates
 #   base-image.sh test              the images of the tests: longshore-test/*
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
@@ -138,12 +143,28 @@ case ${1:-} in
     debian-cc-files) debian_files ;;
     python) host_image python "${2:-python:3.11-slim}" 'CMD ["python"]' ;;
     postgres)
-        host_image postgres "${2:-postgres:15}" 'USER postgres' 'ENTRYPOINT ["entrypoint"]' 'CMD ["postgres"]'
+        host_image postgres "${2:-postgres:15}" 'USER postgres' 'ENTRYPOINT ["entrypoint"]' 'CMD ["postgres"]' \
+            'STOPSIGNAL SIGINT'
         ;;
     crane) host_image crane "${2:-alpine/crane:latest}" 'ENTRYPOINT ["crane"]' ;;
     # A volume, because overlay2 does not work on an overlay.
     docker)
         host_image docker "${2:-docker:dind}" 'VOLUME /var/lib/docker' 'ENTRYPOINT ["entrypoint"]' 'CMD ["dockerd"]'
+        ;;
+    rabbitmq) host_image rabbitmq "${2:?a tag}" 'USER rabbitmq' 'ENTRYPOINT ["entrypoint"]' ;;
+    registry) host_image registry "${2:?a tag}" 'ENTRYPOINT ["entrypoint"]' ;;
+    prometheus) host_image prometheus "${2:?a tag}" 'USER nobody' 'ENTRYPOINT ["entrypoint"]' ;;
+    no-grafana) host_image no_grafana "${2:?a tag}" 'USER 472' 'ENTRYPOINT ["entrypoint"]' ;;
+    distroless)
+        distroless_files "$work/root"
+        tar -C "$work/root" --numeric-owner -cf - . | import - "${2:?a tag}" 'ENV PATH=/usr/local/bin:/usr/bin'
+        ;;
+    rust)
+        debian_files
+        rust_files "$work/root"
+        cp "$debian_tar" "$work/rust.tar"
+        tar -C "$work/root" --numeric-owner -rf "$work/rust.tar" ./usr/local
+        import "$work/rust.tar" "${2:?a tag}" 'ENV PATH=/usr/local/bin:/usr/bin' 'ENV CARGO_HOME=/usr/local/cargo'
         ;;
     test) test_images ;;
     *) usage ;;

@@ -10,13 +10,20 @@
 #   setup.sh web     what demo needs, Chromium, and the Python packages of tests/web
 #   setup.sh charts, setup.sh dashboards
 #                    what demo needs, postgres, prometheus, the Python packages of that suite, and helm for charts
+#   setup.sh compose what demo needs, an image registry, postgres, prometheus, and Docker's plugins compose and buildx
+#   setup.sh package cargo-deb
+#   setup.sh packages
+#                    that, what demo needs, and systemd-analyze
 #   setup.sh lint    rustfmt, clippy, shellcheck, cargo-deny, Biome, Ruff
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"
+# shellcheck source=scripts/lib/apt.sh
+. "$(dirname "$0")/lib/apt.sh"
 
 cargo_deny_version=0.20.2
 cargo_deny_built_version=0.19.0 # of conda-forge
+cargo_deb_version=3.8.0
 biome_version=2.6.11
 ruff_version=0.17.8
 moto_version=5.2.5
@@ -47,11 +54,12 @@ have xz             | xz-utils
 have bzip2          | bzip2
 have curl           | curl
 END
-    if [[ $1 =~ ^(test|chaos|fleet|charts|dashboards)$ ]]; then echo 'have_postgres       | postgresql'; fi
-    if [[ $1 =~ ^(test|fleet|bench)$ ]]; then echo 'have docker-registry| docker-registry'; fi
+    if [[ $1 =~ ^(test|chaos|fleet|charts|dashboards|compose)$ ]]; then echo 'have_postgres       | postgresql'; fi
+    if [[ $1 =~ ^(test|fleet|bench|compose)$ ]]; then echo 'have docker-registry| docker-registry'; fi
     if [[ $1 =~ ^(fleet|bench|web|charts|dashboards)$ ]]; then echo 'python_venv         | python3-venv'; fi
     if [[ $1 =~ ^(bench|web)$ ]]; then echo 'have chromium       | chromium fonts-dejavu-core'; fi
-    if [[ $1 =~ ^(test|charts|dashboards)$ ]]; then echo 'have prometheus     | prometheus'; fi
+    if [[ $1 =~ ^(test|charts|dashboards|compose)$ ]]; then echo 'have prometheus     | prometheus'; fi
+    if [ "$1" = packages ]; then echo 'have systemd-analyze| systemd'; fi
     if [ "$1" = test ]; then cat <<'END'
 have pgbouncer      | pgbouncer
 have openssl        | openssl
@@ -165,6 +173,31 @@ install_cargo_deny() {
     rm -rf "$cache/cargo-deny-target"
 }
 
+# Unoptimised, and with the program xz in place of a library: it only packs a few files.
+install_cargo_deb() {
+    # shellcheck disable=SC2046  # a list of package names
+    install_packages $(printf '%s\n' 'have dpkg-shlibdeps | dpkg-dev' 'have xz | xz-utils' | missing_packages)
+    if have cargo-deb; then return; fi
+    say "building cargo-deb $cargo_deb_version into $cache/bin (some minutes)"
+    cargo install --quiet --locked --debug --no-default-features --root "$cache" --target-dir "$cache/cargo-deb-target" \
+        cargo-deb --version "$cargo_deb_version"
+    rm -rf "$cache/cargo-deb-target"
+}
+
+# Those of Debian sid, whose Engine they will talk to. They need nothing of it but its C library.
+install_docker_plugins() {
+    local dir=$cache/docker-plugins package
+    if [ -d "$dir" ]; then return; fi
+    say "downloading Docker's plugins compose and buildx of Debian sid into $dir"
+    rm -rf "$dir.new"
+    mkdir -p "$dir.new"/{state/lists,cache/archives}/partial
+    echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $(debian_mirror) sid main" >"$dir.new/sources.list"
+    (cd "$dir.new" && private_apt "$dir.new" update && private_apt "$dir.new" download docker-{compose,buildx}/sid) >/dev/null
+    for package in "$dir.new"/*.deb; do dpkg-deb --extract "$package" "$dir.new/files"; done
+    mv "$dir.new/files/usr/libexec/docker/cli-plugins" "$dir"
+    rm -rf "$dir.new"
+}
+
 install_rust_components() {
     local component
     for component in rustfmt clippy; do
@@ -249,14 +282,17 @@ install_web_linters() {
 have cargo || die "needs cargo: install Rust first"
 have apt-get || die "needs Debian: it installs with apt-get"
 case ${1:-} in
-    demo | test | bench | chaos | fleet | web | charts | dashboards)
+    demo | test | bench | chaos | fleet | web | charts | dashboards | compose | packages)
         # shellcheck disable=SC2046  # a list of package names
         install_packages $(needs "$1" | missing_packages)
         if [[ $1 =~ ^(test|charts)$ ]]; then install_helm; fi
         if [ "$1" = fleet ]; then install_moto; install_crane; download_ci_packages; fi
         if [[ $1 =~ ^(bench|web)$ ]]; then install_python_packages web; fi
         if [[ $1 =~ ^(charts|dashboards)$ ]]; then install_python_packages "$1"; fi
+        if [ "$1" = compose ]; then install_docker_plugins; fi
+        if [ "$1" = packages ]; then install_cargo_deb; fi
         ;;
+    package) install_cargo_deb ;;
     lint)
         # shellcheck disable=SC2046
         install_packages $(lint_needs | missing_packages)

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# Stand-ins for the public images of Python, Postgres, crane and Docker, made of this machine's programs. Each function
-# adds to a busybox in the directory that it gets. Sourced by base-image.sh.
+# Stand-ins for public images, made of this machine's programs. Each function NAME_rootfs adds to a busybox in the
+# directory that it gets. Sourced by base-image.sh.
 
 # copy ROOT PATH...: files and directories, without parts that are large and that no example needs.
 copy() {
@@ -44,12 +44,15 @@ postgres_rootfs() {
     copy "$to" "$home" /usr/share/postgresql /usr/share/zoneinfo /usr/lib/locale/C.utf8
     echo postgres:x:999:999::/var/lib/postgresql:/bin/sh >>"$to/etc/passwd"
     echo postgres:x:999: >>"$to/etc/group"
-    install -d -o 999 -g 999 "$to/var/lib/postgresql" "$to/var/run/postgresql"
+    install -d -o 999 -g 999 "$to"/var/lib/postgresql{,/data} "$to/var/run/postgresql"
     script "$to" pg_isready <<<"exec $home/bin/pg_isready \"\$@\""
     script "$to" entrypoint <<END
 export PATH=$home/bin:\$PATH PGDATA=/var/lib/postgresql/data
+[ ! -f \$PGDATA/PG_VERSION ] || exec "\$@"
 echo "\${POSTGRES_PASSWORD:?}" >/tmp/password
 initdb --no-sync --locale=C.UTF-8 --auth-host=scram-sha-256 --pwfile=/tmp/password
+echo "listen_addresses = '*'" >>\$PGDATA/postgresql.conf
+echo 'host all all all scram-sha-256' >>\$PGDATA/pg_hba.conf
 for sql in /docker-entrypoint-initdb.d/*.sql; do
     [ ! -f "\$sql" ] || postgres --single postgres <"\$sql"
 done
@@ -80,4 +83,66 @@ if [ -f /sys/fs/cgroup/cgroup.controllers ]; then
 fi
 exec "$@" --bridge=none --iptables=false --ip6tables=false
 END
+}
+
+# ---- the images of compose.yaml and Dockerfile ---------------------------------------
+
+rabbitmq_rootfs() {
+    local to=$1
+    copy "$to" /usr/lib/erlang /usr/lib/rabbitmq /usr/bin/erl /usr/bin/bash /usr/lib/locale/C.utf8
+    echo rabbitmq:x:999:999::/var/lib/rabbitmq:/bin/sh >>"$to/etc/passwd"
+    echo rabbitmq:x:999: >>"$to/etc/group"
+    install -d -o 999 -g 999 "$to"/{etc,var/lib,var/log}/rabbitmq
+    echo '[rabbitmq_prometheus].' >"$to/etc/rabbitmq/enabled_plugins"
+    script "$to" entrypoint <<<'HOME=/var/lib/rabbitmq LANG=C.UTF-8 RABBITMQ_LOGS=- exec /usr/lib/rabbitmq/bin/rabbitmq-server'
+}
+
+registry_rootfs() {
+    local to=$1
+    have docker-registry || die "no docker-registry: scripts/setup.sh compose installs it"
+    copy "$to" /usr/bin/docker-registry
+    printf '%s\n' 'version: 0.1' 'storage: {filesystem: {rootdirectory: /var/lib/registry}}' 'http: {addr: ":5000"}' \
+        >"$to/etc/registry.yml"
+    script "$to" entrypoint <<<'exec docker-registry serve /etc/registry.yml'
+}
+
+prometheus_rootfs() {
+    local to=$1
+    have prometheus || die "no prometheus: scripts/setup.sh compose installs it"
+    copy "$to" /usr/bin/prometheus
+    install -d -o 65534 -g 65534 "$to"/{etc/,}prometheus
+    script "$to" entrypoint <<<'exec prometheus --config.file=/etc/prometheus/prometheus.yml --storage.tsdb.path=/prometheus'
+}
+
+# Not Grafana, which Debian lacks. It only passes the health check, so that a test can look at what is mounted.
+no_grafana_rootfs() {
+    install -D -m 644 /dev/null "$1/www/api/health"
+    script "$1" entrypoint <<<'trap exit TERM; httpd -f -p 3000 -h /www & wait'
+}
+
+# distroless_files ROOT: no busybox, so that nothing can rely on a shell.
+distroless_files() {
+    local to=$1 library
+    mkdir -p "$to"/{etc,tmp,var/lib}
+    chmod 1777 "$to/tmp"
+    echo root:x:0:0:root:/root:/sbin/nologin >"$to/etc/passwd"
+    copy "$to" /etc/ssl/certs/ca-certificates.crt
+    for library in libgcc_s.so.1 libm.so.6; do
+        library=$(ldconfig -p | awk -v name=$library '$1 == name && !found++ { print $NF }')
+        install -D "$library" "$to$(realpath "${library%/*}")/${library##*/}"
+    done
+    copy_libraries "$to"
+}
+
+# rust_files ROOT: this machine's toolchain, and the crates of Cargo.lock, since the build may have no network.
+rust_files() {
+    local to=$1/usr/local sysroot
+    sysroot=$(rustc --print sysroot)
+    mkdir -p "$to"/{bin,cargo}
+    cp "$sysroot"/bin/{cargo,rustc} "$to/bin"
+    tar -C "$sysroot" --exclude=lib/rustlib/src -cf - lib | tar -C "$to" -xf -
+    # shellcheck disable=SC2154  # root is set by common.sh
+    cargo vendor --quiet --locked --respect-source-config --manifest-path "$root/Cargo.toml" "$to/cargo/vendor" >/dev/null
+    printf '%s\n' 'source.crates-io.replace-with = "vendor"' 'source.vendor.directory = "/usr/local/cargo/vendor"' \
+        >"$to/cargo/config.toml"
 }

@@ -1,0 +1,66 @@
+#!/usr/bin/env bash
+# Runs the commands of docs/compose.md with compose.yaml and the Dockerfile, on the Engine of Debian sid. It pulls
+# nothing: the images are made of local programs, under the names that those files use.
+#
+#   test-compose.sh            the image gets LONGSHORE_TEST_BINARY, or else the binary of `make test`
+#   test-compose.sh source     Compose builds the image from source: a release build
+set -euo pipefail
+# shellcheck source=scripts/lib/common.sh
+. "$(dirname "$0")/lib/common.sh"
+# shellcheck source=scripts/lib/session.sh
+. "$(dirname "$0")/lib/session.sh"
+# shellcheck source=scripts/lib/checks.sh
+. "$(dirname "$0")/lib/checks.sh"
+cd "$root"
+
+mode=${1:-binary}
+[[ $# -le 1 && $mode =~ ^(binary|source)$ ]] || usage
+
+stop() {
+    engine_remove
+    if [ "$1" = 0 ]; then as_root rm -rf "$dir"; else say "failed; the logs are in $dir"; fi
+}
+
+# base_image KIND NAME: under the one tag of NAME in our files.
+base_image() {
+    local tag
+    tag=$(sed -nE "s,^(FROM| +image:) ($2[^ ]*).*,\2,p" Dockerfile compose.yaml)
+    DOCKER_HOST=unix://$dir/d.sock "$root/scripts/base-image.sh" "$1" "$tag"
+}
+
+engine_is_up() {
+    kill -0 "$group" 2>/dev/null || die "the test in Debian sid has ended"
+    [ -e "$dir/engine-is-up" ]
+}
+
+"$root/scripts/setup.sh" compose
+"$root/scripts/debian-root.sh" sid true
+[ "${LONGSHORE_TEST_BINARY:-}" ] || cargo test --workspace --locked --no-run --test cli
+dir=$(mktemp -d "$target/longshore-compose.XXXX")
+at_exit stop
+
+# A copy, because the page writes .env.
+mkdir "$dir"/{checkout,bin}
+git ls-files -z --cached --others --exclude-standard | tar --null --ignore-failed-read -T - -cf - | tar -C "$dir/checkout" -xf -
+install -s "${LONGSHORE_TEST_BINARY:-$target/debug/longshore}" "$dir/bin/longshore"
+
+# The checks run there, where the ports and paths of compose.yaml are free. The programs for the images are here.
+set -m
+"$root/scripts/debian-root.sh" sid "$root/scripts/compose-checks.sh" "$dir" "$mode" </dev/null &
+group=$!
+set +m
+await 180 "the Engine" engine_is_up
+say "making the base images"
+base_image distroless gcr.io/distroless/
+base_image busybox busybox:
+base_image postgres postgres:
+base_image registry registry:
+base_image prometheus prom/prometheus:
+base_image no-grafana grafana/grafana:
+[ "$mode" = binary ] || base_image rust rust:
+touch "$dir/images-are-made"
+wait "$group"
+
+[ "$mode" = source ] || echo "NOT RUN: the Dockerfile's build from source (test-compose.sh source)"
+echo "NOT RUN: Grafana itself, and the public images"
+summary
