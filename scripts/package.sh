@@ -1,0 +1,41 @@
+#!/usr/bin/env bash
+# Makes the release archive, the Debian package and their checksums, in target/dist (docs/install.md).
+#
+#   package.sh [BINARY [DIR]]     packs that program and compiles nothing; writes to DIR
+set -euo pipefail
+# shellcheck source=scripts/lib/common.sh
+. "$(dirname "$0")/lib/common.sh"
+
+[[ $# -le 2 && ${1:-} != -* ]] || usage
+binary=$(realpath -m "${1:-$target/release/longshore}") dist=$(realpath -m "${2:-$target/dist}")
+cd "$root"
+"$root/scripts/setup.sh" package
+[ $# -gt 0 ] || cargo build --release --locked -p longshore
+
+version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
+[ "$("$binary" --version)" = "longshore $version" ] || die "$binary is not longshore $version"
+name=longshore-$version-$(uname -m)-linux
+# The same commit and binary give the same bytes.
+SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
+export SOURCE_DATE_EPOCH
+
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+mkdir -p "$work/dist" "$dist"
+
+install -D "$binary" "$work/$name/longshore"
+cp -r README.md CHANGELOG.md LICENSE-* deploy/systemd "$work/$name"
+tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX --mtime="@$SOURCE_DATE_EPOCH" \
+    -czf "$work/dist/$name.tar.gz" "$name"
+
+# cargo-deb looks for the binary in a target directory.
+install -D "$binary" "$work/target/release/longshore"
+CARGO_TARGET_DIR=$work/target cargo deb --quiet --locked --package longshore --no-build --no-strip \
+    --output "$work/dist/" >/dev/null
+
+cd "$work/dist"
+sha256sum longshore* >SHA256SUMS
+for file in *; do
+    mv "$file" "$dist"
+    echo "$dist/$file"
+done
