@@ -7,21 +7,15 @@ use longshore_protocol::Outcome;
 use longshore_protocol::job::Keep;
 use serde::{Deserialize, Serialize};
 
+use crate::costs::{COMMIT_AT_LEAST, Costs};
+
 /// A chain is committed when the work that a loss would repeat took this many times as long as the commit will take.
 /// Checkpoints then cost at most 5 % of the time.
 const WORTH: u32 = 20;
 
-/// What any commit takes on the reference machine: the Engine starts a process for it …
-const COMMIT_AT_LEAST: Duration = Duration::from_millis(90);
-/// … and what each megabyte adds, which is read, packed and written.
-const COMMIT_PER_MB: Duration = Duration::from_millis(6);
-
-/// Every commit writes again all that changed since the container's own image. Beyond this size that costs more than to
-/// start a new container from the snapshot (250 ms), whose own commits start empty.
-const LAYER_BYTES_MAX: u64 = 40_000_000;
-
-/// The newest commit counts for one part in this many, so the average follows about the last ten.
-const AVERAGE_SHARE: u32 = 8;
+/// The commit of a smaller layer is slow for other reasons than its size: the containerd store compares whole trees. It
+/// would be as slow in a new container.
+const HEAVY_BYTES_MIN: u64 = 10_000_000;
 
 /// The work done in a container since its last commit: what would be lost with it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +24,9 @@ pub(crate) struct Chain {
     pub(crate) ran_ms: u64,
     /// How many bytes its last commit wrote.
     pub(crate) layer_bytes: Option<u64>,
+    /// How long its last commit took. After a restart the worker measures again.
+    #[serde(skip)]
+    pub(crate) commit_took: Option<Duration>,
 }
 
 impl Chain {
@@ -39,31 +36,23 @@ impl Chain {
     }
 
     /// The container was committed: nothing of it would be lost now.
-    pub(crate) fn record_commit(&mut self, bytes: Option<u64>) {
-        *self = Self { ran_ms: 0, layer_bytes: bytes };
+    pub(crate) fn record_commit(&mut self, bytes: Option<u64>, took: Duration) {
+        *self = Self { ran_ms: 0, layer_bytes: bytes, commit_took: Some(took) };
     }
 
-    /// Whether losing the work would cost much more than a commit.
-    pub(crate) fn is_worth_a_commit(&self, average: Option<Duration>) -> bool {
-        Duration::from_millis(self.ran_ms) > expected(self.layer_bytes, average) * WORTH
+    /// Whether losing the work would cost much more than a commit. That will take as long as the container's last one,
+    /// or else as the worker's usually do.
+    pub(crate) fn is_worth_a_commit(&self, costs: &Costs) -> bool {
+        let expected = self.commit_took.or(costs.commit()).unwrap_or_default().max(COMMIT_AT_LEAST);
+        Duration::from_millis(self.ran_ms) > expected * WORTH
     }
 
-    /// Whether a chain that commits every step is faster in a new container.
-    pub(crate) fn is_heavy(&self) -> bool {
-        self.layer_bytes.is_some_and(|bytes| bytes > LAYER_BYTES_MAX)
+    /// Whether a chain that commits every step is faster in a new container. Every commit writes again all that changed
+    /// since the container's own image, and a new container's commits start empty.
+    pub(crate) fn is_heavy(&self, costs: &Costs) -> bool {
+        self.layer_bytes.is_some_and(|bytes| bytes >= HEAVY_BYTES_MIN)
+            && self.commit_took.is_some_and(|took| took > COMMIT_AT_LEAST + costs.create())
     }
-}
-
-/// How long a commit will take: estimated by the container's own size, else by the average of this worker's commits,
-/// and never less than an empty commit takes.
-pub(crate) fn expected(layer_bytes: Option<u64>, average: Option<Duration>) -> Duration {
-    let of_size = |bytes: u64| COMMIT_AT_LEAST + COMMIT_PER_MB * u32::try_from(bytes / 1_000_000).unwrap_or(u32::MAX);
-    layer_bytes.map(of_size).or(average).unwrap_or_default().max(COMMIT_AT_LEAST)
-}
-
-/// The average with one more commit in it.
-pub(crate) fn averaged(average: Option<Duration>, took: Duration) -> Duration {
-    average.map_or(took, |average| (average * (AVERAGE_SHARE - 1) + took) / AVERAGE_SHARE)
 }
 
 /// Why a container is committed: the values of the label `cause`.
@@ -130,14 +119,13 @@ pub(crate) struct Facts<'a> {
     pub(crate) may_park: bool,
     pub(crate) supervised: bool,
     pub(crate) chain: Chain,
-    /// How long this worker's commits take.
-    pub(crate) average: Option<Duration>,
+    pub(crate) costs: Costs,
 }
 
 /// Decides. Promise 6: only files of a step that passed are kept, or those that `snapshot: always` keeps for people,
 /// or that a clean-up step asks for.
 pub(crate) fn plan(facts: &Facts<'_>) -> Plan {
-    let Facts { keep, keep_failed, outcome, may_park, supervised, chain, average } = *facts;
+    let Facts { keep, keep_failed, outcome, may_park, supervised, chain, costs } = *facts;
     let commit = |cause, park| Plan { commit: Some(cause), park };
     match keep {
         Keep::Always if outcome.is_passed() || outcome.is_users_failure() => commit(Cause::Always, false),
@@ -146,7 +134,7 @@ pub(crate) fn plan(facts: &Facts<'_>) -> Plan {
         Keep::Nothing | Keep::Always => Plan::default(),
         Keep::Live if !supervised => commit(Cause::Direct, false),
         Keep::Live if !may_park => commit(Cause::Evicted, false),
-        Keep::Live if chain.is_worth_a_commit(average) => commit(Cause::Checkpoint, true),
+        Keep::Live if chain.is_worth_a_commit(&costs) => commit(Cause::Checkpoint, true),
         Keep::Live => Plan { commit: None, park: true },
         Keep::Snapshot => commit(Cause::Asked, may_park),
         Keep::Cached { .. } => commit(Cause::Key, may_park),
@@ -166,7 +154,14 @@ mod tests {
     }
 
     fn ran(ran_ms: u64) -> Chain {
-        Chain { ran_ms, layer_bytes: None }
+        Chain { ran_ms, ..Chain::default() }
+    }
+
+    fn measured(commit_ms: u64, create_ms: u64) -> Costs {
+        let mut costs = Costs::default();
+        costs.add_commit(ms(commit_ms));
+        costs.add_create(ms(create_ms));
+        costs
     }
 
     #[test]
@@ -174,44 +169,42 @@ mod tests {
         let mut chain = Chain::default();
         for _ in 0..100 {
             chain.add_run(15);
-            assert!(!chain.is_worth_a_commit(None));
+            assert!(!chain.is_worth_a_commit(&Costs::default()));
         }
-        assert!(ran(600_000).is_worth_a_commit(None));
-        // Also if it wrote a gigabyte, or if this worker's commits take seconds.
-        assert!(Chain { ran_ms: 600_000, layer_bytes: Some(1_000 * MB) }.is_worth_a_commit(None));
-        assert!(ran(600_000).is_worth_a_commit(Some(ms(10_000))));
-        assert!(!ran(60_000).is_worth_a_commit(Some(ms(10_000))));
+        assert!(ran(600_000).is_worth_a_commit(&Costs::default()));
+        // Also if this worker's commits take seconds.
+        assert!(ran(600_000).is_worth_a_commit(&measured(10_000, 250)));
+        assert!(!ran(60_000).is_worth_a_commit(&measured(10_000, 250)));
     }
 
     #[test]
-    fn committed_work_is_not_counted_again() {
+    fn the_next_checkpoint_goes_by_the_containers_last_commit() {
         let mut chain = ran(600_000);
-        chain.record_commit(Some(20 * MB));
-        assert_eq!(chain, Chain { ran_ms: 0, layer_bytes: Some(20 * MB) });
-        chain.add_run(4_200); // 20 times 90 + 120 ms
-        assert!(!chain.is_worth_a_commit(None));
+        // A small layer on a large image, in the containerd store.
+        chain.record_commit(Some(MB), ms(1_000));
+        chain.add_run(20_000);
+        assert!(!chain.is_worth_a_commit(&measured(100, 250)));
         chain.add_run(1);
-        assert!(chain.is_worth_a_commit(None));
+        assert!(chain.is_worth_a_commit(&measured(100, 250)));
     }
 
     #[test]
     fn a_fast_engine_does_not_make_short_steps_worth_a_commit() {
-        assert_eq!(expected(None, Some(ms(1))), ms(90));
-        assert!(!ran(1_800).is_worth_a_commit(Some(ms(1))));
-        assert!(ran(1_801).is_worth_a_commit(Some(ms(1))));
+        assert!(!ran(1_800).is_worth_a_commit(&measured(1, 250)));
+        assert!(ran(1_801).is_worth_a_commit(&measured(1, 250)));
     }
 
     #[test]
-    fn the_average_follows_the_last_commits() {
-        let mut average = None;
-        for _ in 0..3 {
-            average = Some(averaged(average, ms(100)));
-        }
-        assert_eq!(average, Some(ms(100)));
-        for _ in 0..40 {
-            average = Some(averaged(average, ms(300)));
-        }
-        assert!((ms(290)..=ms(300)).contains(&average.unwrap()), "{average:?}");
+    fn a_layer_is_heavy_when_writing_it_again_takes_longer_than_a_new_container() {
+        let is_heavy = |megabytes, commit_ms, create_ms| {
+            let mut chain = Chain::default();
+            chain.record_commit(Some(megabytes * MB), ms(commit_ms));
+            chain.is_heavy(&measured(commit_ms, create_ms))
+        };
+        assert!(!is_heavy(20, 210, 250));
+        assert!(is_heavy(20, 700, 250), "a slower store");
+        assert!(!is_heavy(20, 700, 800), "slower containers");
+        assert!(!is_heavy(1, 1_000, 250), "a new container's commit would be as slow");
     }
 
     #[test]
@@ -226,7 +219,7 @@ mod tests {
                 may_park,
                 supervised: true,
                 chain: ran(ran_ms),
-                average: None,
+                costs: Costs::default(),
             };
             plan(&facts)
         };
@@ -253,7 +246,7 @@ mod tests {
             may_park: false,
             supervised: false,
             chain: ran(5),
-            average: None,
+            costs: Costs::default(),
         };
         assert_eq!(plan(&facts), committed(Cause::Direct, false));
     }

@@ -24,12 +24,13 @@
 //! | [`call_limits`], [`metrics`], [`blobs`] | limits for Engine calls, figures, sources |
 //! | `remote` | clients of the blob store and of registries |
 //! | [`engine`] | Docker, or a fake |
-//! | [`config`], [`error`], `files`, [`keep`], `locks`, `scratch` | plain data and rules, small tools |
+//! | [`config`], `costs`, [`error`], `files`, [`keep`], `locks`, `scratch` | plain data and rules, small tools |
 
 pub mod blobs;
 pub mod call_limits;
 mod clock;
 pub mod config;
+mod costs;
 mod debug;
 pub mod disk;
 pub mod engine;

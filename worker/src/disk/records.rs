@@ -364,7 +364,7 @@ pub(crate) mod tests {
             tenant: "t".to_owned(),
             network: Network::None,
             shape: Shape::default(),
-            chain: Chain { ran_ms: 7, layer_bytes: Some(9) },
+            chain: Chain { ran_ms: 7, layer_bytes: Some(9), commit_took: None },
             committed: None,
             committing: false,
             since_ms: 3,

@@ -1,7 +1,6 @@
 //! [`Context`]: everything that the tasks of a worker share.
 
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use longshore_protocol::broker::Broker;
 use longshore_protocol::event::AttemptId;
@@ -25,12 +24,12 @@ use super::snapshots::Snapshots;
 use crate::blobs::Blobs;
 use crate::call_limits::CallLimits;
 use crate::config::{Config, DEBUG_SESSIONS_MAX};
+use crate::costs::Costs;
 use crate::disk::Disk;
 use crate::disk::log::RecordLog;
 use crate::disk::space::SpoolSpace;
 use crate::engine::{Engine, EngineError, EngineInfo, ExecMode};
 use crate::error::WorkerError;
-use crate::keep;
 
 /// Everything that the tasks of a worker share.
 pub(crate) struct Context<E> {
@@ -60,8 +59,7 @@ pub(crate) struct Context<E> {
     pub(crate) cleanups: Cleanups,
     pub(crate) call_limits: CallLimits,
     pub(crate) output_rate: RateLimit,
-    /// How long this worker's commits take on average.
-    commit_average: Mutex<Option<Duration>>,
+    costs: Mutex<Costs>,
     /// Whether the Engine answers.
     pub(crate) reachable: watch::Sender<bool>,
     /// P30: whether an operator has drained the worker.
@@ -126,7 +124,7 @@ impl<E: Engine> Context<E> {
             cleanups: Cleanups::new(config.slots),
             call_limits: CallLimits::new(engine_info.cpus),
             output_rate: RateLimit::default(),
-            commit_average: Mutex::default(),
+            costs: Mutex::default(),
             reachable: watch::Sender::new(true),
             draining: watch::Sender::new(disk.is_draining()?),
             snapshots: Snapshots::default(),
@@ -178,15 +176,9 @@ impl<E: Engine> Context<E> {
         }
     }
 
-    /// How long this worker's commits take on average.
-    pub(crate) fn commit_average(&self) -> Option<Duration> {
-        *self.commit_average.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Adds a commit to the average.
-    pub(crate) fn add_commit(&self, took: Duration) {
-        let mut average = self.commit_average.lock().unwrap_or_else(PoisonError::into_inner);
-        *average = Some(keep::averaged(*average, took));
+    /// What the Engine's calls have taken. Do not hold it over an `await`.
+    pub(crate) fn costs(&self) -> MutexGuard<'_, Costs> {
+        self.costs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Call for every error of the Engine: while it does not answer, no jobs are claimed.

@@ -62,7 +62,7 @@ pub(super) async fn commit_parked<E: Engine>(
             if !committed.in_doubt {
                 context.parked.append(Entry::Committed { claim: claim(), snapshot: id.clone() }).await;
             }
-            parked.chain.record_commit(committed.bytes);
+            parked.chain.record_commit(committed.bytes, committed.took);
             parked.committed = Some(id);
             if committed.in_doubt { Err("a commit of it may still be running".to_owned()) } else { Ok(()) }
         }

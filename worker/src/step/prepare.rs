@@ -223,6 +223,7 @@ pub(crate) async fn create<E: Engine>(context: &Context<E>, spec: &ContainerSpec
     context.containers.add(&spec.name);
     let call = || async {
         let _permit = context.call_limits.start.acquire().await;
+        let began = Instant::now();
         match context.engine.create(spec).await {
             // An earlier try created it without an answer, or an incarnation that is gone did. Only this attempt has a
             // record with this name, so nothing in the container counts.
@@ -230,7 +231,7 @@ pub(crate) async fn create<E: Engine>(context: &Context<E>, spec: &ContainerSpec
                 context.engine.destroy(&spec.name).await?;
                 context.engine.create(spec).await
             }
-            answer => answer,
+            answer => answer.inspect(|_| context.costs().add_create(began.elapsed())),
         }
     };
     context.retrying("create", call).await

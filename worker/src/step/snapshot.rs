@@ -1,6 +1,7 @@
 //! Keeps the files of a step whose command has ended: in its container, as a snapshot, or both.
 
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
 use longshore_protocol::job::Keep;
 use longshore_protocol::outcome::{CancelledBy, InfraCause, InfraReason};
@@ -21,6 +22,8 @@ const DISK: &str = "disk";
 /// A successful commit.
 pub(super) struct Committed {
     pub(super) bytes: Option<u64>,
+    /// Without earlier tries and the wait in line.
+    pub(super) took: Duration,
     /// For the step's log.
     pub(super) note: Option<String>,
     /// An earlier try got no answer and may still be running: nobody may continue in the container.
@@ -36,6 +39,7 @@ pub(super) async fn snapshot<E: Engine>(context: &Context<E>, task: &mut Task, e
         return end;
     }
     let reusable = task.supervised && !task.in_doubt && task.job.spec.extras.shares_containers();
+    let costs = *context.costs();
     let facts = Facts {
         keep: &task.job.keep,
         keep_failed: task.job.keep_failed,
@@ -43,7 +47,7 @@ pub(super) async fn snapshot<E: Engine>(context: &Context<E>, task: &mut Task, e
         may_park: reusable && context.config.parked_max() > 0,
         supervised: task.supervised,
         chain: task.chain,
-        average: context.commit_average(),
+        costs,
     };
     let Plan { commit, park } = keep::plan(&facts);
     let end = match commit {
@@ -52,7 +56,7 @@ pub(super) async fn snapshot<E: Engine>(context: &Context<E>, task: &mut Task, e
     };
     // Each commit writes the container's whole layer again, so a container with a large layer is not parked.
     // `Keep::Live` rarely commits, so there the size does not matter.
-    let too_heavy = task.chain.is_heavy() && !matches!(task.job.keep, Keep::Live);
+    let too_heavy = task.chain.is_heavy(&costs) && !matches!(task.job.keep, Keep::Live);
     let unfit = matches!(task.cleaned, Some(Cleaned::Unfit { .. }));
     let park = park && !too_heavy && !unfit && !task.in_doubt && !end.may_still_run && end.outcome.is_passed();
     End { park, ..end }
@@ -77,7 +81,7 @@ async fn commit_files<E: Engine>(context: &Context<E>, task: &mut Task, end: End
     task.phases.snapshot_ms += record_phase(began, "snapshot");
     match committed {
         Ok(committed) => {
-            task.chain.record_commit(committed.bytes);
+            task.chain.record_commit(committed.bytes, committed.took);
             task.in_doubt |= committed.in_doubt;
             if let Some(note) = committed.note {
                 task.note(&note).await;
@@ -153,20 +157,16 @@ pub(super) async fn commit<E: Engine>(
         tries.fetch_add(1, Ordering::Relaxed);
         let _permit = context.call_limits.commit.acquire().await;
         let began = Instant::now();
-        let committed = context.engine.commit(container, id).await;
-        let took = began.elapsed();
-        if let Ok(committed) = &committed {
-            crate::metrics::committed(took, committed.bytes);
-            context.add_commit(took);
-        }
-        committed
+        context.engine.commit(container, id).await.map(|committed| (committed, began.elapsed()))
     };
-    let committed = context.retrying("commit", call).await?;
+    let (committed, took) = context.retrying("commit", call).await?;
+    crate::metrics::committed(took, committed.bytes);
+    context.costs().add_commit(took);
     metrics::counter!(COMMITS, "cause" => cause.word()).increment(1);
     tracing::debug!(snapshot = %id, bytes = committed.bytes, cause = cause.word(), "committed");
     context.snapshots.add(id);
     let in_doubt = tries.load(Ordering::Relaxed) > 1;
-    Ok(Committed { bytes: committed.bytes, note: committed.note, in_doubt })
+    Ok(Committed { bytes: committed.bytes, took, note: committed.note, in_doubt })
 }
 
 /// Removes a snapshot that nobody needs, and its spare containers. If that fails, it stays in the heartbeats.

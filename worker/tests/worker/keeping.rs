@@ -151,6 +151,7 @@ async fn a_heavy_chain_of_commits_continues_in_new_containers() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
     let keep = |job: Job| Job { keep: Keep::Snapshot, ..job };
+    fleet.engine.takes("commit", Duration::from_secs(1));
     let heavy = fleet.run_job(&keep(fleet.job("heavy", "head -c 50000000 /dev/zero > /big"))).await;
     assert!(heavy.result.snapshot.is_some() && !heavy.result.parked, "{heavy:?}");
     let light = fleet.run_job(&keep(fleet.child("light", "echo x > /f", &heavy))).await;

@@ -12,7 +12,7 @@ use bollard::models::ContainerInspectResponse;
 use longshore_protocol::process::blocking;
 use longshore_supervisor::wire::{Contents, SparseFile};
 
-use super::config::COMMIT;
+use super::time_limit;
 use crate::engine::docker::api::{Api, errors};
 use crate::engine::docker::containers::{layer_of, walk};
 use crate::engine::docker::supervised::Supervisors;
@@ -21,23 +21,32 @@ use crate::engine::{ContainerName, EngineError};
 /// With this storage driver, only a step makes files named `.wh.…`. Others mark deletions that way on disk.
 const PLAIN_LAYERS: &str = "overlay2";
 
-/// Refuses a container that cannot be committed as it is. Otherwise returns a note for people, if there is something to
-/// know.
+/// What is known of a container that can be committed.
+pub(super) struct Checked {
+    /// For people, if there is something to know.
+    pub(super) note: Option<String>,
+    /// The length of the files in its own layer, if the worker or the supervisor has seen them.
+    pub(super) bytes: Option<u64>,
+    /// The room on their disk, likewise.
+    pub(super) free: Option<u64>,
+}
+
+/// Refuses a container that cannot be committed as it is.
 pub(super) async fn check(
     api: &Api,
     supervisors: &Supervisors,
     container: &ContainerName,
     inspected: &ContainerInspectResponse,
-) -> Result<Option<String>, EngineError> {
+) -> Result<Checked, EngineError> {
     let seen = match plain_layer(inspected) {
         Some(layer) => blocking(move || search(&layer).ok()).await,
         None => None,
     };
-    let contents = match seen.or_else(|| supervisors.contents(container)) {
-        Some(contents) => contents,
-        None => changed(api, container).await?,
+    let (bytes, contents) = match seen.or_else(|| supervisors.contents(container)) {
+        Some(contents) => (Some(contents.bytes), contents),
+        None => (None, changed(api, container).await?),
     };
-    assess(&contents)
+    Ok(Checked { note: assess(&contents)?, bytes, free: contents.free })
 }
 
 /// The container's own layer, if the names in it can be trusted.
@@ -66,7 +75,7 @@ fn search(layer: &Path) -> io::Result<Contents> {
 /// The Engine's own list of changes, for layers that nobody else can read: it has names and no sizes.
 async fn changed(api: &Api, container: &ContainerName) -> Result<Contents, EngineError> {
     let call = api.client().container_changes(container.as_str());
-    let changes = api.limited("list changes", COMMIT, call).await;
+    let changes = api.limited("list changes", time_limit::AT_LEAST, call).await;
     let mut contents = Contents::default();
     for change in changes.map_err(|error| errors::gone(error, container.as_str()))?.unwrap_or_default() {
         contents.add_name(Path::new(change.path.trim_start_matches('/')));

@@ -2,12 +2,16 @@
 
 use bollard::models::ContainerInspectResponse;
 use longshore_protocol::SnapshotId;
+use tokio::time::Instant;
 
 use super::remove::Snapshots;
 use super::{check, config, flatten};
 use crate::engine::docker::api::errors;
 use crate::engine::docker::supervised::Supervisors;
 use crate::engine::{Committed, ContainerName, EngineError};
+
+/// The containerd store counts only an image's compressed layers, and keeps their files besides.
+const COMPRESSING_DRIVER: &str = "overlayfs";
 
 impl Snapshots {
     pub(crate) async fn commit(
@@ -28,18 +32,21 @@ impl Snapshots {
         })?;
         let name = snapshot.as_str().rsplit_once(':');
         let name = name.ok_or_else(|| refused(format!("{snapshot} is not the name of a snapshot")))?;
-        let note = check::check(&self.api, supervisors, container, &inspected).await?;
+        let checked = check::check(&self.api, supervisors, container, &inspected).await?;
         let replaced = self.api.inspect_image(snapshot.as_str()).await?.and_then(|image| image.id);
 
         let is_flat = flatten::is_needed(&parent);
-        let made = if is_flat {
-            self.commit_flat(container, &parent, name).await?
+        let began = Instant::now();
+        let (made, files) = if is_flat {
+            self.commit_flat(container, &parent, name, checked.free).await?
         } else {
             let own = inspected.config.unwrap_or_default();
             let image = parent.config.clone().unwrap_or_default();
-            let made = config::commit(&self.api, container.as_str(), &own, image, name).await;
-            made.map_err(|error| errors::gone(error, container.as_str()))?
+            let limit = self.time_limit.of(checked.bytes);
+            let made = config::commit(&self.api, container.as_str(), &own, image, name, limit).await;
+            (made.map_err(|error| errors::gone(error, container.as_str()))?, checked.bytes)
         };
+        self.time_limit.record(files, began.elapsed());
 
         if let Some(replaced) = replaced.filter(|replaced| *replaced != made) {
             // The new image has taken the name. Without one, nobody would ever remove the old image.
@@ -51,7 +58,8 @@ impl Snapshots {
         // A flat snapshot shares nothing with its parent.
         let shared = if is_flat { Some(0) } else { parent.size };
         let bytes = size.zip(shared).map(|(size, shared)| u64::try_from(size - shared).unwrap_or(0));
-        Ok(Committed { bytes, note })
+        let bytes = if inspected.driver.as_deref() == Some(COMPRESSING_DRIVER) { bytes.max(files) } else { bytes };
+        Ok(Committed { bytes, note: checked.note })
     }
 }
 

@@ -9,10 +9,6 @@ use bollard::query_parameters::CommitContainerOptionsBuilder;
 use crate::engine::EngineError;
 use crate::engine::docker::api::Api;
 
-/// A commit takes about 6 ms a MB and 50 ms, as measured. Ten minutes are some hundred GB; a slower disk must not block a
-/// slot for longer.
-pub(super) const COMMIT: Duration = Duration::from_mins(10);
-
 /// What the Engine gives a process whose image sets no PATH.
 const DEFAULT_PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
@@ -24,13 +20,14 @@ pub(super) async fn commit(
     container: &ContainerConfig,
     image: ImageConfig,
     (repository, tag): (&str, &str),
+    limit: Duration,
 ) -> Result<String, EngineError> {
     let options = CommitContainerOptionsBuilder::new().container(name).repo(repository).tag(tag);
     // No process writes in the container. A waiting supervisor has only files in a mount: its binary and its socket.
     // Freezing it would cost 10 ms, and stop its answers.
     let options = options.pause(false).build();
     let call = api.client().commit_container(options, restored(image, container));
-    api.limited("commit", COMMIT, call).await.map(|made| made.id)
+    api.limited("commit", limit, call).await.map(|made| made.id)
 }
 
 /// The configuration that restores the image's own one in a commit.

@@ -21,7 +21,7 @@ use longshore_protocol::process::blocking;
 
 use super::remove::Snapshots;
 use super::sieve::{Entry, Sieve, SieveError};
-use super::{config, listing};
+use super::{config, listing, time_limit};
 use crate::engine::docker::api::{Api, QUESTION, errors};
 use crate::engine::docker::containers::{self, layer_of, names_of};
 use crate::engine::{ContainerName, EngineError};
@@ -29,9 +29,6 @@ use crate::engine::{ContainerName, EngineError};
 /// The most layers of a snapshot. overlay2 allows 125, other drivers no less, and a user's image that is built on a
 /// snapshot needs some.
 const LAYERS_MAX: usize = 100;
-
-/// A tree of 100 GB, at the 75 MB a second of an export.
-const FLATTEN: Duration = Duration::from_mins(30);
 
 /// An import needs so much more than the files: an eighth, for directories and the Engine's list of them.
 const OVERHEAD_DIVISOR: u64 = 8;
@@ -43,24 +40,27 @@ pub(super) fn is_needed(image: &ImageInspect) -> bool {
 }
 
 impl Snapshots {
-    /// Commits a container as one layer. After an error, [`remove_unfinished`](Self::remove_unfinished) finds what is left.
+    /// Commits a container as one layer, and returns the image's id and the size of its files. `free` is the room that
+    /// the supervisor has seen. After an error, [`remove_unfinished`](Self::remove_unfinished) finds what is left.
     pub(super) async fn commit_flat(
         &self,
         container: &ContainerName,
         image: &ImageInspect,
         (repository, tag): (&str, &str),
-    ) -> Result<String, EngineError> {
+        free: Option<u64>,
+    ) -> Result<(String, Option<u64>), EngineError> {
         let names = Names::of(container);
         tracing::info!(%container, snapshot = %format_args!("{repository}:{tag}"), "flattening");
         // An earlier try may have left something.
         self.remove_names(&names).await?;
         let made = async {
-            let created = check_room(&self.api, container).await?;
-            import(&self.api, container, &names, image, created).await?;
+            let Tree { bytes, created } = check_room(&self.api, container, free).await?;
+            let limit = self.time_limit.of(bytes);
+            import(&self.api, container, &names, image, created, limit).await?;
             names.create(&self.api).await?;
             let own = self.api.inspect(&names.container).await?.config.unwrap_or_default();
             let image = image.config.clone().unwrap_or_default();
-            config::commit(&self.api, &names.container, &own, image, (repository, tag)).await
+            Ok((config::commit(&self.api, &names.container, &own, image, (repository, tag), limit).await?, bytes))
         };
         let made = made.await;
         if let Err(error) = self.remove_names(&names).await {
@@ -129,22 +129,28 @@ fn repository(worker: &WorkerId) -> String {
     format!("longshore-flat/{}", worker.as_str().to_ascii_lowercase())
 }
 
-/// Refuses if the Engine's disk is seen to have no room for the tree. Returns when the container was created, in seconds
-/// since the Unix epoch.
-async fn check_room(api: &Api, container: &ContainerName) -> Result<u64, EngineError> {
+/// All files of a container.
+struct Tree {
+    bytes: Option<u64>,
+    /// When the container was created, in seconds since the Unix epoch.
+    created: u64,
+}
+
+/// Refuses if the Engine's disk is seen to have no room for the tree.
+async fn check_room(api: &Api, container: &ContainerName, free: Option<u64>) -> Result<Tree, EngineError> {
     let options = InspectContainerOptionsBuilder::new().size(true).build();
     let call = api.client().inspect_container(container.as_str(), Some(options));
     // The Engine counts every file, which takes more than milliseconds.
-    let inspected = api.limited("size", FLATTEN, call).await;
+    let inspected = api.limited("size", time_limit::AT_LEAST, call).await;
     let inspected = inspected.map_err(|error| errors::gone(error, container.as_str()))?;
-    let size = inspected.size_root_fs.and_then(|size| u64::try_from(size).ok()).unwrap_or_default();
-    if let Some(free) = free_bytes(layer_of(&inspected)).await
+    let bytes = inspected.size_root_fs.and_then(|size| u64::try_from(size).ok());
+    if let Some((size, free)) = bytes.zip(free_bytes(layer_of(&inspected)).await.or(free))
         && free < size + size / OVERHEAD_DIVISOR
     {
         let reason = format!("{free} bytes are free, and the flat snapshot of {container} takes {size}");
         return Err(EngineError::DiskFull { reason });
     }
-    created(api, inspected.id.as_deref().unwrap_or(container.as_str())).await
+    Ok(Tree { bytes, created: created(api, inspected.id.as_deref().unwrap_or(container.as_str())).await? })
 }
 
 /// How much is free where the container's files are. `None` if that cannot be seen from here: the Engine is on another
@@ -168,6 +174,7 @@ async fn import(
     names: &Names,
     image: &ImageInspect,
     created: u64,
+    limit: Duration,
 ) -> Result<(), EngineError> {
     let broken = Arc::new(Mutex::new(None));
     let tree = export(api, container, created, Arc::clone(&broken));
@@ -178,7 +185,7 @@ async fn import(
         while progress.try_next().await?.is_some() {}
         Ok(())
     };
-    let imported = api.limited("flatten", FLATTEN, importing).await;
+    let imported = api.limited("flatten", limit, importing).await;
     // If the export broke off, that is the reason, and the Engine's complaint about the tar's end is not.
     let broken = broken.lock().unwrap_or_else(PoisonError::into_inner).take();
     broken.map_or(imported, Err)

@@ -1,6 +1,7 @@
 //! Snapshots: images that are committed from steps' containers, named `longshore/…`.
 //!
-//! 1. [`commit`] makes them, after a [`check`] of the container's files, with the image's own [`config`];
+//! 1. [`commit`] makes them, after a [`check`] of the container's files, with the image's own [`config`], within a
+//!    [`time_limit`];
 //! 2. [`flatten`] makes one layer of too many, by a [`sieve`] for tars;
 //! 3. [`remove`] removes them, also those that a container still uses;
 //! 4. [`listing`] knows which there are, and [`usage`] when they were used.
@@ -12,6 +13,7 @@ mod flatten;
 mod listing;
 mod remove;
 mod sieve;
+mod time_limit;
 mod usage;
 
 pub(crate) use self::listing::{images, list, watch};

@@ -11,6 +11,7 @@ use longshore_protocol::SnapshotId;
 use tokio::time::Instant;
 
 use super::listing;
+use super::time_limit::TimeLimit;
 use crate::engine::docker::api::{Api, QUESTION, errors};
 use crate::engine::{ContainerName, EngineError};
 use crate::locks::Locks;
@@ -36,6 +37,7 @@ pub(crate) struct Snapshots {
     pub(super) api: Api,
     /// A snapshot that is tagged during its removal could get its name back.
     pub(super) names: Arc<Locks<SnapshotId>>,
+    pub(super) time_limit: TimeLimit,
     removed: Arc<Mutex<Removed>>,
 }
 
@@ -66,7 +68,7 @@ impl Removed {
 
 impl Snapshots {
     pub(crate) fn new(api: Api) -> Self {
-        Self { api, names: Arc::default(), removed: Arc::default() }
+        Self { api, names: Arc::default(), time_limit: TimeLimit::default(), removed: Arc::default() }
     }
 
     /// A container stays for long, and its image with it.

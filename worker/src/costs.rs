@@ -1,0 +1,62 @@
+//! What this worker's Engine takes for a commit and for a new container. Both differ between image stores and disks by
+//! a factor of ten, so the rules of [`keep`](crate::keep) go by what the worker has measured.
+
+use std::time::Duration;
+
+/// No commit counts as cheaper: on a fast Engine, chains of short steps would be committed all the time.
+pub(crate) const COMMIT_AT_LEAST: Duration = Duration::from_millis(90);
+
+/// For a worker that has only adopted containers so far.
+const CREATE_UNMEASURED: Duration = Duration::from_millis(250);
+
+/// The newest call counts for one part in this many, so an average follows about the last ten.
+const AVERAGE_SHARE: u32 = 8;
+
+/// Averages of the worker's last calls.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Costs {
+    commit: Option<Duration>,
+    create: Option<Duration>,
+}
+
+impl Costs {
+    /// How long a commit usually takes. `None` before the first.
+    pub(crate) fn commit(&self) -> Option<Duration> {
+        self.commit
+    }
+
+    /// How long it usually takes until a new container can run a command.
+    pub(crate) fn create(&self) -> Duration {
+        self.create.unwrap_or(CREATE_UNMEASURED)
+    }
+
+    /// Counts a commit that succeeded.
+    pub(crate) fn add_commit(&mut self, took: Duration) {
+        self.commit = Some(averaged(self.commit, took));
+    }
+
+    /// Counts a new container.
+    pub(crate) fn add_create(&mut self, took: Duration) {
+        self.create = Some(averaged(self.create, took));
+    }
+}
+
+/// The average with one more call in it.
+pub(crate) fn averaged(average: Option<Duration>, took: Duration) -> Duration {
+    average.map_or(took, |average| (average * (AVERAGE_SHARE - 1) + took) / AVERAGE_SHARE)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_average_follows_the_last_commits() {
+        let ms = Duration::from_millis;
+        let mut costs = Costs::default();
+        (0..3).for_each(|_| costs.add_commit(ms(100)));
+        assert_eq!(costs.commit(), Some(ms(100)));
+        (0..40).for_each(|_| costs.add_commit(ms(300)));
+        assert!((ms(290)..=ms(300)).contains(&costs.commit().unwrap()), "{costs:?}");
+    }
+}
