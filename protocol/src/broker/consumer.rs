@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 
 use super::error::BrokerError;
 
-/// The deliveries of one queue, in order.
+/// The deliveries of one queue, in order. Messages that went back to the queue may come in another order.
 ///
 /// Dropping a consumer cancels it without waiting. Messages that [`next`](Self::next) has not returned go back to the
 /// queue; the others can still be acked.

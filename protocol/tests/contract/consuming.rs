@@ -80,10 +80,11 @@ pub async fn unacked_messages_return_when_the_connection_closes<B: TestBroker>(f
     assert!(consumer.next().await.is_none());
 
     let mut consumer = fixture.broker.consume(&events, 10).await.unwrap();
-    for body in ["1", "2"] {
-        let delivery = consumer.next().await.unwrap();
-        assert_eq!((text(&delivery), delivery.redelivered), (body, true));
-    }
+    // "2" went back first, with its consumer, and RabbitMQ 4.3 keeps that order.
+    let again = [consumer.next().await.unwrap(), consumer.next().await.unwrap()];
+    let mut again = again.each_ref().map(|delivery| (text(delivery), delivery.redelivered));
+    again.sort_unstable();
+    assert_eq!(again, [("1", true), ("2", true)]);
 }
 
 pub async fn a_dropped_delivery_returns_when_its_consumer_ends<B: TestBroker>(fixture: &Fixture<B>) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt};
 use lapin::Channel;
-use lapin::options::{BasicAckOptions, BasicCancelOptions, BasicNackOptions};
+use lapin::options::{BasicAckOptions, BasicCancelOptions, BasicRejectOptions};
 use lapin::types::{AMQPValue, FieldTable};
 use tokio_util::sync::CancellationToken;
 
@@ -14,7 +14,8 @@ use super::inbox::Inbox;
 use super::session::{CLOSE_TIMEOUT, Session, lost};
 use crate::broker::{Acker, BrokerError, Delivery};
 
-const REQUEUE: BasicNackOptions = BasicNackOptions { multiple: false, requeue: true };
+/// Not `basic.nack`: from RabbitMQ 4.3 on, that does not count against a delivery limit.
+const REQUEUE: BasicRejectOptions = BasicRejectOptions { requeue: true };
 
 /// Ends with its channel.
 pub(super) struct Subscription {
@@ -65,7 +66,7 @@ impl Subscription {
         }
         // The stream ends after the deliveries that were on their way when the broker received the cancel.
         while let Some(Ok(delivery)) = self.deliveries.next().await {
-            let _ = delivery.acker.nack(REQUEUE).await;
+            let _ = delivery.acker.reject(REQUEUE).await;
         }
     }
 
@@ -102,7 +103,7 @@ impl Acker for AmqpAcker {
     }
 
     fn requeue(self: Box<Self>) -> BoxFuture<'static, Result<(), BrokerError>> {
-        async move { check(self.session.answer(self.acker.nack(REQUEUE)).await) }.boxed()
+        async move { check(self.session.answer(self.acker.reject(REQUEUE)).await) }.boxed()
     }
 }
 
