@@ -1,7 +1,7 @@
 # The commands for developers. Each says what it installs first, can be repeated, and leaves nothing running.
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-chaos test-fleet test-web test-sim test-released bench lint fmt clean-services
+.PHONY: help build demo test test-chaos test-fleet test-web test-charts test-dashboards test-platforms test-sim test-released bench lint fmt clean-services
 
 help: ## this list
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -12,8 +12,9 @@ build: ## the binary, target/release/longshore
 demo: ## builds zlib on a fleet of two workers and shows its output
 	@scripts/demo.sh
 
-test: ## all tests, with their own RabbitMQ, Postgres and Docker Engines
+test: ## all tests, with their own RabbitMQ, Postgres and Docker Engines; then test-charts
 	@scripts/test.sh
+	@scripts/test-charts.sh
 
 test-chaos: ## faults on a real fleet; ROWS=kill-worker,... selects some (`scripts/chaos.sh --list`)
 	@scripts/chaos.sh $(ROWS)
@@ -23,6 +24,15 @@ test-fleet: ## snapshots, cache, cleanup, secrets and examples/ci.yaml on three 
 
 test-web: ## the page in headless Chromium, `longshore up`, and the API; SCREENSHOTS=docs/screenshots renews the pictures
 	@scripts/test-web.sh
+
+test-charts: ## renders and checks the Helm chart, and starts its pods; RENEW=1 renews its README and the golden files
+	@scripts/test-charts.sh
+
+test-dashboards: ## every panel and alert, on a fleet under load and faults that a real Prometheus scrapes
+	@scripts/test-dashboards.sh
+
+test-platforms: ## contracts, end-to-end tests and the demo on Debian trixie and sid; ROWS=short, trixie, sid, idle or costs
+	@scripts/test-platforms.sh $(ROWS)
 
 test-sim: ## 100,000 random schedules of faults in the simulator; SEED=n shows one
 	@scripts/test-sim.sh $(SEED)

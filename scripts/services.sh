@@ -12,7 +12,8 @@
 # LONGSHORE_TEST_AMQP, _POSTGRES, _DOCKER_1, _DOCKER_2 or _REGISTRY names, if that service answers. With
 # DOCKER_STORE=containerd, Engines of version 24 or newer use the containerd image store in place of overlay2.
 #
-#   --only NAME,...  start these. A third Engine (docker-3) and an S3 server (s3) start only if named here
+#   --only NAME,...  start these. A third Engine (docker-3) and an S3 server (s3) start only if named here;
+#                    rabbitmq-metrics enables RabbitMQ's Prometheus plugin
 #   --while PID      stop everything when the last such process has ended; without it, `down` does
 #   --host-network   the engines use the host's network instead of a network namespace each
 #   --reachable      RabbitMQ listens on all addresses, for users in other network namespaces

@@ -98,3 +98,12 @@ fn compile(source: &Path, output: &Path) {
     let status = rustc.arg(source).status().expect("rustc is there");
     assert!(status.success(), "the actor cannot be built: {status}");
 }
+
+#[cfg(test)]
+mod tests {
+    /// `scripts/test-platforms.sh` runs this first: its Debians have no compiler.
+    #[test]
+    fn the_actor_is_built() {
+        assert!(super::binary().is_file());
+    }
+}

@@ -75,13 +75,14 @@ async fn twenty_requests_for_an_image_make_one_pull() {
 }
 
 #[tokio::test]
-async fn a_missing_tag_is_reported_in_the_registrys_words() {
+async fn a_missing_tag_is_reported_with_the_reason() {
     let bench = bench().await;
     let reference = pushed().await.replace(":v1", ":v2");
     let error = bench.engine.ensure_image(&reference).await.unwrap_err();
     let EngineError::NoImage { reference: told, reason } = &error else { panic!("{error:?}") };
     assert_eq!(*told, reference);
-    assert!(reason.contains("manifest unknown"), "{reason}");
+    // The containerd store asks with HEAD, which gets no words.
+    assert!(reason.contains("manifest unknown") || reason.ends_with(":v2: not found"), "{reason}");
     // A registry that does not answer may come back.
     let error = bench.engine.ensure_image("127.0.0.1:1/nobody:v1").await.unwrap_err();
     assert_eq!(error.class(), ErrorClass::Retry, "{error:?}");
@@ -133,9 +134,16 @@ fn kept_as(kept: &ImageConfig, original: &ImageConfig) {
 /// The Engine writes holes as zeros.
 #[tokio::test]
 async fn a_sparse_file_that_a_commit_writes_in_full_is_reported() {
-    for bench in in_both_ways().await {
+    let [supervised, direct] = in_both_ways().await;
+    // The containerd store does not say where a container's files are: only a supervisor sees them.
+    let is_containerd = direct.engine.info().await.unwrap().storage_driver == "overlayfs";
+    for (bench, cleans) in [(supervised, is_containerd)].into_iter().chain((!is_containerd).then_some((direct, false)))
+    {
         let spec = bench.spec("mkdir /vm; truncate -s 70M /vm/disk; echo small > /vm/small");
         assert_eq!(bench.run(&spec).await.code(), 0);
+        if cleans {
+            assert_eq!(bench.engine.clean(&spec.name).await.unwrap(), Cleaned::Ready);
+        }
         let committed = bench.engine.commit(&spec.name, &bench.snapshot()).await.unwrap();
         assert!(committed.bytes.is_some_and(|bytes| bytes >= 70 << 20), "{committed:?}");
         assert!(committed.note.as_ref().is_some_and(|note| note.contains("/vm/disk (74 MB")), "{committed:?}");

@@ -103,7 +103,9 @@ async fn the_engine_knows_no_secret_and_its_user_can_read_it() {
 
     let inspected = behind().await.inspect_container(spec.name.as_str(), None).await.unwrap();
     assert!(!format!("{inspected:?}").contains(VALUE));
-    let layer = &inspected.graph_driver.unwrap().data["UpperDir"];
+    // The containerd store does not name the container's own layer.
+    let mounts = std::fs::read_to_string(format!("/proc/{}/mountinfo", inspected.state.unwrap().pid.unwrap())).unwrap();
+    let layer = mounts.split([',', '\n']).find_map(|option| option.strip_prefix("upperdir=")).unwrap();
     let search = std::process::Command::new("grep").args(["-r", VALUE, layer]).arg(&bench.duty.dir).status().unwrap();
     assert_eq!(search.code(), Some(1), "found on a disk");
     bench.clean().await;

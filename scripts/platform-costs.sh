@@ -1,0 +1,57 @@
+#!/usr/bin/env bash
+# For test-platforms.sh, in the newer Debian: what the Engine's image store takes for the calls that a worker weighs
+# against each other (docs/decisions/snapshots.md). Prints medians of five.
+#
+#   platform-costs.sh DIR NAME     with DOCKER_STORE
+set -euo pipefail
+# shellcheck source=scripts/lib/common.sh
+. "$(dirname "$0")/lib/common.sh"
+# shellcheck source=scripts/lib/session.sh
+. "$(dirname "$0")/lib/session.sh"
+
+dir=$1/$2-costs name=$2
+debian=longshore-demo/debian-cc:bookworm
+
+stop() { "$root/scripts/services.sh" down "$dir/services"; }
+
+# measure WHAT COMMAND...
+measure() {
+    local what=$1 began
+    shift
+    for _ in 1 2 3 4 5; do
+        began=${EPOCHREALTIME/./}
+        "$@" >/dev/null
+        echo $(((${EPOCHREALTIME/./} - began) / 1000))
+    done | sort -n | sed -n "3s/.*/$name, $DOCKER_STORE, $what: & ms/p"
+}
+
+# written IMAGE MB: prints a container that has written so much. Half of it can be compressed.
+written() {
+    local container
+    container=$(docker_cli create --network none "$1" \
+        sh -c "head -c $(($2 * 500000)) /dev/urandom | tee /random-$RANDOM | tr -c a b >/plain-$RANDOM")
+    docker_cli start --attach "$container"
+    echo "$container"
+}
+
+# With a new file each time: a store need not write a layer that it has.
+commit() { docker_cli cp --quiet "$(mktemp -p "$dir")" "$1:/" && docker_cli commit "$1"; }
+flatten() { docker_cli export "$1" | docker_cli import -; }
+
+mkdir -p "$dir"
+at_exit stop
+"$root/scripts/services.sh" up "$dir/services" --only docker-1
+load_env "$dir/services/env"
+export DOCKER_HOST=$LONGSHORE_TEST_DOCKER_1
+"$root/scripts/base-image.sh" busybox
+"$root/scripts/base-image.sh" debian-cc
+
+measure "run on Debian" docker_cli run --network none $debian true
+measure "commit of 1 MB on BusyBox" commit "$(written busybox 1)"
+measure "commit of 100 MB on BusyBox" commit "$(written busybox 100)"
+measure "commit of 1 MB on Debian" commit "$(written $debian 1)"
+deep=$debian
+for _ in $(seq 98); do deep=$(docker_cli commit "$(written "$deep" 0)"); done
+measure "run on Debian with 99 layers" docker_cli run --network none "$deep" true
+measure "commit of 1 MB on Debian with 99 layers" commit "$(written "$deep" 1)"
+measure "flattening that" flatten "$(written "$deep" 1)"
