@@ -263,7 +263,7 @@ pub const METRICS: &[MetricDoc] = &[
     NAMESPACE_METRICS[4],
 ];
 
-/// A commit takes 50 ms and 6 ms a megabyte on the reference machine; its own limit is 10 min.
+/// A commit takes 50 ms and 6 ms a megabyte on the reference machine; its own limit is at least 10 min.
 const COMMIT_BUCKETS: &[f64] = &[0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 180.0, 600.0];
 
 /// The buckets of the histograms, for the recorder that the process installs. Without them it exports summaries.

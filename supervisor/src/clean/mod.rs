@@ -17,8 +17,9 @@ use crate::sys::{self, Reaped, Signals};
 /// How long killed processes may take to end. It takes longer only inside a system call that cannot be interrupted.
 const KILL_MS_MAX: u64 = 10_000;
 
-/// In seconds. The kernel's clock for files is some milliseconds behind.
-const CTIME_BEHIND_SECS: u64 = 1;
+/// The kernel's clock for files is up to a tick of 10 ms behind. Much more would count the files of a snapshot that was
+/// unpacked just before.
+const CTIME_BEHIND_MS: u64 = 20;
 
 /// How often to look for processes that are not our children (an `exec` through the Engine): nothing signals their end.
 const LOOK_MS: i64 = 10;
@@ -29,7 +30,7 @@ pub(crate) struct Baseline {
     etc: etc::Files,
     /// Taken when the first command comes: that one names the volumes.
     scratch: Option<scratch::ScratchDirs>,
-    /// When the container began, in seconds since the Unix epoch: the image's files are older.
+    /// When the container began, in milliseconds since the Unix epoch: the image's files are older.
     began: u64,
 }
 
@@ -37,7 +38,7 @@ impl Baseline {
     /// Called at the supervisor's start.
     pub(crate) fn take() -> Self {
         let mounts = mounts::read();
-        let began = (clock::wall_ms() / 1000).saturating_sub(CTIME_BEHIND_SECS);
+        let began = clock::wall_ms().saturating_sub(CTIME_BEHIND_MS);
         Self { dev: dev::DevNodes::take(&mounts), etc: etc::Files::take(&mounts), scratch: None, began }
     }
 

@@ -15,8 +15,8 @@ use crate::files;
 use crate::mounts;
 
 /// Removes the listed sockets, or searches the whole root file system for them. Their directories keep their times, as
-/// they do in a container that is made from a commit. `began` is when this container began, in seconds since the Unix
-/// epoch.
+/// they do in a container that is made from a commit. `began` is when this container began, in milliseconds since the
+/// Unix epoch.
 pub(super) fn remove(clean: &Clean, began: u64, contents: &mut Option<Contents>) -> Result<(), String> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let root = rustix::fs::open("/", flags, Mode::empty()).map_err(|error| format!("/: {error}"))?;
@@ -95,7 +95,7 @@ fn look_into(
                 let stat = rustix::fs::statat(&directory, name, AtFlags::SYMLINK_NOFOLLOW)?;
                 // A commit does not write the image's files again. A file that is changed gets a new inode, and a new
                 // ctime.
-                if u64::try_from(stat.st_ctime).is_ok_and(|changed| changed >= began) {
+                if latest_ms(stat.st_ctime, stat.st_ctime_nsec) >= began {
                     let number = |value: i64| u64::try_from(value).unwrap_or(0);
                     contents.add_file(&inside, number(stat.st_size), number(stat.st_blocks), stat.st_nlink);
                 }
@@ -104,4 +104,10 @@ fn look_into(
         }
     }
     Ok(())
+}
+
+/// The latest time that a file's time stamp can stand for: some file systems keep only seconds.
+fn latest_ms(seconds: i64, nanoseconds: u64) -> u64 {
+    let ms = if nanoseconds == 0 { 999 } else { nanoseconds / 1_000_000 };
+    u64::try_from(seconds).unwrap_or(0).saturating_mul(1000).saturating_add(ms)
 }

@@ -39,7 +39,8 @@ impl Entrypoint {
 /// A snapshot that was committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
-    /// How much larger it is than its parent, before any compression, if that is known.
+    /// How much larger it is than its parent, if that is known. Compressed only on the containerd store without a
+    /// supervisor.
     pub bytes: Option<u64>,
     /// For the step's log: what made it larger than it looked.
     pub note: Option<String>,

@@ -54,9 +54,9 @@ mod tests {
     fn a_large_snapshot_gets_ten_times_what_the_engine_has_needed() {
         let limit = TimeLimit::default();
         assert_eq!([None, Some(GB)].map(|bytes| limit.of(bytes)), [AT_LEAST; 2]);
-        assert_eq!(limit.of(Some(30 * GB)), Duration::from_secs(15_000));
+        assert_eq!(limit.of(Some(30 * GB)), Duration::from_mins(250));
         limit.record(Some(1_000_000), Duration::from_secs(5));
         limit.record(Some(GB), Duration::from_secs(6));
-        assert_eq!(limit.of(Some(30 * GB)), Duration::from_secs(1_800));
+        assert_eq!(limit.of(Some(30 * GB)), Duration::from_mins(30));
     }
 }
