@@ -49,7 +49,7 @@ rows:
         queries:
           "{{pool}}": max by (pool) (leader(longshore_steps_ready{pool=~"$pool"}))
       - title: Slots in use
-        about: The share of a pool's slots that are busy, or on a host without Engine or disk.
+        about: The share of a pool's slots that are busy, drained, or on a host without Engine or disk.
         unit: percentunit
         max: 1
         queries:

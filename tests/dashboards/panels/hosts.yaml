@@ -41,7 +41,7 @@ rows:
             2 - longshore_worker_engine_reachable{instance=~"$host"} - longshore_worker_broker_connected
             + longshore_worker_disk_full
       - title: Free slots
-        about: A host without its Engine or with a full disk has none.
+        about: A host that is drained, lacks its Engine or has a full disk has none.
         unit: short
         stacked: true
         queries:

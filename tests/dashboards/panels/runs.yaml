@@ -57,7 +57,7 @@ rows:
         queries:
           "{{phase}}": p95(longshore_worker_phase_seconds) by (phase)
       - title: Commit time by size, 95th percentile
-        about: Saving a step's files takes longer with their size, so slow small commits mean a slow Engine.
+        about: Saving a step's files takes longer with their size, and on the containerd store with the image's.
         unit: s
         alarm: 30
         queries:
