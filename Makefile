@@ -1,7 +1,7 @@
 # The commands for developers. Each says what it installs first, can be repeated, and leaves nothing running.
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-chaos test-fleet test-web test-charts test-dashboards test-platforms test-sim test-released bench lint fmt clean-services
+.PHONY: help build demo test test-chaos test-fleet test-web test-charts test-dashboards test-platforms test-compose test-packages package test-sim test-released bench lint fmt clean-services
 
 help: ## this list
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -33,6 +33,15 @@ test-dashboards: ## every panel and alert, on a fleet under load and faults that
 
 test-platforms: ## contracts, end-to-end tests and the demo on Debian trixie and sid; ROWS=short, trixie, sid, idle or costs
 	@scripts/test-platforms.sh $(ROWS)
+
+test-compose: ## the commands of docs/compose.md, with the Dockerfile and compose.yaml
+	@scripts/test-compose.sh
+
+test-packages: ## installs by cargo, from the archive and from the Debian package, and runs the demo with each
+	@scripts/test-packages.sh
+
+package: ## the release archive and the Debian package, in target/dist
+	@scripts/package.sh
 
 test-sim: ## 100,000 random schedules of faults in the simulator; SEED=n shows one
 	@scripts/test-sim.sh $(SEED)

@@ -14,13 +14,14 @@ debian=longshore-demo/debian-cc:bookworm
 
 stop() { "$root/scripts/services.sh" down "$dir/services"; }
 
-# measure WHAT COMMAND...
+# measure WHAT ACTION IMAGE MB: times the action on containers that have written so much. Each is new, because a store
+# need not write a layer that it has.
 measure() {
-    local what=$1 began
-    shift
+    local what=$1 container began
     for _ in 1 2 3 4 5; do
+        container=$(written "$3" "$4")
         began=${EPOCHREALTIME/./}
-        "$@" >/dev/null
+        "$2" "$container" "$3" >/dev/null
         echo $(((${EPOCHREALTIME/./} - began) / 1000))
     done | sort -n | sed -n "3s/.*/$name, $DOCKER_STORE, $what: & ms/p"
 }
@@ -34,8 +35,8 @@ written() {
     echo "$container"
 }
 
-# With a new file each time: a store need not write a layer that it has.
-commit() { docker_cli cp --quiet "$(mktemp -p "$dir")" "$1:/" && docker_cli commit "$1"; }
+run() { docker_cli run --network none "$2" true; }
+commit() { docker_cli commit "$1"; }
 flatten() { docker_cli export "$1" | docker_cli import -; }
 
 mkdir -p "$dir"
@@ -46,12 +47,12 @@ export DOCKER_HOST=$LONGSHORE_TEST_DOCKER_1
 "$root/scripts/base-image.sh" busybox
 "$root/scripts/base-image.sh" debian-cc
 
-measure "run on Debian" docker_cli run --network none $debian true
-measure "commit of 1 MB on BusyBox" commit "$(written busybox 1)"
-measure "commit of 100 MB on BusyBox" commit "$(written busybox 100)"
-measure "commit of 1 MB on Debian" commit "$(written $debian 1)"
+measure "run on Debian" run $debian 0
+measure "commit of 1 MB on BusyBox" commit busybox 1
+measure "commit of 100 MB on BusyBox" commit busybox 100
+measure "commit of 1 MB on Debian" commit $debian 1
 deep=$debian
-for _ in $(seq 98); do deep=$(docker_cli commit "$(written "$deep" 0)"); done
-measure "run on Debian with 99 layers" docker_cli run --network none "$deep" true
-measure "commit of 1 MB on Debian with 99 layers" commit "$(written "$deep" 1)"
-measure "flattening that" flatten "$(written "$deep" 1)"
+for _ in $(seq 98); do deep=$(commit "$(written "$deep" 0)"); done
+measure "run on Debian with 99 layers" run "$deep" 0
+measure "commit of 1 MB on Debian with 99 layers" commit "$deep" 1
+measure "flattening that" flatten "$deep" 1

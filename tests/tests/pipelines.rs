@@ -196,6 +196,7 @@ steps:
     second.settles(RunOutcome::Passed).await;
     assert!(second.step("deps").await.cached);
     assert_eq!(second.log("use").await, "made once\n");
+    first.remove_snapshots().await;
     fleet.check_and_stop().await;
 }
 
