@@ -46,7 +46,7 @@ async fn random_forks_have_the_same_files_and_output_in_shared_and_in_new_contai
         let used = containers(&shared.settles(RunOutcome::Passed).await).len();
         assert_eq!(containers(&new.settles(RunOutcome::Passed).await).len(), CHILDREN + 2);
         for step in (0..CHILDREN).map(|n| format!("c{n}")) {
-            if let Some(difference) = first_difference(&shared.log(&step).await, &new.log(&step).await) {
+            if let Some(difference) = first_difference(&sharing, &shared.log(&step).await, &new.log(&step).await) {
                 panic!("LONGSHORE_SEED={seed}, step {step}: {difference}\n{pipeline}");
             }
         }

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 
 use longshore_coordinator::core::view::{RunOutcome, RunView};
 use longshore_tests::actor::{self, Flavour};
+use longshore_tests::engine::docker;
 use longshore_tests::{Fleet, Rng};
 use serde_json::json;
 
@@ -34,7 +35,7 @@ async fn random_chains_have_the_same_files_and_output_parked_and_restored() {
 
         for step in chain.steps() {
             let (parked, restored) = (parked.log(&step).await, restored.log(&step).await);
-            if let Some(difference) = first_difference(&parked, &restored) {
+            if let Some(difference) = first_difference(&fleet, &parked, &restored) {
                 differ.push(format!("LONGSHORE_SEED={seed}, step {step}: {difference}\n{chain:#?}"));
                 break;
             }
@@ -220,7 +221,7 @@ steps:
         run.remove_snapshots().await;
     }
     assert!(logs[0].contains("/into/made/there/sub/deep/file"), "{}", logs[0]);
-    assert_eq!(first_difference(&logs[0], &logs[1]), None);
+    assert_eq!(first_difference(&fleet, &logs[0], &logs[1]), None);
     fleet.check_and_stop().await;
 }
 
@@ -230,11 +231,21 @@ fn containers(view: &RunView) -> BTreeSet<String> {
 }
 
 /// The first lines that differ. Lines of the worker itself, which name the kind of container, do not count.
-fn first_difference(parked: &str, restored: &str) -> Option<String> {
+fn first_difference(fleet: &Fleet, parked: &str, restored: &str) -> Option<String> {
+    // The containerd store does not commit a directory of which only the time has changed.
+    let is_containerd = docker(fleet.engine_of("one"), &["info", "--format", "{{.Driver}}"]).trim() == "overlayfs";
+    let promised = |line: &str| if is_containerd { without_directorys_time(line) } else { line.to_owned() };
     let of_step = |line: &&str| !line.starts_with("longshore: ");
-    let lines = |text: &str| text.lines().filter(of_step).map(str::to_owned).collect::<Vec<_>>();
+    let lines = |text: &str| text.lines().filter(of_step).map(promised).collect::<Vec<_>>();
     let (parked, restored) = (lines(parked), lines(restored));
     let at = (0..parked.len().max(restored.len())).find(|at| parked.get(*at) != restored.get(*at))?;
     let around = |lines: &[String]| lines[at.min(lines.len())..(at + 4).min(lines.len())].join("\n  ");
     Some(format!("line {at}\nparked:\n  {}\nrestored:\n  {}", around(&parked), around(&restored)))
+}
+
+/// The actor describes a directory as `"PATH" directory MODE OWNER TIME …`.
+fn without_directorys_time(line: &str) -> String {
+    let Some((path, rest)) = line.split_once("\" directory ") else { return line.to_owned() };
+    let words: Vec<&str> = rest.split(' ').enumerate().map(|(at, word)| if at == 2 { "-" } else { word }).collect();
+    format!("{path}\" directory {}", words.join(" "))
 }
