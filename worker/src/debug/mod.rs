@@ -11,7 +11,9 @@ mod user;
 
 use longshore_protocol::ExecutionId;
 use longshore_protocol::debug::{DebugInput, DebugOrder, DebugOutput};
+use longshore_protocol::process::random;
 use tokio::sync::mpsc;
+use uuid::Uuid;
 
 use self::sandbox::Sandbox;
 pub(crate) use self::sandbox::sweep;
@@ -19,6 +21,11 @@ use self::user::{Failed, User};
 use crate::config::DEBUG_SESSIONS_MAX;
 use crate::engine::Engine;
 use crate::state::context::Context;
+
+/// An id that no step has, for a session or one of its snapshots.
+pub(crate) fn new_id() -> ExecutionId {
+    ExecutionId(Uuid::from_u64_pair(random(), random()))
+}
 
 /// Serves a session until its command ends, `outputs` is closed, or the worker stops. Must not be dropped half-way: it
 /// removes its containers at the end.

@@ -6,7 +6,6 @@ use std::io::Cursor;
 use longshore_protocol::debug::{Lineage, PastStep};
 use longshore_protocol::extras::Shape;
 use longshore_protocol::{Attempt, ExecutionId, Fence, SnapshotId, WorkerId};
-use uuid::Uuid;
 
 use crate::engine::{Cleaned, CommandSpec, ContainerName, ContainerSpec, Engine, EngineError, Entrypoint};
 use crate::state::context::Context;
@@ -129,7 +128,7 @@ impl<'a, E: Engine> Sandbox<'a, E> {
 }
 
 fn new_snapshot(owner: &WorkerId) -> SnapshotId {
-    SnapshotId::ephemeral(&Fence { execution: ExecutionId(Uuid::new_v4()), attempt: NO_ATTEMPT, owner: owner.clone() })
+    SnapshotId::ephemeral(&Fence { execution: super::new_id(), attempt: NO_ATTEMPT, owner: owner.clone() })
 }
 
 /// Removes the snapshots of the sessions of a killed incarnation. Call before any session begins.

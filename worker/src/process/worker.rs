@@ -11,12 +11,11 @@ use longshore_protocol::broker::{Broker, BrokerError};
 use longshore_protocol::debug::{DebugInput, DebugOrder, DebugOutput};
 use longshore_protocol::event::{Event, Hello};
 use longshore_protocol::process::{Tasks, blocking, watch};
-use longshore_protocol::{Epoch, ExecutionId, Incarnation, WorkerId};
+use longshore_protocol::{Epoch, Incarnation, WorkerId};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
-use uuid::Uuid;
 
 use super::{adopt, control, disk_watch, http, kept_watch, probe, snapshot_watch, sweep};
 use crate::clock::BootTime;
@@ -178,7 +177,7 @@ impl Worker<DockerEngine> {
     ) -> BoxFuture<'static, Result<(), WorkerError>> {
         let session = async move {
             begin_engine(&self.context).await?;
-            debug::run(&self.context, ExecutionId(Uuid::new_v4()), order, inputs, outputs).await;
+            debug::run(&self.context, debug::new_id(), order, inputs, outputs).await;
             self.context.engine.end().await;
             Ok(())
         };
