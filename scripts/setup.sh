@@ -2,7 +2,7 @@
 # Installs what a profile needs and this machine lacks. Says what it installs first. Starts no service.
 #
 #   setup.sh demo    an engine, a broker, and what builds a base image
-#   setup.sh test    that, an image registry, prometheus, postgres, pgbouncer, and helm
+#   setup.sh test    that, an image registry, postgres, and pgbouncer
 #   setup.sh chaos   what demo needs, and postgres
 #   setup.sh fleet   what demo needs, an image registry, moto as an S3 server, and what examples/ci.yaml needs:
 #                    postgres, crane and some Python packages
@@ -58,7 +58,7 @@ END
     if [[ $1 =~ ^(test|fleet|bench|compose)$ ]]; then echo 'have docker-registry| docker-registry'; fi
     if [[ $1 =~ ^(fleet|bench|web|charts|dashboards)$ ]]; then echo 'python_venv         | python3-venv'; fi
     if [[ $1 =~ ^(bench|web)$ ]]; then echo 'have chromium       | chromium fonts-dejavu-core'; fi
-    if [[ $1 =~ ^(test|charts|dashboards|compose)$ ]]; then echo 'have prometheus     | prometheus'; fi
+    if [[ $1 =~ ^(charts|dashboards|compose)$ ]]; then echo 'have prometheus     | prometheus'; fi
     if [ "$1" = packages ]; then echo 'have systemd-analyze| systemd'; fi
     if [ "$1" = test ]; then cat <<'END'
 have pgbouncer      | pgbouncer
@@ -285,7 +285,7 @@ case ${1:-} in
     demo | test | bench | chaos | fleet | web | charts | dashboards | compose | packages)
         # shellcheck disable=SC2046  # a list of package names
         install_packages $(needs "$1" | missing_packages)
-        if [[ $1 =~ ^(test|charts)$ ]]; then install_helm; fi
+        if [ "$1" = charts ]; then install_helm; fi
         if [ "$1" = fleet ]; then install_moto; install_crane; download_ci_packages; fi
         if [[ $1 =~ ^(bench|web)$ ]]; then install_python_packages web; fi
         if [[ $1 =~ ^(charts|dashboards)$ ]]; then install_python_packages "$1"; fi
