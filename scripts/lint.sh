@@ -59,6 +59,8 @@ simulated_sources() {
 set -x
 cargo fmt --all --check
 cargo clippy --workspace --all-targets --locked -- -D warnings
+# The binary as it is shipped: without the features that tests enable.
+cargo clippy --package longshore --locked -- -D warnings
 shellcheck -x -a scripts/*.sh .ci/run ./*/tests/*/make.sh
 biome ci --error-on-warnings
 ruff check --quiet

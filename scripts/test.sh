@@ -24,6 +24,18 @@ stop() {
 }
 at_exit stop
 
+# The simulator only computes, and most other tests wait for an Engine or a lease. So it runs beside them.
+run_all() {
+    local rc=0
+    nice -n 19 cargo test --workspace --locked --test schedules >"$1" 2>&1 &
+    # With "=": tests/chaos takes a separate word for the name of a row.
+    cargo test --workspace --locked -- --skip=every_promise_holds_under_every_schedule_of_faults || rc=$?
+    wait $! || rc=$?
+    cat "$1"
+    return "$rc"
+}
+export -f run_all
+
 # --while: if this script is killed, its trap does not run, but the services still stop.
 "$root/scripts/services.sh" up "$services" --while $$ &
 up=$!
@@ -31,5 +43,11 @@ up=$!
 in_group cargo test --workspace --locked --no-run
 wait "$up"
 load_env "$services/env"
+# `cargo build` would compile it again for some minutes, without the features that tests enable.
+export LONGSHORE_TEST_BINARY=${LONGSHORE_TEST_BINARY:-$target/debug/longshore}
 
-in_group cargo test --workspace --locked "$@"
+if [ $# -gt 0 ]; then
+    in_group cargo test --workspace --locked "$@"
+else
+    in_group bash -c 'run_all "$@"' - "$services/schedules.log"
+fi
