@@ -148,8 +148,13 @@ impl<'a> Run<'a> {
         let view = self.view().await;
         for snapshot in all_attempts(&view).filter_map(|attempt| attempt.snapshot.as_ref()) {
             for engine in self.fleet.engines() {
-                // Only one of the Engines has it.
-                try_docker(&engine, &["image", "rm", "--force", snapshot.as_str()]);
+                // Only one of the Engines has it. A step's container may still use it for a moment, and `--force` would
+                // then remove only its name.
+                let is_gone = || async {
+                    let removal = try_docker(&engine, &["image", "rm", snapshot.as_str()]);
+                    removal.status.success() || String::from_utf8_lossy(&removal.stderr).contains("No such image")
+                };
+                assert!(poll(Duration::from_millis(50), is_gone).await, "{snapshot} cannot be removed");
             }
         }
     }
