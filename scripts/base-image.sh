@@ -142,9 +142,10 @@ case ${1:-} in
     debian-cc) debian_cc "${2:-longshore-demo/debian-cc:bookworm}" ;;
     debian-cc-files) debian_files ;;
     python) host_image python "${2:-python:3.11-slim}" 'CMD ["python"]' ;;
+    # Only Compose names a tag, and stops the server. Engine 20.10 refuses STOPSIGNAL in an import.
     postgres)
         host_image postgres "${2:-postgres:15}" 'USER postgres' 'ENTRYPOINT ["entrypoint"]' 'CMD ["postgres"]' \
-            'STOPSIGNAL SIGINT'
+            ${2:+"STOPSIGNAL SIGINT"}
         ;;
     crane) host_image crane "${2:-alpine/crane:latest}" 'ENTRYPOINT ["crane"]' ;;
     # A volume, because overlay2 does not work on an overlay.
