@@ -8,7 +8,7 @@ use longshore_coordinator::why::Why;
 use longshore_protocol::{Attempt, Outcome, RunId};
 use serde_json::json;
 
-use crate::engine::try_docker;
+use crate::engine::{only_holds_namespace, try_docker};
 use crate::fleet::Fleet;
 use crate::wait::{PATIENCE, poll};
 
@@ -143,18 +143,21 @@ impl<'a> Run<'a> {
     }
 
     /// Removes its snapshots from the fleet's Engines. Those of `snapshot: always` outlive their run, and all tests
-    /// share the Engines.
+    /// share the Engines. All runs of the fleet must be settled.
     pub async fn remove_snapshots(&self) {
+        // An image that a container still uses would lose only its name.
+        for view in self.fleet.worker_views().await {
+            for name in self.fleet.workers.keys() {
+                self.fleet.no_container_left(name, &view.worker, |container| !only_holds_namespace(container)).await;
+            }
+        }
         let view = self.view().await;
         for snapshot in all_attempts(&view).filter_map(|attempt| attempt.snapshot.as_ref()) {
             for engine in self.fleet.engines() {
-                // Only one of the Engines has it. A step's container may still use it for a moment, and `--force` would
-                // then remove only its name.
-                let is_gone = || async {
-                    let removal = try_docker(&engine, &["image", "rm", snapshot.as_str()]);
-                    removal.status.success() || String::from_utf8_lossy(&removal.stderr).contains("No such image")
-                };
-                assert!(poll(Duration::from_millis(50), is_gone).await, "{snapshot} cannot be removed");
+                // Only one of the Engines has it. Without `--force`, the containerd store keeps the parent of an image.
+                let removal = try_docker(&engine, &["image", "rm", "--force", snapshot.as_str()]);
+                let said = String::from_utf8_lossy(&removal.stderr);
+                assert!(removal.status.success() || said.contains("No such image"), "{snapshot} stays: {said}");
             }
         }
     }
