@@ -6,6 +6,7 @@ mod damage;
 mod fork;
 
 use std::collections::BTreeSet;
+use std::sync::OnceLock;
 
 use longshore_coordinator::core::view::{RunOutcome, RunView};
 use longshore_tests::actor::{self, Flavour};
@@ -233,7 +234,7 @@ fn containers(view: &RunView) -> BTreeSet<String> {
 /// The first lines that differ. Lines of the worker itself, which name the kind of container, do not count.
 fn first_difference(fleet: &Fleet, parked: &str, restored: &str) -> Option<String> {
     // The containerd store does not commit a directory of which only the time has changed.
-    let is_containerd = docker(fleet.engine_of("one"), &["info", "--format", "{{.Driver}}"]).trim() == "overlayfs";
+    let is_containerd = has_containerd_store(fleet);
     let promised = |line: &str| if is_containerd { without_directorys_time(line) } else { line.to_owned() };
     let of_step = |line: &&str| !line.starts_with("longshore: ");
     let lines = |text: &str| text.lines().filter(of_step).map(promised).collect::<Vec<_>>();
@@ -241,6 +242,12 @@ fn first_difference(fleet: &Fleet, parked: &str, restored: &str) -> Option<Strin
     let at = (0..parked.len().max(restored.len())).find(|at| parked.get(*at) != restored.get(*at))?;
     let around = |lines: &[String]| lines[at.min(lines.len())..(at + 4).min(lines.len())].join("\n  ");
     Some(format!("line {at}\nparked:\n  {}\nrestored:\n  {}", around(&parked), around(&restored)))
+}
+
+/// Asked once: all tests share the Engines.
+fn has_containerd_store(fleet: &Fleet) -> bool {
+    static DRIVER: OnceLock<String> = OnceLock::new();
+    DRIVER.get_or_init(|| docker(fleet.engine_of("one"), &["info", "--format", "{{.Driver}}"])) == "overlayfs"
 }
 
 /// The actor describes a directory as `"PATH" directory MODE OWNER TIME …`.
