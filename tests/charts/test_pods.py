@@ -44,6 +44,7 @@ def test_a_step_hands_its_files_on(install, site, plain):
     # Not as root: the worker has no capability to act as the owner of other users' files.
     parent = {"user": "tester", "run": "umask 077; echo from the parent > /tmp/file"}
     assert "from the parent" in client.passes(parent, {"name": "child", "from": "step", "run": "cat /tmp/file"})
+    until(lambda: (client.objects("workers")[0]["disk_free_bytes"] is None) == plain)
     metrics = requests.get(worker.url("metrics") + "/metrics").text
     assert ('longshore_worker_disk_bytes{state="free"} 0\n' in metrics) == plain
     # Only a supervisor can run a child in its parent's container.
