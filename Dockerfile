@@ -1,7 +1,7 @@
 # The image of coordinator, worker and command line (docs/install.md).
 #
 #   docker build --tag longshore:local .
-#   docker build --tag longshore:local --build-context binary=target/release .    with a binary that is built already
+#   docker build --tag longshore:local --build-context binary=target/dist .    with a binary that is built already
 
 # --build-context replaces this stage by its name.
 FROM rust:1.95-slim-trixie AS binary
@@ -9,13 +9,13 @@ WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
     --mount=type=cache,target=/src/target,sharing=locked \
-    cargo build --release --locked && cp target/release/longshore /longshore
+    cargo build --profile dist --locked && cp target/dist/longshore /longshore
 
 # glibc, libgcc and root certificates. Its Debian must not be older than the one that built the binary.
 FROM gcr.io/distroless/cc-debian13
 LABEL org.opencontainers.image.title="Longshore" \
       org.opencontainers.image.description="Runs steps in containers on a fleet of Docker hosts" \
-      org.opencontainers.image.version="0.1.0" \
+      org.opencontainers.image.version="0.3.0" \
       org.opencontainers.image.licenses="MIT OR Apache-2.0" \
       org.opencontainers.image.base.name="gcr.io/distroless/cc-debian13"
 COPY LICENSE-APACHE LICENSE-MIT /usr/share/doc/longshore/

@@ -1,13 +1,13 @@
 # The commands for developers. Each says what it installs first, can be repeated, and leaves nothing running.
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-chaos test-fleet test-web test-charts test-dashboards test-platforms test-compose test-packages package test-sim test-released bench lint fmt clean-services
+.PHONY: help build demo test test-all test-chaos test-fleet test-web test-charts test-dashboards test-platforms test-compose test-packages package test-sim test-released bench lint fmt clean-services
 
 help: ## this list
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
 
-build: ## the binary, target/release/longshore
-	cargo build --release --locked
+build: ## the binary as it ships, target/dist/longshore
+	cargo build --profile dist --locked
 
 demo: ## builds zlib on a fleet of two workers and shows its output
 	@scripts/demo.sh
@@ -15,6 +15,9 @@ demo: ## builds zlib on a fleet of two workers and shows its output
 test: ## all tests, with their own RabbitMQ, Postgres and Docker Engines; then test-charts
 	@scripts/test.sh
 	@scripts/test-charts.sh
+
+test-all: ## every suite in full, with a table; SUITES=chaos,fleet runs a part, SUITES=rest what has not passed yet
+	@scripts/suites.sh all $(SUITES)
 
 test-chaos: ## faults on a real fleet; ROWS=kill-worker,... selects some (`scripts/chaos.sh --list`)
 	@scripts/chaos.sh $(ROWS)
@@ -46,7 +49,7 @@ package: ## the release archive and the Debian package, in target/dist
 test-sim: ## 100,000 random schedules of faults in the simulator; SEED=n shows one
 	@scripts/test-sim.sh $(SEED)
 
-test-released: ## the last release's worker and client with today's coordinator
+test-released: ## the workers, clients and stored state of all releases with today's program
 	@scripts/test-released.sh
 
 bench: ## compares Longshore with Celery, BuildKit and docker; ROWS=chain10,idle RUNS=5

@@ -108,6 +108,7 @@ debian_tar=$cache/debian-cc-bookworm.tar
 
 debian_files() {
     local tar=$debian_tar list
+    take_turn debian-cc
     if [ ! -f "$tar" ]; then
         have debootstrap || die "no debootstrap: scripts/setup.sh demo installs it"
         say "building a Debian with debootstrap (once; kept in $tar)"
@@ -120,6 +121,7 @@ debian_files() {
         as_root rm -rf "$work/debian"
         mv "$tar.$$" "$tar"
     fi
+    end_turn
 }
 
 debian_bootstrapped() {

@@ -41,8 +41,8 @@ make_venv() {
 
 # Builds the simulator, which only the row `scale` needs, separately: its features must not be in the measured binary.
 build() {
-    in_group cargo build --release --locked -p longshore -p longshore-tests --bin longshore --bin longshore-bench
-    [[ " $* " == *' --rows '* && "$*" != *scale* ]] || in_group cargo build --release --locked -p longshore-sim
+    in_group cargo build --profile dist --locked -p longshore -p longshore-tests --bin longshore --bin longshore-bench
+    [[ " $* " == *' --rows '* && "$*" != *scale* ]] || in_group cargo build --profile dist --locked -p longshore-sim
 }
 
 # ---- command line -----------------------------------------------------------------------
@@ -50,7 +50,7 @@ build() {
 case " $* " in
     *' --list '*)
         build --rows none
-        exec "$target/release/longshore-bench" --list
+        exec "$target/dist/longshore-bench" --list
         ;;
 esac
 
@@ -68,7 +68,9 @@ DOCKER_HOST=$LONGSHORE_TEST_DOCKER_1 "$root/scripts/base-image.sh" test
 
 # The fleets' state and spools must be on a disk, and /tmp may be in memory.
 export TMPDIR=$bench/tmp
+# Another binary, such as an older release, may be measured in its place.
+export LONGSHORE_TEST_BINARY=${LONGSHORE_TEST_BINARY:-$target/dist/longshore}
 LONGSHORE_BENCH_DOCKER=$(docker_path)
 export LONGSHORE_BENCH_DOCKER LONGSHORE_BENCH_VENV=$venv LONGSHORE_BENCH_WEB_VENV=$cache/web
 ulimit -Sn "$(ulimit -Hn)" # the row `submits` has a thousand connections
-in_group "$target/release/longshore-bench" "$@"
+in_group "$target/dist/longshore-bench" "$@"

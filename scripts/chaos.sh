@@ -17,11 +17,7 @@ cd "$root"
 chaos=$target/chaos
 services=$chaos/services
 
-# With --workspace it reuses what `make test` has compiled.
-build() { in_group cargo build --quiet --locked --workspace --bin longshore --test chaos; }
-
-# Without a backtrace: the message of a failed row says enough.
-run_rows() { in_group env RUST_BACKTRACE=0 cargo test --quiet --locked --workspace --test chaos; }
+build() { test_program longshore-tests chaos; }
 
 # ---- within the namespace ---------------------------------------------------------------
 
@@ -41,6 +37,7 @@ link_engine() {
     ip -n "$namespace" link set longshore up
 }
 
+# inside SUITE
 inside() {
     local n engine
     at_exit stop
@@ -56,24 +53,23 @@ inside() {
     # The fleets' state and spools must be on a disk, and /tmp may be in memory.
     mkdir -p "$chaos/tmp"
     export TMPDIR=$chaos/tmp LONGSHORE_CHAOS_CABLES=10.213
-    run_rows
+    # Without a backtrace: the message of a failed row says enough.
+    in_group env RUST_BACKTRACE=0 "$1"
 }
 
 # ---- command line -----------------------------------------------------------------------
 
 case ${1:-} in
-    --inside) inside; exit ;;
-    --list) build; LONGSHORE_CHAOS_ROWS=list run_rows; exit ;;
+    --inside) inside "$2"; exit ;;
+    --list) suite=$(build); LONGSHORE_CHAOS_ROWS=list "$suite"; exit ;;
     -*) usage ;;
 esac
 
 "$root/scripts/setup.sh" chaos
 mkdir -p "$chaos"
 only_one "$chaos/lock" "make test-chaos"
-build
+binary=$(test_binary)
+suite=$(build)
 # The rest needs root: it creates namespaces and mounts small disks.
-LONGSHORE_CHAOS_ROWS=${1:-all}
-CARGO=$(command -v cargo)
-export LONGSHORE_CHAOS_ROWS
-as_root env "PATH=${CARGO%/*}:$PATH" "LONGSHORE_CHAOS_ROWS=$LONGSHORE_CHAOS_ROWS" "HOME=$HOME" \
-    unshare --net "$root/scripts/chaos.sh" --inside
+as_root env "PATH=$PATH" "CARGO_TARGET_DIR=$target" "XDG_CACHE_HOME=${cache%/*}" "LONGSHORE_TEST_BINARY=$binary" \
+    "LONGSHORE_CHAOS_ROWS=${1:-all}" unshare --net "$root/scripts/chaos.sh" --inside "$suite"

@@ -52,7 +52,9 @@ enter() {
 suite=$1 debian=$cache/debian-$1
 shift
 if [ $$ = 1 ]; then enter "$@"; exit; fi
+take_turn "debian-$suite"
 [ "$(cat "$debian.packages" 2>/dev/null)" = "${packages[*]}" ] || install_debian
+end_turn
 mkdir -p "$target"
 as_root env -i HOME=/root XDG_CACHE_HOME="${cache%/*}" CARGO_TARGET_DIR="$target" PATH="$PATH" \
     unshare --mount --net --pid --fork --kill-child "$root/scripts/debian-root.sh" "$suite" "$@"

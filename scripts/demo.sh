@@ -13,7 +13,7 @@ cd "$root"
 
 demo=$target/demo
 services=$demo/services
-longshore=${LONGSHORE_TEST_BINARY:-$target/release/longshore}
+longshore=${LONGSHORE_TEST_BINARY:-$target/debug/longshore}
 # One for each checkout: their demos may use the same broker.
 vhost=longshore-demo-$(printf %s "$demo" | sha256sum | cut -c1-8)
 
@@ -133,12 +133,10 @@ say "broker and engine (starts those that do not run)"
 start_services
 make_vhost
 say "base image longshore-demo/debian-cc:bookworm"
-in_group "$root/scripts/base-image.sh" debian-cc
+# Beside the build: it mostly waits for downloads and for the disk.
+# shellcheck disable=SC2016  # the inner shell expands it
+in_group bash -ec 'scripts/base-image.sh debian-cc & [ "$1" ] || cargo build --locked; wait $!' - "${LONGSHORE_TEST_BINARY:-}"
 unpack_zlib
-if [ -z "${LONGSHORE_TEST_BINARY:-}" ]; then
-    say "cargo build --release"
-    in_group cargo build --release --locked -p longshore
-fi
 rm -rf "$demo/state"
 say "coordinator and two workers"
 start_fleet

@@ -23,15 +23,34 @@ advisories() {
     fi
 }
 
-# Checks that the shipped binary is built without the simulator's features.
+# Checks that the binary is built without the simulator's features, also beside the other tests.
 no_simulation() {
     local features
-    features=$(cargo tree --locked -e features,no-dev -p longshore)
-    if grep -E 'longshore-(protocol|worker|coordinator) feature "simulated"' <<<"$features"; then
+    features=$(cargo tree --locked -e features --workspace --exclude longshore-sim)
+    if grep 'feature "simulated"' <<<"$features"; then
         echo 'the longshore binary is built with what only the simulator may have'
         return 1
     fi
     echo 'simulation: none in the longshore binary'
+}
+
+# Prints the crates that cargo builds for these arguments, with their features.
+crates() { cargo tree --locked --prefix none --format '{p} {f}' "$@" | sed 's/ (\*)$//; /^$/d' | sort -u; }
+
+# Checks that `cargo build`, and `cargo test` of any one crate, use only what `make test` has compiled.
+one_build() {
+    local all package other
+    all=$(crates --workspace --exclude longshore-sim)
+    for package in '' longshore{,-protocol,-supervisor,-worker,-coordinator,-fake-engine,-tests}; do
+        if [ "$package" ]; then other=$(crates --package "$package"); else other=$(crates --edges no-dev); fi
+        other=$(comm -23 <(echo "$other") <(echo "$all"))
+        if [ "$other" ]; then
+            echo "${package:-the shipped binary} has other features than in \`make test\` (docs/decisions/build.md):"
+            echo "$other"
+            return 1
+        fi
+    done
+    echo 'features: the same for the binary and the tests of each crate'
 }
 
 # Checks that `make test-sim` can still break the rules on purpose.
@@ -59,15 +78,16 @@ simulated_sources() {
 set -x
 cargo fmt --all --check
 cargo clippy --workspace --all-targets --locked -- -D warnings
-# The binary as it is shipped: without the features that tests enable.
-cargo clippy --package longshore --locked -- -D warnings
+# The one crate that is another without the simulator's feature.
+cargo clippy --package longshore-protocol --locked -- -D warnings
 shellcheck -x -a scripts/*.sh .ci/run ./*/tests/*/make.sh
 biome ci --error-on-warnings
 ruff check --quiet
 ruff format --check --quiet
-cargo deny --color never check bans licenses sources
+cargo deny --color never check --hide-inclusion-graph bans licenses sources
 { set +x; } 2>/dev/null
 simulated_sources
 no_simulation
+one_build
 breaches_apply
 advisories

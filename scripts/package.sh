@@ -7,13 +7,13 @@ set -euo pipefail
 . "$(dirname "$0")/lib/common.sh"
 
 [[ $# -le 2 && ${1:-} != -* ]] || usage
-binary=$(realpath -m "${1:-$target/release/longshore}") dist=$(realpath -m "${2:-$target/dist}")
+binary=$(realpath -m "${1:-$target/dist/longshore}") dist=$(realpath -m "${2:-$target/dist}")
 cd "$root"
 "$root/scripts/setup.sh" package
-[ $# -gt 0 ] || cargo build --release --locked -p longshore
+[ $# -gt 0 ] || cargo build --profile dist --locked
 
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
-[ "$("$binary" --version)" = "longshore $version" ] || die "$binary is not longshore $version"
+[ "$("$binary" --version | cut -d+ -f1)" = "longshore $version" ] || die "$binary is not longshore $version"
 name=longshore-$version-$(uname -m)-linux
 # The same commit and binary give the same bytes.
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}

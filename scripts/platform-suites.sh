@@ -39,13 +39,17 @@ row() {
     failures=$((failures + $3 + images + containers + ($2 == 0)))
 }
 
-# run_program CRATE PROGRAM
+# run_program CRATE PROGRAM [MODULE]
 run_program() {
     local suite=${2##*/} began=$SECONDS failed=0 log
-    suite=${suite%-*}
+    local -a names
+    suite=${3:-${suite%-*}}
+    mapfile -t names < <("$2" --list | sed -n "s/^\(${3:+$3::}.*\): test\$/\1/p")
+    [ ${#names[@]} -gt 0 ] || die "$2 has no tests in $suite"
     log=$logs/$suite.log
     say "$name: $suite"
-    if ! (cd "$root/$1" && "$2") >"$log" 2>&1 </dev/null; then
+    # More threads than processors: most tests wait.
+    if ! (cd "$root/$1" && "$2" --test-threads 3 --exact "${names[@]}") >"$log" 2>&1 </dev/null; then
         # A program that crashed names no test.
         failed=$(grep -c '^test .* FAILED$' "$log") || failed=1
         sed -n '/^failures:$/,$p' "$log" | tail -n 100 >&2
@@ -75,6 +79,6 @@ inventory >"$logs/before"
 
 # Flattened once: the containerd store takes several times as long for each step.
 export LONGSHORE_CHAIN_STEPS=110
-while read -r crate program <&3; do run_program "$crate" "$program" 3<&-; done 3<"$dir/programs"
+while read -r crate program module <&3; do run_program "$crate" "$program" "$module" 3<&-; done 3<"$dir/programs"
 run_demo
 [ "$failures" = 0 ]

@@ -2,7 +2,7 @@
 # Installs what a profile needs and this machine lacks. Says what it installs first. Starts no service.
 #
 #   setup.sh demo    an engine, a broker, and what builds a base image
-#   setup.sh test    that, an image registry, postgres, and pgbouncer
+#   setup.sh test    that, an image registry, postgres, pgbouncer, and cargo-nextest
 #   setup.sh chaos   what demo needs, and postgres
 #   setup.sh fleet   what demo needs, an image registry, moto as an S3 server, and what examples/ci.yaml needs:
 #                    postgres, crane and some Python packages
@@ -23,6 +23,7 @@ set -euo pipefail
 
 cargo_deny_version=0.20.2
 cargo_deny_built_version=0.19.0 # of conda-forge
+nextest_version=0.9.132
 cargo_deb_version=3.8.0
 biome_version=2.6.11
 ruff_version=0.17.8
@@ -164,24 +165,29 @@ from_conda() {
     ln -sf "$cache/$1/bin/$3" "$cache/bin/$3"
 }
 
+# from_crates CRATE VERSION FLAGS...
+from_crates() {
+    say "building $1 $2 into $cache/bin (some minutes)"
+    cargo install --quiet --locked --root "$cache" --target-dir "$cache/$1-target" "$1" --version "$2" "${@:3}"
+    rm -rf "${cache:?}/$1-target"
+}
+
 install_cargo_deny() {
-    if have cargo-deny || [ -x "$cache/bin/cargo-deny" ]; then return; fi
-    if from_conda cargo-deny "$cargo_deny_built_version" cargo-deny; then return; fi
-    say "building cargo-deny $cargo_deny_version into $cache/bin (some minutes)"
-    cargo install --quiet --locked --root "$cache" --target-dir "$cache/cargo-deny-target" \
-        cargo-deny --version "$cargo_deny_version"
-    rm -rf "$cache/cargo-deny-target"
+    have cargo-deny || from_conda cargo-deny "$cargo_deny_built_version" cargo-deny ||
+        from_crates cargo-deny "$cargo_deny_version"
+}
+
+# Unoptimised: it only starts processes.
+install_nextest() {
+    have cargo-nextest || from_conda cargo-nextest "$nextest_version" cargo-nextest ||
+        from_crates cargo-nextest "$nextest_version" --debug
 }
 
 # Unoptimised, and with the program xz in place of a library: it only packs a few files.
 install_cargo_deb() {
     # shellcheck disable=SC2046  # a list of package names
     install_packages $(printf '%s\n' 'have dpkg-shlibdeps | dpkg-dev' 'have xz | xz-utils' | missing_packages)
-    if have cargo-deb; then return; fi
-    say "building cargo-deb $cargo_deb_version into $cache/bin (some minutes)"
-    cargo install --quiet --locked --debug --no-default-features --root "$cache" --target-dir "$cache/cargo-deb-target" \
-        cargo-deb --version "$cargo_deb_version"
-    rm -rf "$cache/cargo-deb-target"
+    have cargo-deb || from_crates cargo-deb "$cargo_deb_version" --debug --no-default-features
 }
 
 # Those of Debian sid, whose Engine they will talk to. They need nothing of it but its C library.
@@ -281,10 +287,14 @@ install_web_linters() {
 
 have cargo || die "needs cargo: install Rust first"
 have apt-get || die "needs Debian: it installs with apt-get"
+take_turn setup
+# A daemon that a package starts may have inherited the lock.
+trap end_turn EXIT
 case ${1:-} in
     demo | test | bench | chaos | fleet | web | charts | dashboards | compose | packages)
         # shellcheck disable=SC2046  # a list of package names
         install_packages $(needs "$1" | missing_packages)
+        if [ "$1" = test ]; then install_nextest; fi
         if [ "$1" = charts ]; then install_helm; fi
         if [ "$1" = fleet ]; then install_moto; install_crane; download_ci_packages; fi
         if [[ $1 =~ ^(bench|web)$ ]]; then install_python_packages web; fi

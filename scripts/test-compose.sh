@@ -3,7 +3,7 @@
 # nothing: the images are made of local programs, under the names that those files use.
 #
 #   test-compose.sh            the image gets LONGSHORE_TEST_BINARY, or else the binary of `make test`
-#   test-compose.sh source     Compose builds the image from source: a release build
+#   test-compose.sh source     Compose builds the image from source: a build of the profile dist
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"
@@ -35,14 +35,14 @@ engine_is_up() {
 
 "$root/scripts/setup.sh" compose
 "$root/scripts/debian-root.sh" sid true
-[ "${LONGSHORE_TEST_BINARY:-}" ] || cargo test --workspace --locked --no-run --test cli
+binary=$(test_binary)
 dir=$(mktemp -d "$target/longshore-compose.XXXX")
 at_exit stop
 
 # A copy, because the page writes .env.
 mkdir "$dir"/{checkout,bin}
 git ls-files -z --cached --others --exclude-standard | tar --null --ignore-failed-read -T - -cf - | tar -C "$dir/checkout" -xf -
-install -s "${LONGSHORE_TEST_BINARY:-$target/debug/longshore}" "$dir/bin/longshore"
+install -s "$binary" "$dir/bin/longshore"
 
 # The checks run there, where the ports and paths of compose.yaml are free. The programs for the images are here.
 set -m

@@ -19,11 +19,7 @@ cd "$root"
 fleet=$target/fleet
 services=$fleet/services
 
-# Prints the path of the suite. With --workspace it reuses what `make test` has compiled.
-build() {
-    cargo build --quiet --locked --workspace --bin longshore --test hosts --message-format json-render-diagnostics |
-        sed -n 's|.*"executable":"\([^"]*/hosts-[0-9a-f]*\)".*|\1|p'
-}
+build() { test_program longshore-tests hosts; }
 
 # ---- within the namespace ---------------------------------------------------------------
 
@@ -62,6 +58,7 @@ esac
 case ,${1:-all}, in ,all, | *,docker,*) "$root/scripts/newer-dockerd.sh" >/dev/null ;; esac
 mkdir -p "$fleet"
 only_one "$fleet/lock" "make test-fleet"
+cargo build --quiet --locked
 suite=$(build)
 # The rest needs root: it creates a namespace and mounts small disks.
 as_root env "PATH=$PATH" "CARGO_TARGET_DIR=$target" "XDG_CACHE_HOME=${cache%/*}" \

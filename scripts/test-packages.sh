@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs Longshore by cargo, from the archive and from the Debian package, and runs the demo with each. Archive and
-# package get the binary of `cargo install`, a release build. They are installed into a copy of Debian trixie.
+# package get the binary of `cargo install`, of the profile dist. They are installed into a copy of Debian trixie.
 #
 #   test-packages.sh [COMMIT]     what cargo installs; by default HEAD
 set -euo pipefail
@@ -44,9 +44,11 @@ mkdir -p "$target"
 dir=$(mktemp -d "$target/longshore-packages.XXXX")
 at_exit stop
 
-say "cargo install: a release build"
+say "cargo install: a build of the profile dist"
 check "cargo installs from a git URL" \
-    cargo install --locked --git "file://$root" --rev "$commit" --root "$dir/cargo" --target-dir "$target" longshore
+    cargo install --profile dist --locked --git "file://$root" --rev "$commit" --root "$dir/cargo" \
+    --target-dir "$target" longshore
+check "its version names that commit" prints "\+${commit:0:7}\$" "$dir/cargo/bin/longshore" --version
 check "package.sh makes archive and package" "$root/scripts/package.sh" "$dir/cargo/bin/longshore" "$dir/dist"
 check "it makes the same bytes again" same_bytes_again
 check "systemd-analyze accepts the units" units_are_valid

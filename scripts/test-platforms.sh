@@ -14,8 +14,9 @@ set -euo pipefail
 cd "$root"
 
 declare -A stores=([trixie]=overlay2 [sid]=containerd)
-tests=(worker/tests/engine_contract.rs protocol/tests/broker_contract.rs tests/tests/pipelines.rs)
-more_tests=(tests/tests/{cancel,outputs,rebuilds,worker_restarts,long_chains}.rs tests/tests/handover/main.rs)
+# Each is a crate's directory, its test program, and a module of that.
+tests=('worker engine contract' 'protocol broker_contract' 'tests end_to_end pipelines')
+more_tests=('tests end_to_end '{cancel,outputs,rebuilds,worker_restarts,long_chains,handover})
 
 case ${1:-all} in
     short) suites=(trixie) ;;
@@ -25,13 +26,13 @@ case ${1:-all} in
     *) usage ;;
 esac
 
-# They are compiled here, and run there. Prints the crate and the program of each.
+# They are compiled here, and run there. Prints the crate, the program and the module of each.
 build_programs() {
-    local test
-    cargo test --workspace --locked --no-run --message-format json-render-diagnostics >"$dir/artifacts"
+    local test crate name module program
     for test in "${tests[@]}"; do
-        grep -F "\"src_path\":\"$root/$test\"" "$dir/artifacts" |
-            sed -n "s|.*\"executable\":\"\([^\"]*\)\".*|${test%%/*} \1|p" | grep . || die "cargo has not built $test"
+        read -r crate name module <<<"$test"
+        program=$(test_program "longshore-$crate" "$name")
+        echo "$crate $program $module"
     done
 }
 
@@ -43,8 +44,8 @@ run_on() {
 
 idle() {
     local suite job jobs=() rc=0
-    [ "${LONGSHORE_TEST_BINARY:-}" ] || cargo build --release --locked -p longshore
-    cp "${LONGSHORE_TEST_BINARY:-$target/release/longshore}" "$dir/longshore"
+    [ "${LONGSHORE_TEST_BINARY:-}" ] || cargo build --profile dist --locked
+    cp "${LONGSHORE_TEST_BINARY:-$target/dist/longshore}" "$dir/longshore"
     for suite in "${suites[@]}"; do
         run_on "$suite" platform-idle.sh "$dir/longshore" &
         jobs+=($!)
@@ -65,15 +66,16 @@ dir=$target/platforms/${1:-all}
 as_root rm -rf --one-file-system "$dir"
 mkdir -p "$dir"
 case ${1:-} in idle | costs) "$1" ;; esac
+binary=$(test_binary)
 build_programs >"$dir/programs"
-cargo test --workspace --locked --quiet --lib the_actor_is_built >/dev/null
+cargo test --locked --quiet --package longshore-tests --lib the_actor_is_built >/dev/null
 "$root/scripts/base-image.sh" debian-cc-files
 debian_source zlib >/dev/null
 
 rc=0
 printf 'Debian\tEngine\tRabbitMQ\tstore\tsuite\tpassed\tfailed\tseconds\timages left\tcontainers left\n' >"$dir/table"
 for suite in "${suites[@]}"; do
-    run_on "$suite" platform-suites.sh "$target/debug/longshore" || rc=1
+    run_on "$suite" platform-suites.sh "$binary" || rc=1
 done
 expand -t 8,16,26,38,55,63,71,80,93 "$dir/table"
 [ "$rc" = 0 ] || die "failed; the logs are in $dir"

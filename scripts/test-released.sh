@@ -1,58 +1,159 @@
 #!/usr/bin/env bash
-# Runs the last release's worker and client with today's coordinator. Both must do what they did.
+# Builds each release from its commit. Its worker and its client must work with today's coordinator, and today's program
+# must open all that it has stored.
+#
+#   test-released.sh [RELEASE...]     by default all
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"
 # shellcheck source=scripts/lib/session.sh
 . "$(dirname "$0")/lib/session.sh"
+# shellcheck source=scripts/lib/checks.sh
+. "$(dirname "$0")/lib/checks.sh"
 # shellcheck source=scripts/lib/fleet.sh
 . "$(dirname "$0")/lib/fleet.sh"
 cd "$root"
 
-released=3bd0ff5 # the last release, as CHANGELOG.md names it
+# As CHANGELOG.md names them.
+declare -A commits=([0.1.0]=3bd0ff5 [0.2.0]=def7e99)
+pipeline=$root/longshore/tests/released/pipeline.yaml
 
-git cat-file -e "$released^{commit}" 2>/dev/null || die "needs commit $released: fetch the whole history first"
-"$root/scripts/setup.sh" test
-
-# Its sources have the time of their commit, so that cargo builds them once.
-sources=$target/released/source
-mkdir -p "$sources"
-git archive "$released" | tar --extract --directory "$sources"
-(cd "$sources" && CARGO_TARGET_DIR=$target/released cargo build --quiet --locked --package longshore)
-cargo build --quiet --locked --package longshore
-old=$target/released/debug/longshore
-new=$target/debug/longshore
-
-services=$(mktemp -d "$target/released-services.XXXX")
-state=$(mktemp -d)
+# build RELEASE: once. All releases share a target directory, for the dependencies that they have in common.
+build() {
+    local commit=${commits[$1]} sources=$target/released/source
+    [ ! -x "$target/released/$commit" ] || return 0
+    git cat-file -e "$commit^{commit}" 2>/dev/null || die "needs commit $commit: fetch the whole history first"
+    say "building $1 ($commit)"
+    rm -rf "$sources"
+    mkdir -p "$sources"
+    # With new times, or cargo would take another release's crates for these.
+    git archive "$commit" | tar --extract --touch --directory "$sources"
+    in_group env -C "$sources" "CARGO_TARGET_DIR=$target/released" CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false \
+        cargo build --quiet --locked --package longshore
+    cp "$target/released/debug/longshore" "$target/released/$commit"
+}
 
 stop() {
+    "$root/scripts/services.sh" down "$dir/services" || say "some services did not stop; see $dir/services"
+    if [ "$1" = 0 ]; then as_root rm -rf "$dir" "$states"; else say "failed; the logs are in $dir and $states"; fi
+}
+
+# ---- what a client must see of the pipeline's run ----------------------------------------
+
+# fails_as_planned CLIENT ARGUMENTS...
+fails_as_planned() {
+    local rc=0 output
+    output=$("$@" 2>&1) || rc=$?
+    [ "$rc" = 1 ]
+    grep -F 'failed{3}' <<<"$output"
+}
+
+# shows_the_run CLIENT
+shows_the_run() {
+    prints released "$1" ls
+    prints 'failed\{3\}' "$1" show last
+    prints 'last words' "$1" logs last fails
+    prints 'exit status 3' "$1" why last fails
+}
+
+# ---- checks: each has the variables old, new and state, and ends what it starts -----------
+
+works_with_todays_coordinator() {
+    start_fleet "$state" "$new" "$old"
+    fails_as_planned "$old" submit "$pipeline" --watch
+    shows_the_run "$old"
+    prints alive "$old" workers
+}
+
+# fleet_is_upgraded ARGUMENTS...: those of the coordinator.
+fleet_is_upgraded() {
+    local logs worker
+    start_fleet "$state" "$old" "$old" "$@"
+    fails_as_planned "$old" submit "$pipeline" --watch
+    logs=$("$old" logs last fails 2>&1)
+    worker=$("$old" workers | awk '/alive/ { print $1 }')
     stop_fleet
-    "$root/scripts/services.sh" down "$services" || say "some services did not stop; see $services"
-    if [ "$1" = 0 ]; then rm -rf "$services" "$state"; else say "failed; the logs are in $state"; fi
+
+    start_fleet "$state" "$new" "$new" "$@"
+    shows_the_run "$new"
+    [ "$("$new" logs last fails 2>&1)" = "$logs" ]
+    # The same worker: it has read its state directory.
+    await 60 "the worker's new version" prints "^$worker .* alive .* ${version//+/\\+}\$" "$new" workers
+    fails_as_planned "$new" retry last --watch
+    fails_as_planned "$old" submit "$pipeline" --watch
 }
+
+on_postgres() {
+    local database=released_${release//./_}
+    psql --quiet "$LONGSHORE_TEST_POSTGRES" --command "CREATE DATABASE $database"
+    "$@" --database "${LONGSHORE_TEST_POSTGRES%/*}/$database"
+}
+
+local_runs_open() {
+    fails_as_planned "$old" run "$pipeline"
+    shows_the_run "$new"
+    [ "$("$new" logs last 2>&1)" = "$("$old" logs last 2>&1)" ]
+    prints 'released +same' "$new" replay last
+    fails_as_planned "$new" run "$pipeline"
+}
+
+# start_up BINARY
+start_up() {
+    "$1" up --listen 127.0.0.1:0 >"$state/address" 2>>"$state/up.log" &
+    fleet+=($!)
+    await 60 "longshore up" grep -q ^http "$state/address"
+}
+
+up_is_upgraded() {
+    local token
+    export LONGSHORE_TOKEN=released
+    start_up "$old"
+    fails_as_planned "$old" submit "$pipeline" --watch
+    token=$("$old" token add reader --scopes read)
+    stop_fleet
+    rm "$state/address"
+
+    start_up "$new"
+    LONGSHORE_TOKEN=$token shows_the_run "$new"
+    fails_as_planned "$new" retry last --watch
+}
+
+# with_new_state COMMAND...: within a check.
+with_new_state() {
+    state=$(mktemp -d "$states/XXXX")
+    export LONGSHORE_STATE=$state/local
+    trap stop_fleet EXIT
+    "$@"
+}
+
+# ---- command line -----------------------------------------------------------------------
+
+[ $# -gt 0 ] || mapfile -t every < <(printf '%s\n' "${!commits[@]}" | sort --version-sort)
+releases=("$@" "${every[@]}")
+for release in "${releases[@]}"; do [ "${commits[$release]:-}" ] || usage; done
+
+"$root/scripts/setup.sh" chaos
+mkdir -p "$target/released"
+only_one "$target/released/lock" "make test-released"
+dir=$(mktemp -d "$target/released/run.XXXX")
+# Short: the path of a unix socket has at most 108 bytes.
+states=$(mktemp -d)
 at_exit stop
+for release in "${releases[@]}"; do build "$release"; done
+new=$(test_binary)
+version=$("$new" --version | cut -d' ' -f2)
 
-"$root/scripts/services.sh" up "$services" --while $$
-load_env "$services/env"
-start_fleet "$state" "$new" "$old"
+"$root/scripts/services.sh" up "$dir/services" --only rabbitmq,postgres,docker-1 --while $$ 8>&-
+load_env "$dir/services/env"
+export DOCKER_HOST=$LONGSHORE_TEST_DOCKER_1
+"$root/scripts/base-image.sh" test
 
-# expect CODE TEXT COMMAND...: the old client must exit with CODE and print TEXT.
-expect() {
-    local code=$1 text=$2 rc=0 out
-    shift 2
-    out=$("$old" "$@" 2>&1) || rc=$?
-    if [ "$rc" != "$code" ] || [[ $out != *"$text"* ]]; then
-        echo "$out"
-        die "longshore $* ended with $rc and not with $code and \"$text\""
-    fi
-    echo "ok: longshore $*"
-}
-
-expect 1 'failed{3}' submit longshore/tests/released/pipeline.yaml --watch
-expect 0 'released' ls
-expect 0 'failed{3}' show last
-expect 0 'last words' logs last fails
-expect 0 'exit status 3' why last fails
-expect 0 'alive' workers
-echo "the worker and the client of $released work with today's coordinator"
+for release in "${releases[@]}"; do
+    old=$target/released/${commits[$release]}
+    check "$release: its worker and client work with today's coordinator" with_new_state works_with_todays_coordinator
+    check "$release: today's fleet continues with the state of its own, in SQLite" with_new_state fleet_is_upgraded
+    check "$release: the same in Postgres" with_new_state on_postgres fleet_is_upgraded
+    check "$release: its local runs open" with_new_state local_runs_open
+    [ "$release" = 0.1.0 ] || check "$release: today's \`up\` has its runs and tokens" with_new_state up_is_upgraded
+done
+summary

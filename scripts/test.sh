@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs every test of the workspace with its own RabbitMQ, Postgres, two Docker Engines and image registry. Arguments go
-# to `cargo test`.
+# to `cargo nextest run`, and then the simulator does not run: test.sh failover
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"
@@ -24,30 +24,41 @@ stop() {
 }
 at_exit stop
 
-# The simulator only computes, and most other tests wait for an Engine or a lease. So it runs beside them.
+# The simulator is built apart: its feature puts hooks into the crates, and the others test what ships.
+others=(--locked --workspace --exclude longshore-sim)
+
+# It only computes, and most other tests wait for an Engine or a lease. So it is built and run beside them.
+simulate() {
+    # nextest runs no doctests.
+    cargo test --quiet --doc "${others[@]}" &&
+        cargo nextest run --locked --package longshore-sim --profile simulator
+}
+
 run_all() {
-    local rc=0
-    nice -n 19 cargo test --workspace --locked --test schedules >"$1" 2>&1 &
-    # With "=": tests/chaos takes a separate word for the name of a row.
-    cargo test --workspace --locked -- --skip=every_promise_holds_under_every_schedule_of_faults || rc=$?
+    local rc=0 log=$1
+    shift
+    others=("$@")
+    # It holds cargo's lock while it compiles, so the others are listed before it starts.
+    cargo nextest list "${others[@]}" --list-type binaries-only --message-format json >"$log.programs" || return
+    (renice -n 19 -p "$BASHPID" >/dev/null && simulate) >"$log" 2>&1 &
+    cargo nextest run --binaries-metadata "$log.programs" || rc=$?
     wait $! || rc=$?
-    cat "$1"
+    cat "$log"
     return "$rc"
 }
-export -f run_all
+export -f simulate run_all
 
 # --while: if this script is killed, its trap does not run, but the services still stop.
 "$root/scripts/services.sh" up "$services" --while $$ &
 up=$!
 # Compiles while the services start, and reports a compile error first.
-in_group cargo test --workspace --locked --no-run
+in_group cargo test --no-run "${others[@]}"
 wait "$up"
 load_env "$services/env"
-# `cargo build` would compile it again for some minutes, without the features that tests enable.
 export LONGSHORE_TEST_BINARY=${LONGSHORE_TEST_BINARY:-$target/debug/longshore}
 
 if [ $# -gt 0 ]; then
-    in_group cargo test --workspace --locked "$@"
+    in_group cargo nextest run "${others[@]}" "$@"
 else
-    in_group bash -c 'run_all "$@"' - "$services/schedules.log"
+    in_group bash -c 'run_all "$@"' - "$services/simulator.log" "${others[@]}"
 fi

@@ -1,7 +1,9 @@
-//! The documented metrics are exactly the exported ones.
+//! The documented metrics are exactly the exported ones. A program of its own: a process has one recorder, which would
+//! count what other tests do.
 
 #![allow(clippy::unwrap_used)] // a test's helper that fails has failed its test
 
+#[path = "service/support.rs"]
 mod support;
 
 use std::collections::BTreeSet;

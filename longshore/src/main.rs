@@ -34,11 +34,15 @@ mod terminal;
 use std::process::ExitCode;
 
 use clap::Parser;
+use longshore_protocol::version;
 
 use crate::cli::{Cli, Output};
 use crate::failure::Failure;
 
 fn main() -> ExitCode {
+    if let Some(commit) = option_env!("BUILT_FROM_COMMIT") {
+        version::set_commit(commit);
+    }
     let cli = Cli::parse();
     let json = cli.output == Output::Json;
     let exit_code = run(cli).unwrap_or_else(|failure| {

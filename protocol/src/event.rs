@@ -74,7 +74,7 @@ pub struct Hello {
     pub pool: PoolName,
     /// How many steps it runs at once.
     pub slots: u32,
-    /// The worker's version, `CARGO_PKG_VERSION`.
+    /// The worker's version, for people: `0.3.0+1a2b3c4`. Workers of 0.2.0 say `0.1.0`.
     pub version: String,
     /// The host's name, for people.
     pub host: String,

@@ -18,8 +18,8 @@
 //! 3. [`wire`]: messages as versioned JSON (P1). [`topology`]: the queues.
 //! 4. [`broker`]: the trait that moves messages, over RabbitMQ or in memory.
 //!
-//! Coordinator and worker also share [`process`], their access to tasks, time and random numbers, and [`metric`], the
-//! table of their metrics, and [`http`], where their HTTP clients begin.
+//! Coordinator and worker also share [`process`], their access to tasks, time and random numbers; [`metric`], the
+//! table of their metrics; [`http`], where their HTTP clients begin; and their [`version`].
 //!
 //! The rules `P1` … `P31` are numbered in `docs/protocol.md`, the promises 1 to 8 in `docs/architecture.md`.
 
@@ -45,6 +45,7 @@ pub mod snapshot;
 mod tls;
 pub mod topology;
 pub mod transfer;
+pub mod version;
 pub mod wire;
 
 pub use hashes::{BlobHash, ImageHash};

@@ -15,11 +15,10 @@ mod outage;
 mod proxy;
 #[path = "contract/rabbitmq.rs"]
 mod rabbitmq;
-#[path = "../../tests/services.rs"]
-mod services;
 
 use longshore_protocol::broker::amqp::AmqpBroker;
 use longshore_protocol::broker::memory::MemoryBroker;
+use longshore_test_kit::services;
 
 use contract::TestBroker;
 

@@ -38,6 +38,31 @@ await() {
     done
 }
 
+# take_turn NAME: waits until no other script fills this part of the cache, and keeps them out until this one ends or
+# calls end_turn. Suites run side by side.
+take_turn() {
+    mkdir -p "$cache/locks"
+    [ -e "$cache/locks/$1" ] || : >"$cache/locks/$1"
+    exec 7<"$cache/locks/$1"
+    flock 7
+}
+
+end_turn() { flock --unlock 7; exec 7<&-; }
+
+# ---- the binary -------------------------------------------------------------------
+
+# Prints the path of LONGSHORE_TEST_BINARY, or else builds the program that the demo and all tests share.
+test_binary() {
+    [ "${LONGSHORE_TEST_BINARY:-}" ] || (cd "$root" && cargo build --locked >&2) || return
+    echo "${LONGSHORE_TEST_BINARY:-$target/debug/longshore}"
+}
+
+# test_program PACKAGE TEST: builds that test program, and prints its path.
+test_program() {
+    (cd "$root" && cargo test --quiet --locked --no-run --package "$1" --test "$2" --message-format json-render-diagnostics) |
+        sed -n "s|.*\"executable\":\"\([^\"]*/$2-[0-9a-f]*\)\".*|\1|p" | grep .
+}
+
 # ---- ports ------------------------------------------------------------------------
 
 # listening PORT | HOST:PORT

@@ -19,9 +19,8 @@ run_pytest() {
     services=$(mktemp -d "$target/$suite-services.XXXX")
     at_exit stop_services
 
-    # The binary of `make test`. `cargo build` would compile it again, with other features of its dependencies.
-    [ "${LONGSHORE_TEST_BINARY:-}" ] || in_group cargo test --workspace --locked --no-run --test cli
-    export LONGSHORE_BINARY=${LONGSHORE_TEST_BINARY:-$target/debug/longshore} PYTHONDONTWRITEBYTECODE=1
+    LONGSHORE_BINARY=$(test_binary)
+    export LONGSHORE_BINARY PYTHONDONTWRITEBYTECODE=1
     "$root/scripts/services.sh" up "$services" --only "$names" --while $$
     load_env "$services/env"
     for engine in ${LONGSHORE_TEST_DOCKER_1:-} ${LONGSHORE_TEST_DOCKER_2:-}; do

@@ -30,15 +30,21 @@ use crate::testbed::Testbed;
 
 fn main() -> ExitCode {
     let selected = std::env::var("LONGSHORE_CHAOS_ROWS").unwrap_or_default();
-    // Options are for the usual test harness, `--nocapture` for example.
-    let words: Vec<String> = std::env::args().skip(1).filter(|arg| !arg.starts_with('-')).collect();
+    // Most options are for the usual test harness, `--nocapture` for example.
+    let (options, words): (Vec<String>, Vec<String>) = std::env::args().skip(1).partition(|arg| arg.starts_with('-'));
+    let has = |option: &str| options.iter().any(|given| given == option);
+    // As nextest asks for them. No row is ignored.
+    if has("--list") {
+        ROWS.iter().filter(|row| row.quick && !has("--ignored")).for_each(|row| println!("{}: test", row.name));
+        return ExitCode::SUCCESS;
+    }
     if selected == "list" {
         for row in ROWS {
             println!("{:<24} {}{}", row.name, row.fault, if row.quick { " (quick)" } else { "" });
         }
         return ExitCode::SUCCESS;
     }
-    match select(&selected, &words) {
+    match select(&selected, &words, has("--exact")) {
         Ok(rows) => run(&rows, !selected.is_empty()),
         Err(unknown) => {
             eprintln!("chaos: there is no row {unknown}; `scripts/chaos.sh --list` lists them");
@@ -48,7 +54,7 @@ fn main() -> ExitCode {
 }
 
 /// The selected rows in the table's order, or a name that no row has.
-fn select(selected: &str, words: &[String]) -> Result<Vec<&'static Row>, String> {
+fn select(selected: &str, words: &[String], exact: bool) -> Result<Vec<&'static Row>, String> {
     let names: Vec<&str> = selected.split(',').filter(|name| !name.is_empty()).collect();
     if let Some(unknown) = names.iter().find(|name| **name != "all" && ROWS.iter().all(|row| row.name != **name)) {
         return Err((*unknown).to_owned());
@@ -58,19 +64,21 @@ fn select(selected: &str, words: &[String]) -> Result<Vec<&'static Row>, String>
         ["all"] => true,
         _ => names.contains(&row.name),
     };
-    let matches = |row: &&Row| words.is_empty() || words.iter().any(|word| row.name.contains(word.as_str()));
+    let is_in = |row: &Row, word: &str| if exact { row.name == word } else { row.name.contains(word) };
+    let matches = |row: &&Row| words.is_empty() || words.iter().any(|word| is_in(row, word));
     Ok(ROWS.iter().filter(named).filter(matches).collect())
 }
 
-/// `keep`: the results go into the report.
+/// `keep`: the rows have the services to themselves, and their results go into the report.
 fn run(rows: &[&'static Row], keep: bool) -> ExitCode {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let began = Instant::now();
     let mut entries = Vec::new();
     for (number, row) in (1..).zip(rows) {
         eprintln!("[{number}/{}] {}: {}", rows.len(), row.name, row.fault);
+        let testbed = if keep { Testbed::find() } else { Testbed::beside_other_tests() };
         // In a task of its own: a panic is the result of this row only.
-        let result = runtime.block_on(async { tokio::spawn((row.run)(Testbed::find())).await });
+        let result = runtime.block_on(async { tokio::spawn((row.run)(testbed)).await });
         let entry = Entry::new(row, result);
         eprintln!("{}", entry.line());
         for line in entry.failure.iter().flat_map(|failure| failure.lines().skip(1)) {

@@ -12,6 +12,8 @@ pub(crate) struct Testbed {
     dir: PathBuf,
     /// RabbitMQ's address.
     pub(crate) amqp: String,
+    /// The virtual host in that address.
+    pub(crate) vhost: String,
     /// The first two numbers of the addresses of the veth links to the Engines' network namespaces. `None` within
     /// `make test`, which drops no packets.
     links: Option<String>,
@@ -31,8 +33,17 @@ impl Testbed {
         Self {
             dir: services::dir(),
             amqp: services::env("LONGSHORE_TEST_AMQP"),
+            vhost: "/".to_owned(),
             links: std::env::var("LONGSHORE_CHAOS_CABLES").ok(),
         }
+    }
+
+    /// The same beside other tests: with a new virtual host, because listing all of their queues takes a minute.
+    pub(crate) fn beside_other_tests() -> Self {
+        let (shared, vhost) = (Self::find(), uuid::Uuid::new_v4().simple().to_string());
+        shared.rabbitmqctl(&["add_vhost", &vhost]);
+        shared.rabbitmqctl(&["set_permissions", "--vhost", &vhost, "guest", ".*", ".*", ".*"]);
+        Self { amqp: format!("{}/{vhost}", shared.amqp.trim_end_matches('/')), vhost, ..shared }
     }
 
     /// The current value of a variable of the services: process ids change.
@@ -68,7 +79,7 @@ impl Testbed {
 
     /// RabbitMQ's port.
     pub(crate) fn amqp_port(&self) -> String {
-        self.amqp.rsplit(':').next().expect("an address has a port").trim_end_matches('/').to_owned()
+        self.amqp.rsplit(':').next().and_then(|rest| rest.split('/').next()).expect("an address has a port").to_owned()
     }
 
     /// The network namespace of Engine 1 or 2, if there is a link to it.

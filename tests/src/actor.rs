@@ -2,7 +2,9 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Mutex, OnceLock};
+use std::sync::OnceLock;
+
+use longshore_test_kit::lock::lock;
 
 use crate::engine::{docker, try_docker};
 use crate::services;
@@ -21,8 +23,7 @@ pub enum Flavour {
 /// The name of an image with the actor on this Engine. Builds it if it is not there.
 pub fn image(engine: &str, flavour: Flavour) -> String {
     // Two tests at once would both build it.
-    static BUILDING: Mutex<()> = Mutex::new(());
-    let _building = BUILDING.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+    let _building = lock("actor");
 
     let tag = match flavour {
         Flavour::Plain => "plain",

@@ -16,21 +16,21 @@ pub fn longshore() -> &'static Path {
             return built.into();
         }
         let test = std::env::current_exe().expect("a running test has a path");
-        // …/target/debug/deps/faults-0123 or …/target/release/longshore-bench: one or two levels up.
+        // …/target/debug/deps/faults-0123 or …/target/dist/longshore-bench: one or two levels up.
         let mut profile_dir = test.parent().expect("a program lies in a directory").to_owned();
         if profile_dir.ends_with("deps") {
             profile_dir.pop();
         }
-        build(profile_dir.ends_with("release"));
+        build(profile_dir.file_name().expect("it has the name of its profile"));
         profile_dir.join("longshore")
     })
 }
 
-fn build(release: bool) {
+fn build(profile: &OsStr) {
     let mut cargo = std::process::Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.current_dir(services::root()).args(["build", "--quiet", "--locked", "--package", "longshore"]);
-    if release {
-        cargo.arg("--release");
+    if profile != "debug" {
+        cargo.arg("--profile").arg(profile);
     }
     // Cargo sets these for a test of its own package. Some build scripts run again when they change, and then
     // everything that depends on them is rebuilt: here, and once more by the next cargo without them.

@@ -1,15 +1,16 @@
-//! The checker that every end-to-end test ends with: each run settled once, no line missing, no container and no
-//! process left.
+//! The checker that every end-to-end test ends with: each run settled once, no line missing, no process left, and
+//! no container but the stopped ones of failed steps, until their worker stops.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use longshore_coordinator::core::view::{RunView, StepPhase};
+use longshore_coordinator::core::view::{AttemptView, RunView, StepPhase};
 use longshore_protocol::{Outcome, RunId, WorkerId};
 
-use crate::engine::{containers, only_holds_namespace};
+use crate::engine::{containers, only_holds_namespace, running_containers};
 use crate::fleet::Fleet;
 use crate::host::no_process_left;
+use crate::run::all_attempts;
 use crate::wait::poll;
 
 /// How many journal entries there are of each type and execution.
@@ -57,8 +58,7 @@ impl Fleet {
     }
 
     async fn stop_and_check_worker(&mut self, name: &str, id: &WorkerId) {
-        // All runs are settled, so no parked container waits for a child. The worker keeps only its network namespaces.
-        self.no_container_left(name, id, |container| !only_holds_namespace(container)).await;
+        self.no_container_left(name, id).await;
         self.terminate_worker(name).await;
         let left = containers(self.engine_of(name), &format!("longshore.{id}."));
         assert!(left.is_empty(), "{name} was terminated and left {left:?}");
@@ -79,16 +79,39 @@ impl Fleet {
         }
     }
 
-    /// Waits until the Engine beside a worker has none of its containers that match: workers remove containers in the
-    /// background.
-    pub async fn no_container_left(&self, name: &str, worker: &WorkerId, matches: impl Fn(&str) -> bool) {
+    /// Checks that a worker has no [`containers_left`](Self::containers_left).
+    pub async fn no_container_left(&self, name: &str, worker: &WorkerId) {
+        let left = self.containers_left(name, worker).await;
+        assert!(left.is_empty(), "containers left by {name}: {left:?}");
+    }
+
+    /// A worker's containers beyond those that it keeps when all runs are settled: its network namespaces, and the
+    /// stopped containers of failed steps (P31). Workers remove containers in the background, so this waits for that.
+    pub async fn containers_left(&self, name: &str, worker: &WorkerId) -> Vec<String> {
+        let (engine, prefix) = (self.engine_of(name), format!("longshore.{worker}."));
+        let failed = self.containers_of_failed_steps(&prefix).await;
         let left = || {
-            let mut left = containers(self.engine_of(name), &format!("longshore.{worker}."));
-            left.retain(|container| matches(container));
+            let (mut left, running) = (containers(engine, &prefix), running_containers(engine, &prefix));
+            left.retain(|name| !only_holds_namespace(name) && (running.contains(name) || !failed.contains(name)));
             left
         };
-        let gone = poll(Duration::from_millis(100), || async { left().is_empty() }).await;
-        assert!(gone, "containers left by {name}: {:?}", left());
+        poll(Duration::from_millis(100), || async { left().is_empty() }).await;
+        left()
+    }
+
+    async fn containers_of_failed_steps(&self, prefix: &str) -> BTreeSet<String> {
+        let mut failed = BTreeSet::new();
+        let has_failed = |attempt: &&AttemptView| attempt.outcome.as_ref().is_some_and(Outcome::is_users_failure);
+        for run in self.runs() {
+            let view: RunView = self.get(&format!("/v1/runs/{run}")).await;
+            failed.extend(all_attempts(&view).filter(has_failed).filter_map(|attempt| attempt.container.clone()));
+            // An attempt whose command could not start names no container, but one was created for it.
+            for step in &view.steps {
+                let own = |attempt: &AttemptView| format!("{prefix}{}.{}", step.execution.to_hex(), attempt.attempt);
+                failed.extend(step.attempts.iter().filter(has_failed).map(own));
+            }
+        }
+        failed
     }
 
     async fn entry_counts(&self, run: &str) -> EntryCounts {

@@ -1,7 +1,11 @@
-//! A Docker Engine as its own command line shows it, independent of Longshore.
+//! A Docker Engine as its own command line and its API show it, independent of Longshore.
 
+use std::io::Write as _;
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{Command, Output};
+
+use serde_json::Value;
 
 /// Runs `docker ARGS` against the Engine at this address and returns its output. It must succeed.
 pub fn docker(engine: &str, args: &[&str]) -> String {
@@ -22,18 +26,33 @@ pub fn try_docker(engine: &str, args: &[&str]) -> Output {
     command.output().unwrap_or_else(|e| panic!("docker: {e}"))
 }
 
+/// The Engine's answer to a GET. For what tests ask again and again: starting the client costs far more than the answer.
+fn get(engine: &str, path: &str) -> Value {
+    let ask = || {
+        let mut connection = UnixStream::connect(engine.trim_start_matches("unix://"))?;
+        // The answer to HTTP/1.0 is not chunked, and ends with the connection.
+        connection.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
+        std::io::read_to_string(connection)
+    };
+    let answer = ask().unwrap_or_else(|error| panic!("{engine}{path}: {error}"));
+    let body = answer.split_once("\r\n\r\n").filter(|(head, _)| head.starts_with("HTTP/1.0 200"));
+    body.and_then(|(_, body)| serde_json::from_str(body).ok()).unwrap_or_else(|| panic!("{engine}{path}: {answer}"))
+}
+
 /// The names of the containers, running or not, that begin with this prefix.
 pub fn containers(engine: &str, prefix: &str) -> Vec<String> {
-    with_prefix(&docker(engine, &["ps", "--all", "--no-trunc", "--format", "{{.Names}}"]), prefix)
+    with_prefix(&get(engine, "/containers/json?all=1"), prefix)
 }
 
 /// The same of the running ones only.
 pub fn running_containers(engine: &str, prefix: &str) -> Vec<String> {
-    with_prefix(&docker(engine, &["ps", "--no-trunc", "--format", "{{.Names}}"]), prefix)
+    with_prefix(&get(engine, "/containers/json"), prefix)
 }
 
-fn with_prefix(names: &str, prefix: &str) -> Vec<String> {
-    names.lines().filter(|name| name.starts_with(prefix)).map(str::to_owned).collect()
+fn with_prefix(containers: &Value, prefix: &str) -> Vec<String> {
+    let containers = containers.as_array().expect("a list of containers");
+    let names = containers.iter().filter_map(|container| container["Names"][0].as_str()?.strip_prefix('/'));
+    names.filter(|name| name.starts_with(prefix)).map(str::to_owned).collect()
 }
 
 /// Whether a container of this name only holds a network namespace. It belongs to a worker and to no attempt.
@@ -43,8 +62,7 @@ pub fn only_holds_namespace(name: &str) -> bool {
 
 /// How many layers an image has.
 pub fn layers(engine: &str, image: &str) -> usize {
-    let layers = docker(engine, &["image", "inspect", "--format", "{{len .RootFS.Layers}}", image]);
-    layers.parse().expect("a number of layers")
+    get(engine, &format!("/images/{image}/json"))["RootFS"]["Layers"].as_array().expect("a list of layers").len()
 }
 
 /// The references of the images in a repository.

@@ -52,12 +52,11 @@ pub mod proxy;
 pub mod rng;
 pub mod rows;
 pub mod run;
-#[path = "../services.rs"]
-pub mod services;
 pub mod store_contract;
 pub mod wait;
 
 pub use builder::FleetBuilder;
 pub use fleet::Fleet;
+pub use longshore_test_kit::services;
 pub use rng::Rng;
 pub use run::Run;

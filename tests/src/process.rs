@@ -146,8 +146,6 @@ pub(crate) fn command(namespace: Option<&Path>) -> Command {
         command.env_remove(name);
     }
     command.env("LONGSHORE_LOG", "info");
-    // The checker wants no container left while the workers still run.
-    command.env("LONGSHORE_FAILED_FOR", "0");
     command
 }
 

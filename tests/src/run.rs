@@ -8,7 +8,7 @@ use longshore_coordinator::why::Why;
 use longshore_protocol::{Attempt, Outcome, RunId};
 use serde_json::json;
 
-use crate::engine::{only_holds_namespace, try_docker};
+use crate::engine::try_docker;
 use crate::fleet::Fleet;
 use crate::wait::{PATIENCE, poll};
 
@@ -148,23 +148,24 @@ impl<'a> Run<'a> {
         // An image that a container still uses would lose only its name.
         for view in self.fleet.worker_views().await {
             for name in self.fleet.workers.keys() {
-                self.fleet.no_container_left(name, &view.worker, |container| !only_holds_namespace(container)).await;
+                self.fleet.no_container_left(name, &view.worker).await;
             }
         }
         let view = self.view().await;
-        for snapshot in all_attempts(&view).filter_map(|attempt| attempt.snapshot.as_ref()) {
-            for engine in self.fleet.engines() {
-                // Only one of the Engines has it. Without `--force`, the containerd store keeps the parent of an image.
-                let removal = try_docker(&engine, &["image", "rm", "--force", snapshot.as_str()]);
-                let said = String::from_utf8_lossy(&removal.stderr);
-                assert!(removal.status.success() || said.contains("No such image"), "{snapshot} stays: {said}");
-            }
+        let snapshots: Vec<_> = all_attempts(&view).filter_map(|attempt| attempt.snapshot.as_ref()).collect();
+        for engine in self.fleet.engines().iter().filter(|_| !snapshots.is_empty()) {
+            // Only one of the Engines has each. Without `--force`, the containerd store keeps the parent of an image.
+            let args = ["image", "rm", "--force"].into_iter().chain(snapshots.iter().map(|snapshot| snapshot.as_str()));
+            let removal = try_docker(engine, &args.collect::<Vec<_>>());
+            let said = String::from_utf8_lossy(&removal.stderr);
+            let were_absent = !said.is_empty() && said.lines().all(|line| line.contains("No such image"));
+            assert!(removal.status.success() || were_absent, "snapshots stay: {said}");
         }
     }
 }
 
 /// The attempts of all steps and of their rebuilds.
-fn all_attempts(view: &RunView) -> impl Iterator<Item = &AttemptView> {
+pub(crate) fn all_attempts(view: &RunView) -> impl Iterator<Item = &AttemptView> {
     let rebuilds = view.steps.iter().flat_map(|step| &step.rebuilds).flat_map(|rebuild| &rebuild.attempts);
     view.steps.iter().flat_map(|step| &step.attempts).chain(rebuilds)
 }

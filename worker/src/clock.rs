@@ -21,8 +21,7 @@ impl BootTime {
     /// Now. Stands still while tokio's time is paused.
     pub fn now() -> Self {
         static FIRST: OnceLock<(Duration, Clock)> = OnceLock::new();
-        #[cfg(feature = "simulated")]
-        if let Some(ms) = longshore_protocol::process::simulated::boot_ms() {
+        if let Some(ms) = longshore_protocol::process::simulated_boot_ms() {
             return Self(ms);
         }
         // Tokio counts by the monotonic clock unless a test has paused it. That clock lacks only the time that the host

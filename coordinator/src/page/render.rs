@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use axum::http::header::CACHE_CONTROL;
 use axum::response::{Html, IntoResponse, Response};
 use jiff::Timestamp;
+use longshore_protocol::version;
 use minijinja::value::Serde;
 use minijinja::{Environment, UndefinedBehavior, Value};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -26,6 +27,7 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b
 static TEMPLATES: LazyLock<Environment<'static>> = LazyLock::new(|| {
     let mut all = Environment::new();
     all.set_undefined_behavior(UndefinedBehavior::SemiStrict);
+    all.add_global("version", version::full());
     all.add_filter("duration", format::duration);
     all.add_filter("bytes", format::bytes);
     all.add_filter("encoded", encoded);

@@ -9,6 +9,7 @@ mod secrets;
 mod service;
 
 use std::path::PathBuf;
+use std::sync::LazyLock;
 
 use clap::builder::TypedValueParser as _;
 use clap::{Args, Parser, Subcommand, ValueEnum};
@@ -20,9 +21,13 @@ pub(crate) use self::daemons::{CoordinatorArgs, FleetArgs, HealthArgs, LogFormat
 pub(crate) use self::secrets::{SecretArgs, SecretCommand};
 pub(crate) use self::service::{DebugArgs, DrainArgs, TokenArgs, TokenCommand, UpArgs};
 
+/// clap wants a text that lives for ever.
+static VERSION: LazyLock<String> = LazyLock::new(longshore_protocol::version::full);
+
 /// Runs steps in containers, on this machine or on a fleet of Docker hosts.
 #[derive(Parser, Debug)]
-#[command(name = "longshore", version, propagate_version = true, max_term_width = 100, arg_required_else_help = true)]
+#[command(name = "longshore", version = VERSION.as_str(), propagate_version = true)]
+#[command(max_term_width = 100, arg_required_else_help = true)]
 #[command(
     after_help = "Exit codes: 0 passed, 1 a step failed, 2 bad input, 3 infrastructure or no Docker, 130 cancelled."
 )]

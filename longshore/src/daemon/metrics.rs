@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use longshore_protocol::metric::{MetricDoc, describe_and_touch};
+use longshore_protocol::version;
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use tokio_util::sync::CancellationToken;
 
@@ -34,6 +35,7 @@ pub(crate) fn install(table: &[MetricDoc], buckets: &[(&str, &[f64])]) -> Result
     }
     let handle = builder.install_recorder().map_err(failed)?;
     describe_and_touch(table);
+    version::export();
     Ok(handle)
 }
 

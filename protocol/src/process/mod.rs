@@ -69,6 +69,15 @@ pub fn wall_ms() -> u64 {
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
+/// The milliseconds since the boot of this process's host, if the simulator sets them. `None` elsewhere.
+#[inline]
+pub fn simulated_boot_ms() -> Option<u64> {
+    #[cfg(feature = "simulated")]
+    return simulated::boot_ms();
+    #[cfg(not(feature = "simulated"))]
+    None
+}
+
 /// 64 random bits. They are hashed from a UUID, which has 122 random bits and some fixed ones between them.
 pub fn random() -> u64 {
     #[cfg(feature = "simulated")]

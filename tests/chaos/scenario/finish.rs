@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use longshore_coordinator::core::view::StepView;
-use longshore_protocol::{RunId, WorkerId};
-use longshore_tests::engine::{containers, only_holds_namespace};
+use longshore_protocol::RunId;
 use longshore_tests::rows::delete_queues;
 use longshore_tests::wait::poll;
 
@@ -12,7 +11,7 @@ use super::Scenario;
 use crate::load::{self, Load};
 use crate::table::Counts;
 
-/// How often queues and containers are looked at.
+/// How often queues are looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 impl Scenario {
@@ -53,22 +52,26 @@ impl Scenario {
     async fn until_queues_are_empty(&self) {
         let prefix = format!("{}.", self.fleet.prefix());
         let full = || {
-            let list = self.testbed.rabbitmqctl(&["list_queues", "--silent", "name", "messages"]);
+            let list = self.testbed.rabbitmqctl(&[
+                "list_queues",
+                "--vhost",
+                &self.testbed.vhost,
+                "--silent",
+                "name",
+                "messages",
+            ]);
             let ours = list.lines().filter(|line| line.starts_with(&prefix) && !line.contains(".heartbeats."));
             ours.filter(|line| !line.ends_with("\t0")).map(str::to_owned).collect::<Vec<_>>()
         };
         assert!(poll(LOOK_EVERY, || async { full().is_empty() }).await, "queues with messages: {:?}", full());
     }
 
-    /// How many containers of steps are left. Workers remove them in the background, so this waits for them.
     async fn containers_left(&self) -> usize {
-        let count = |(name, id): (&&str, &WorkerId)| {
-            let names = containers(self.fleet.engine_of(name), &format!("longshore.{id}."));
-            names.into_iter().filter(|name| !only_holds_namespace(name)).count()
-        };
-        let left = || self.ids.iter().map(count).sum::<usize>();
-        poll(LOOK_EVERY, || async { left() == 0 }).await;
-        left()
+        let mut left = 0;
+        for (name, id) in &self.ids {
+            left += self.fleet.containers_left(name, id).await.len();
+        }
+        left
     }
 }
 

@@ -3,10 +3,10 @@ kind: DaemonSet
 metadata:
   name: fleet-longshore-worker-fixed
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: worker
     longshore/pool: fixed
@@ -26,10 +26,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.1.0
+        helm.sh/chart: longshore-0.3.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/version: 0.3.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: worker
         longshore/pool: fixed
@@ -45,7 +45,7 @@ spec:
       terminationGracePeriodSeconds: 60
       containers:
       - name: worker
-        image: registry.example.com/longshore:0.1.0
+        image: registry.example.com/longshore:0.3.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore
@@ -129,10 +129,10 @@ kind: Deployment
 metadata:
   name: fleet-longshore-worker-default
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: worker
     longshore/pool: default
@@ -153,10 +153,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.1.0
+        helm.sh/chart: longshore-0.3.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/version: 0.3.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: worker
         longshore/pool: default
@@ -172,7 +172,7 @@ spec:
       terminationGracePeriodSeconds: 60
       containers:
       - name: worker
-        image: registry.example.com/longshore:0.1.0
+        image: registry.example.com/longshore:0.3.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore
@@ -266,10 +266,10 @@ kind: Deployment
 metadata:
   name: fleet-longshore-worker-gpu
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: worker
     longshore/pool: gpu
@@ -290,10 +290,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.1.0
+        helm.sh/chart: longshore-0.3.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/version: 0.3.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: worker
         longshore/pool: gpu
@@ -309,7 +309,7 @@ spec:
       terminationGracePeriodSeconds: 60
       containers:
       - name: worker
-        image: registry.example.com/longshore:0.1.0
+        image: registry.example.com/longshore:0.3.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore
@@ -403,10 +403,10 @@ kind: Pod
 metadata:
   name: fleet-longshore-test
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: test
   annotations:
@@ -439,7 +439,7 @@ spec:
       type: RuntimeDefault
   containers:
   - name: test
-    image: registry.example.com/longshore:0.1.0
+    image: registry.example.com/longshore:0.3.0
     imagePullPolicy: IfNotPresent
     command:
     - longshore
@@ -483,10 +483,10 @@ kind: PodDisruptionBudget
 metadata:
   name: fleet-longshore-worker-default
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: worker
     longshore/pool: default
@@ -504,10 +504,10 @@ kind: PodDisruptionBudget
 metadata:
   name: fleet-longshore-worker-gpu
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: worker
     longshore/pool: gpu
@@ -525,10 +525,10 @@ kind: ScaledObject
 metadata:
   name: fleet-longshore-worker-default
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: worker
     longshore/pool: default
@@ -572,10 +572,10 @@ kind: ScaledObject
 metadata:
   name: fleet-longshore-worker-gpu
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: worker
     longshore/pool: gpu
@@ -620,10 +620,10 @@ kind: Secret
 metadata:
   name: fleet-longshore
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
 type: Opaque
 stringData:
@@ -635,10 +635,10 @@ kind: Service
 metadata:
   name: fleet-longshore-coordinator
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: coordinator
 spec:
@@ -657,10 +657,10 @@ kind: ServiceAccount
 metadata:
   name: fleet-longshore
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -669,10 +669,10 @@ kind: StatefulSet
 metadata:
   name: fleet-longshore-coordinator
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: coordinator
 spec:
@@ -686,10 +686,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.1.0
+        helm.sh/chart: longshore-0.3.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/version: 0.3.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: coordinator
       annotations:
@@ -705,7 +705,7 @@ spec:
           type: RuntimeDefault
       containers:
       - name: coordinator
-        image: registry.example.com/longshore:0.1.0
+        image: registry.example.com/longshore:0.3.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore

@@ -3,10 +3,10 @@ kind: ConfigMap
 metadata:
   name: fleet-longshore-dashboard
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     grafana_dashboard: '1'
 data:
@@ -18,10 +18,10 @@ kind: DaemonSet
 metadata:
   name: fleet-longshore-worker-default
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: worker
     longshore/pool: default
@@ -41,10 +41,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.1.0
+        helm.sh/chart: longshore-0.3.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/version: 0.3.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: worker
         longshore/pool: default
@@ -57,7 +57,7 @@ spec:
       terminationGracePeriodSeconds: 60
       containers:
       - name: worker
-        image: registry.example.com/longshore:0.1.0
+        image: registry.example.com/longshore:0.3.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore
@@ -147,10 +147,10 @@ kind: Pod
 metadata:
   name: fleet-longshore-test
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: test
   annotations:
@@ -175,7 +175,7 @@ spec:
       type: RuntimeDefault
   containers:
   - name: test
-    image: registry.example.com/longshore:0.1.0
+    image: registry.example.com/longshore:0.3.0
     imagePullPolicy: IfNotPresent
     command:
     - longshore
@@ -219,10 +219,10 @@ kind: PodMonitor
 metadata:
   name: fleet-longshore
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     release: prometheus
 spec:
@@ -245,10 +245,10 @@ kind: PrometheusRule
 metadata:
   name: fleet-longshore
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     release: prometheus
 spec:
@@ -259,10 +259,10 @@ kind: Secret
 metadata:
   name: fleet-longshore
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
 type: Opaque
 stringData:
@@ -274,10 +274,10 @@ kind: Service
 metadata:
   name: fleet-longshore-coordinator
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: coordinator
 spec:
@@ -296,10 +296,10 @@ kind: ServiceAccount
 metadata:
   name: fleet-longshore
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -308,10 +308,10 @@ kind: StatefulSet
 metadata:
   name: fleet-longshore-coordinator
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: coordinator
 spec:
@@ -325,10 +325,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.1.0
+        helm.sh/chart: longshore-0.3.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/version: 0.3.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: coordinator
       annotations:
@@ -344,7 +344,7 @@ spec:
           type: RuntimeDefault
       containers:
       - name: coordinator
-        image: registry.example.com/longshore:0.1.0
+        image: registry.example.com/longshore:0.3.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore

@@ -3,10 +3,10 @@ kind: DaemonSet
 metadata:
   name: fleet-longshore-worker-default
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: worker
     longshore/pool: default
@@ -26,10 +26,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.1.0
+        helm.sh/chart: longshore-0.3.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/version: 0.3.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: worker
         longshore/pool: default
@@ -44,7 +44,7 @@ spec:
       terminationGracePeriodSeconds: 10
       containers:
       - name: worker
-        image: registry.example.com/longshore:0.1.0
+        image: registry.example.com/longshore:0.3.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore
@@ -128,10 +128,10 @@ kind: Secret
 metadata:
   name: fleet-longshore
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
 type: Opaque
 stringData:
@@ -143,10 +143,10 @@ kind: Service
 metadata:
   name: fleet-longshore-coordinator
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: coordinator
 spec:
@@ -165,10 +165,10 @@ kind: ServiceAccount
 metadata:
   name: fleet-longshore
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
   annotations:
     example.com/role: longshore
@@ -179,10 +179,10 @@ kind: StatefulSet
 metadata:
   name: fleet-longshore-coordinator
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: coordinator
 spec:
@@ -196,10 +196,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.1.0
+        helm.sh/chart: longshore-0.3.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/version: 0.3.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: coordinator
       annotations:
@@ -215,7 +215,7 @@ spec:
           type: RuntimeDefault
       containers:
       - name: coordinator
-        image: registry.example.com/longshore:0.1.0
+        image: registry.example.com/longshore:0.3.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore

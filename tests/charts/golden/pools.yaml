@@ -3,10 +3,10 @@ kind: DaemonSet
 metadata:
   name: fleet-longshore-worker-2024
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: worker
     longshore/pool: '2024'
@@ -26,10 +26,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.1.0
+        helm.sh/chart: longshore-0.3.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/version: 0.3.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: worker
         longshore/pool: '2024'
@@ -45,7 +45,7 @@ spec:
       terminationGracePeriodSeconds: 3600
       containers:
       - name: worker
-        image: registry.example.com/longshore:0.1.0
+        image: registry.example.com/longshore:0.3.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore
@@ -129,10 +129,10 @@ kind: DaemonSet
 metadata:
   name: fleet-longshore-worker-default
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: worker
     longshore/pool: default
@@ -152,10 +152,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.1.0
+        helm.sh/chart: longshore-0.3.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/version: 0.3.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: worker
         longshore/pool: default
@@ -171,7 +171,7 @@ spec:
       terminationGracePeriodSeconds: 3600
       containers:
       - name: worker
-        image: registry.example.com/longshore:0.1.0
+        image: registry.example.com/longshore:0.3.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore
@@ -260,10 +260,10 @@ kind: DaemonSet
 metadata:
   name: fleet-longshore-worker-docker
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: worker
     longshore/pool: docker
@@ -283,10 +283,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.1.0
+        helm.sh/chart: longshore-0.3.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/version: 0.3.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: worker
         longshore/pool: docker
@@ -302,7 +302,7 @@ spec:
       terminationGracePeriodSeconds: 3600
       containers:
       - name: worker
-        image: registry.example.com/longshore:0.1.0
+        image: registry.example.com/longshore:0.3.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore
@@ -393,10 +393,10 @@ kind: Pod
 metadata:
   name: fleet-longshore-test
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: test
   annotations:
@@ -429,7 +429,7 @@ spec:
       type: RuntimeDefault
   containers:
   - name: test
-    image: registry.example.com/longshore:0.1.0
+    image: registry.example.com/longshore:0.3.0
     imagePullPolicy: IfNotPresent
     command:
     - longshore
@@ -473,10 +473,10 @@ kind: Secret
 metadata:
   name: fleet-longshore
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
 type: Opaque
 stringData:
@@ -488,10 +488,10 @@ kind: Service
 metadata:
   name: fleet-longshore-coordinator
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: coordinator
 spec:
@@ -510,10 +510,10 @@ kind: ServiceAccount
 metadata:
   name: fleet-longshore
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -522,10 +522,10 @@ kind: StatefulSet
 metadata:
   name: fleet-longshore-coordinator
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: coordinator
 spec:
@@ -539,10 +539,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.1.0
+        helm.sh/chart: longshore-0.3.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/version: 0.3.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: coordinator
       annotations:
@@ -558,7 +558,7 @@ spec:
           type: RuntimeDefault
       containers:
       - name: coordinator
-        image: registry.example.com/longshore:0.1.0
+        image: registry.example.com/longshore:0.3.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore

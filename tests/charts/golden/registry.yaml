@@ -3,10 +3,10 @@ kind: DaemonSet
 metadata:
   name: fleet-longshore-worker-default
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: worker
     longshore/pool: default
@@ -26,10 +26,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.1.0
+        helm.sh/chart: longshore-0.3.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/version: 0.3.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: worker
         longshore/pool: default
@@ -47,7 +47,7 @@ spec:
       - name: pull
       containers:
       - name: worker
-        image: registry.example.com/longshore:0.1.0
+        image: registry.example.com/longshore:0.3.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore
@@ -150,10 +150,10 @@ kind: Pod
 metadata:
   name: fleet-longshore-test
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: test
   annotations:
@@ -180,7 +180,7 @@ spec:
       type: RuntimeDefault
   containers:
   - name: test
-    image: registry.example.com/longshore:0.1.0
+    image: registry.example.com/longshore:0.3.0
     imagePullPolicy: IfNotPresent
     command:
     - longshore
@@ -224,10 +224,10 @@ kind: Secret
 metadata:
   name: fleet-longshore
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
 type: Opaque
 stringData:
@@ -239,10 +239,10 @@ kind: Secret
 metadata:
   name: fleet-longshore-registry
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
 type: kubernetes.io/dockerconfigjson
 stringData:
@@ -253,10 +253,10 @@ kind: Service
 metadata:
   name: fleet-longshore-coordinator
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: coordinator
 spec:
@@ -275,10 +275,10 @@ kind: ServiceAccount
 metadata:
   name: fleet-longshore
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -287,10 +287,10 @@ kind: StatefulSet
 metadata:
   name: fleet-longshore-coordinator
   labels:
-    helm.sh/chart: longshore-0.1.0
+    helm.sh/chart: longshore-0.3.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: coordinator
 spec:
@@ -304,10 +304,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.1.0
+        helm.sh/chart: longshore-0.3.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/version: 0.3.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: coordinator
       annotations:
@@ -325,7 +325,7 @@ spec:
           type: RuntimeDefault
       containers:
       - name: coordinator
-        image: registry.example.com/longshore:0.1.0
+        image: registry.example.com/longshore:0.3.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use longshore_protocol::RunId;
-use longshore_tests::engine::{docker, only_holds_namespace};
+use longshore_tests::engine::docker;
 use longshore_tests::fan_out::FanOut;
 use longshore_tests::journal::open_sqlite;
 use sqlx::AssertSqlSafe;
@@ -88,7 +88,7 @@ async fn usage_after(scenario: &Scenario, runs: usize) -> Usage {
     fleet.cli(&["gc"]).await;
     let kept = fleet.forget_deleted_runs().await.len();
     for host in HOSTS {
-        fleet.no_container_left(host, &scenario.ids[host], |name| !only_holds_namespace(name)).await;
+        fleet.no_container_left(host, &scenario.ids[host]).await;
         until("only kept runs have snapshots", || async { engines::snapshots(fleet.engine_of(host)).len() <= kept })
             .await;
     }

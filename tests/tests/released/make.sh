@@ -20,7 +20,7 @@ psql --quiet "$LONGSHORE_TEST_POSTGRES" --command 'CREATE DATABASE released'
 
 start_fleet "$work" "$binary" "$binary" --database "$database"
 
-run=01a34d00-0000-7000-8000-000000000001 # tests/released.rs has it too
+run=01a34d00-0000-7000-8000-000000000001 # end_to_end/released.rs has it too
 "$binary" submit ../../../longshore/tests/released/pipeline.yaml --run-id "$run" --watch || [ $? = 1 ]
 stop_fleet
 

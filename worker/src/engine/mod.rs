@@ -1,6 +1,6 @@
 //! What a worker needs of a container Engine: the trait [`Engine`], and [`docker`], which implements it.
 //!
-//! The tests have another implementation, in memory (`tests/fake-engine`). Both pass `worker/tests/engine_contract.rs`.
+//! The tests have another implementation, in memory (`tests/fake-engine`). Both pass `worker/tests/engine/contract`.
 
 mod container;
 pub mod docker;

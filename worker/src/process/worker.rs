@@ -11,7 +11,7 @@ use longshore_protocol::broker::{Broker, BrokerError};
 use longshore_protocol::debug::{DebugInput, DebugOrder, DebugOutput};
 use longshore_protocol::event::{Event, Hello};
 use longshore_protocol::process::{Tasks, blocking, watch};
-use longshore_protocol::{Epoch, Incarnation, WorkerId};
+use longshore_protocol::{Epoch, Incarnation, WorkerId, version};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -273,7 +273,7 @@ fn hello<E: Engine>(context: &Context<E>) -> Hello {
         engine: context.engine_id.clone(),
         pool: context.config.pool.clone(),
         slots: context.config.slots,
-        version: env!("CARGO_PKG_VERSION").to_owned(),
+        version: version::full(),
         host,
         transfers: true,
         key: Some(context.keys.public.clone()),

@@ -7,9 +7,6 @@ mod fleet;
 mod host;
 mod process;
 mod server;
-#[allow(unreachable_pub)] // other crates include it as a module of theirs
-#[path = "../../../tests/services.rs"]
-mod services;
 mod tap;
 
 mod adoption;
@@ -22,6 +19,7 @@ mod http;
 mod identity;
 mod images;
 mod keeping;
+mod lines;
 mod outputs;
 mod parked_adoption;
 mod parking;

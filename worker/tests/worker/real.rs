@@ -11,6 +11,7 @@ use longshore_protocol::job::{Base, Job, Keep};
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::topology::Topology;
 use longshore_protocol::{Incarnation, Outcome, PoolName, RunId, Shard, WorkerId, wire};
+use longshore_test_kit::services;
 use longshore_worker::config::OUTPUT_BYTES_MAX;
 use longshore_worker::engine::Engine as _;
 use longshore_worker::engine::docker::DockerEngine;
@@ -19,7 +20,6 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::fleet::{Fleet, LEASE, PATIENCE, claim, events};
-use crate::services;
 
 /// A worker with the real services. The fleet only creates its jobs.
 struct Real {

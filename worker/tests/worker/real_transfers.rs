@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use longshore_protocol::SnapshotId;
 use longshore_protocol::transfer::{Location, Transfer, TransferEnd, TransferFault};
+use longshore_test_kit::services;
 use longshore_worker::engine::Engine as _;
 use longshore_worker::engine::docker::DockerEngine;
 use longshore_worker::engine::layers::Layers as _;
@@ -14,7 +15,6 @@ use longshore_worker::{BlobSource, Config};
 
 use crate::host::{Host, fault, location, snapshot};
 use crate::server::Server;
-use crate::services;
 
 /// Only the first Engine has it.
 const IMAGE: &str = "longshore-test/busybox:latest";

@@ -188,7 +188,7 @@ pub struct WorkerView {
     pub engine: EngineId,
     /// The pool that it serves.
     pub pool: PoolName,
-    /// Its version.
+    /// Its version, with its commit after a `+` if that is known.
     pub version: String,
     /// How many steps it runs at the same time.
     pub slots: u32,

@@ -47,7 +47,7 @@ impl Session {
             let properties = ConnectionProperties::default()
                 .with_connection_name(name.into())
                 .with_client_property("product".into(), "Longshore".into())
-                .with_client_property("version".into(), env!("CARGO_PKG_VERSION").into());
+                .with_client_property("version".into(), crate::version::full().into());
             let connection =
                 stream::connect(uri.clone(), properties).await.map_err(|error| match reply_code(&error) {
                     Some(ACCESS_REFUSED | NOT_ALLOWED) => {

@@ -1,5 +1,5 @@
 //! A simulated broker, and the network between it and its clients. It passes the contract tests of RabbitMQ
-//! (`tests/contracts.rs`).
+//! (`tests/simulator/contracts.rs`).
 //!
 //! `server` has the queues. [`SimBroker`] adds the faults that strike server and network. `connection` is a client's
 //! way to the server, `client` publishes over it, `consumer` receives.

@@ -1,5 +1,5 @@
 //! A simulated database. Transactions take time; noise lets them fail, or loses their answer. It passes the contract
-//! tests of SQLite (`tests/contracts.rs`).
+//! tests of SQLite (`tests/simulator/contracts.rs`).
 //!
 //! Several processes can use it. It has a clock of its own (P21).
 

@@ -1,0 +1,91 @@
+//! Secrets from the API to a worker (P29).
+
+use std::collections::BTreeMap;
+
+use axum::body::Body;
+use axum::http::{Method, Request, StatusCode};
+use longshore_coordinator::accounts::{Grant, Scope};
+use longshore_coordinator::{Config, SecretSource, SecretsKey, Tokens};
+use longshore_protocol::control::Control;
+use longshore_protocol::secret::{SECRET_BYTES_MAX, SecretsAnswer};
+use serde_json::Value;
+
+use crate::support::{Fleet, ScriptedWorker, json_answer, worker_key};
+
+fn with_key(config: &mut Config) {
+    config.secrets = SecretSource::Stored(SecretsKey::new(&[b'k'; 32]).unwrap());
+}
+
+async fn send(fleet: &Fleet, token: &str, method: Method, name: &str, value: &[u8]) -> (StatusCode, Value) {
+    let request = Request::builder().method(method).uri(format!("/v1/secrets{name}"));
+    let request = request.header("authorization", format!("Bearer {token}"));
+    json_answer(&fleet.router, request.body(Body::from(value.to_vec())).unwrap()).await
+}
+
+/// What the owner of a step with the secret `TOKEN` is told.
+async fn answer(fleet: &Fleet, worker: &mut ScriptedWorker) -> Result<BTreeMap<String, String>, String> {
+    fleet.submitted("name: p\nsteps:\n  - {name: publish, image: busybox, run: echo, secrets: [TOKEN]}\n").await;
+    let job = worker.next_job().await;
+    worker.started(&job).await;
+    let is_answer = |control: &Control| matches!(control, Control::Secrets { claim, .. } if claim.run == job.run);
+    let Control::Secrets { answer, .. } = worker.control_matching(is_answer).await.control else { unreachable!() };
+    match answer {
+        SecretsAnswer::Sealed(sealed) => Ok(worker_key().open(&sealed).unwrap()),
+        SecretsAnswer::Missing(reason) => Err(reason),
+    }
+}
+
+#[tokio::test]
+async fn p29_the_owner_gets_the_last_value_sealed_or_learns_why_there_is_none() {
+    let mut fleet = Fleet::start_with(with_key).await;
+    let mut worker = ScriptedWorker::join(&fleet, "a").await;
+    assert!(answer(&fleet, &mut worker).await.unwrap_err().ends_with("`longshore secret set TOKEN`"));
+    for value in ["first", "second"] {
+        assert_eq!(send(&fleet, "", Method::PUT, "/TOKEN", value.as_bytes()).await.0, StatusCode::NO_CONTENT);
+    }
+    fleet.stop().await;
+    fleet.restart().await;
+    assert_eq!(answer(&fleet, &mut worker).await.unwrap()["TOKEN"], "second");
+
+    fleet.stop().await;
+    fleet.configure = |config| config.secrets = SecretSource::Stored(SecretsKey::new(&[b'x'; 32]).unwrap());
+    fleet.restart().await;
+    assert!(answer(&fleet, &mut worker).await.unwrap_err().contains("under another --secrets-key"));
+}
+
+#[tokio::test]
+async fn a_tenant_sees_and_removes_only_its_own_secrets_and_never_a_value() {
+    let fleet = Fleet::start_with(|config| {
+        with_key(config);
+        config.tokens = ["one", "two"]
+            .into_iter()
+            .fold(Tokens::default(), |all, name| all.with(name, Grant::new(name, [Scope::Secrets])));
+    })
+    .await;
+    send(&fleet, "one", Method::PUT, "/TOKEN", b"hunter2").await;
+    let (_, list) = send(&fleet, "one", Method::GET, "", b"").await;
+    assert_eq!(list["secrets"][0]["name"], "TOKEN");
+    assert!(!list.to_string().contains("hunter2"));
+    assert_eq!(send(&fleet, "one", Method::GET, "/TOKEN", b"").await.0, StatusCode::METHOD_NOT_ALLOWED);
+    assert_eq!(send(&fleet, "two", Method::GET, "", b"").await.1["secrets"].to_string(), "[]");
+    assert_eq!(send(&fleet, "two", Method::DELETE, "/TOKEN", b"").await.0, StatusCode::NOT_FOUND);
+    assert_eq!(send(&fleet, "one", Method::DELETE, "/TOKEN", b"").await.0, StatusCode::NO_CONTENT);
+    assert_eq!(send(&fleet, "one", Method::GET, "", b"").await.1["secrets"].to_string(), "[]");
+}
+
+#[tokio::test]
+async fn what_no_step_could_get_is_refused() {
+    let fleet = Fleet::start_with(with_key).await;
+    let large = vec![b'x'; SECRET_BYTES_MAX + 1];
+    for (name, value, code) in [
+        ("/1st", &b"x"[..], "bad_request"),
+        ("/EMPTY", b"", "bad_request"),
+        ("/NUL", b"a\0b", "bad_request"),
+        ("/BYTES", b"\xff", "bad_request"),
+        ("/LARGE", &large, "too_large"),
+    ] {
+        assert_eq!(send(&fleet, "", Method::PUT, name, value).await.1["error"]["code"], code, "{name}");
+    }
+    let without_key = Fleet::start().await;
+    assert_eq!(send(&without_key, "", Method::PUT, "/TOKEN", b"x").await.1["error"]["code"], "no_secrets_key");
+}

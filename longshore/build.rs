@@ -1,0 +1,56 @@
+//! Finds the commit that is checked out, for `--version`. No other crate knows it, so a commit rebuilds only this one.
+//!
+//! It reads git's files: the image's builder has no git, and git refuses a checkout of another user.
+
+use std::fs::read_to_string;
+use std::path::{Path, PathBuf};
+
+/// For sources without `.git`: the packager names the commit.
+const GIVEN: &str = "LONGSHORE_COMMIT";
+
+/// As many digits as `git log --oneline` begins with.
+const DIGITS: usize = 7;
+
+fn main() {
+    println!("cargo::rerun-if-env-changed={GIVEN}");
+    let given = std::env::var(GIVEN).ok().filter(|commit| !commit.is_empty());
+    if let Some(given) = &given {
+        assert!(abbreviated(given).is_some(), "{GIVEN} is {given:?}: it must be at least {DIGITS} hexadecimal digits");
+    }
+    if let Some(commit) = given.or_else(checked_out).as_deref().and_then(abbreviated) {
+        println!("cargo::rustc-env=BUILT_FROM_COMMIT={commit}");
+    }
+}
+
+fn abbreviated(commit: &str) -> Option<&str> {
+    commit.get(..DIGITS).filter(|_| commit.bytes().all(|byte| byte.is_ascii_hexdigit()))
+}
+
+/// Of this workspace's own repository: an unpacked archive may lie within another one.
+fn checked_out() -> Option<String> {
+    // Cargo runs this in the crate's directory. In a worktree or a submodule, `.git` is a file.
+    let root = Path::new("..");
+    let git = line(&root.join(".git")).and_then(|link| Some(root.join(link.strip_prefix("gitdir: ")?)));
+    let git = git.unwrap_or_else(|| root.join(".git"));
+    let head = line(&watched(git.join("HEAD")))?;
+    let Some(branch) = head.strip_prefix("ref: ") else { return Some(head) };
+    let common = git.join(line(&git.join("commondir")).unwrap_or_default());
+    // The whole directory: a packed branch has no file until its next commit.
+    watched(common.join("refs/heads"));
+    line(&common.join(branch)).or_else(|| {
+        let packed = read_to_string(watched(common.join("packed-refs"))).ok()?;
+        packed.lines().find_map(|line| line.strip_suffix(branch)?.strip_suffix(' ')).map(str::to_owned)
+    })
+}
+
+/// Runs this script again when the path changes. For one that is missing, cargo would do so at every build.
+fn watched(path: PathBuf) -> PathBuf {
+    if path.exists() {
+        println!("cargo::rerun-if-changed={}", path.display());
+    }
+    path
+}
+
+fn line(file: &Path) -> Option<String> {
+    Some(read_to_string(file).ok()?.trim_end().to_owned())
+}

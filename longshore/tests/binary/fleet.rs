@@ -1,0 +1,231 @@
+//! Client commands with a coordinator and a worker over RabbitMQ.
+
+use std::io::{BufRead, BufReader};
+use std::process::{Child, Command, Stdio};
+
+use longshore_protocol::RunId;
+use longshore_protocol::metric::{MetricDoc, MetricKind};
+use longshore_test_kit::services;
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::harness::{BUSYBOX, Process, Sandbox, exit_code, finish, objects, stderr, stdout};
+
+const TOKEN: &str = "s3cret";
+
+/// A daemon of the fleet. Stops when dropped.
+struct Daemon {
+    child: Child,
+    /// The text after `: ready`.
+    ready: String,
+    /// The lines before that.
+    said: String,
+}
+
+impl Daemon {
+    /// Waits until it is ready.
+    fn start(mut command: Command) -> Self {
+        let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
+        let mut said = String::new();
+        let ready = loop {
+            let line = lines.next().unwrap_or_else(|| panic!("it never was ready:\n{said}")).unwrap();
+            if let Some((_, ready)) = line.split_once(": ready") {
+                break ready.to_owned();
+            }
+            said.push_str(&line);
+            said.push('\n');
+        };
+        // A full pipe would block it.
+        std::thread::spawn(move || lines.for_each(drop));
+        Self { child, ready, said }
+    }
+}
+
+impl Drop for Daemon {
+    fn drop(&mut self) {
+        let pid = Pid::from_raw(i32::try_from(self.child.id()).unwrap()).unwrap();
+        let _ = kill_process(pid, Signal::TERM);
+        let _ = self.child.wait();
+    }
+}
+
+struct Fleet {
+    sandbox: Sandbox,
+    address: String,
+    // Dropped first: the worker says goodbye to a coordinator that still runs.
+    worker: Daemon,
+    _coordinator: Daemon,
+}
+
+impl Fleet {
+    fn new() -> Self {
+        let sandbox = Sandbox::new();
+        // Other tests use the same broker.
+        let prefix = format!("cli-{}", RunId::new());
+        let daemon = |role: &str, args: &[&str]| {
+            let mut command = sandbox.with_docker(&[role]);
+            command.args(args).env("LONGSHORE_AMQP", services::env("LONGSHORE_TEST_AMQP"));
+            command.env("LONGSHORE_PREFIX", &prefix).env("LONGSHORE_TOKEN", TOKEN);
+            command.env("LONGSHORE_STATE", sandbox.path(role));
+            command
+        };
+        sandbox.file("key", &RunId::new().to_string());
+        let coordinator = Daemon::start(daemon("coordinator", &["--listen", "127.0.0.1:0", "--secrets-key", "key"]));
+        let address = coordinator.ready.split_whitespace().last().unwrap().to_owned();
+        let worker =
+            Daemon::start(daemon("worker", &["--coordinator", &address, "--slots", "2", "--metrics", "127.0.0.1:0"]));
+        assert!(worker.ready.contains("slots 2"), "{}", worker.ready);
+        Self { sandbox, address, worker, _coordinator: coordinator }
+    }
+
+    /// The binary as this fleet's client.
+    fn client(&self, args: &[&str]) -> Command {
+        let mut command = self.sandbox.longshore(args);
+        command.env("LONGSHORE_COORDINATOR", &self.address).env("LONGSHORE_TOKEN", TOKEN);
+        command
+    }
+}
+
+#[test]
+fn the_same_pipeline_file_runs_on_a_fleet() {
+    let fleet = Fleet::new();
+    fleet.sandbox.file("src/words", "from the submitter\n");
+    let text = format!(
+        "name: fleet\nsteps:\n  - name: take\n    image: {BUSYBOX}\n    sources: [{{path: src, target: /in}}]\n    \
+         run: cat /in/words\n  - name: fail\n    from: take\n    run: cat /in/words; exit 4\n"
+    );
+    fleet.sandbox.file("p.yaml", &text);
+    let id = RunId::new().to_string();
+    let watched = finish(fleet.client(&["submit", "p.yaml", "--watch", "--run-id", &id]));
+    let printed = stdout(&watched);
+    assert_eq!(exit_code(&watched), 1, "{printed}{}", stderr(&watched));
+    assert!(printed.contains("take | from the submitter\n✓ take"), "{printed}");
+    assert!(printed.lines().last().unwrap().starts_with(&format!("{id} failed in ")), "{printed}");
+
+    // Submitting twice with the same id starts one run.
+    let again = finish(fleet.client(&["submit", "p.yaml", "--run-id", &id]));
+    assert_eq!((exit_code(&again), stdout(&again)), (0, format!("{id}\n")), "{}", stderr(&again));
+    let listed = objects(&stdout(&finish(fleet.client(&["--output", "json", "ls"]))));
+    assert_eq!(listed.len(), 1, "{listed:?}");
+    // Another pipeline with that id is refused.
+    let other = finish(fleet.client(&["submit", "p.yaml", "--name", "other", "--run-id", &id]));
+    assert_eq!(exit_code(&other), 2, "{}", stderr(&other));
+
+    assert_eq!(stdout(&finish(fleet.client(&["logs", &id[..13], "fail"]))), "from the submitter\n");
+    let replayed = finish(fleet.client(&["watch", "last"]));
+    assert_eq!((exit_code(&replayed), stdout(&replayed).lines().last()), (1, printed.lines().last()));
+    assert!(stdout(&finish(fleet.client(&["show"]))).contains("failed{4}"));
+    let cancelled = stdout(&finish(fleet.client(&["cancel", &id])));
+    assert_eq!(cancelled, format!("{id} is settled: failed\n"));
+    let workers = objects(&stdout(&finish(fleet.client(&["--output", "json", "workers"]))));
+    assert_eq!((&workers[0]["slots"], &workers[0]["alive"]), (&2.into(), &true.into()), "{workers:?}");
+    let stranger = finish(fleet.client(&["ls", "--token", "wrong"]));
+    assert_eq!(exit_code(&stranger), 2, "{}", stderr(&stranger));
+    let mut doctor = fleet.client(&["doctor"]);
+    doctor.env("LONGSHORE_AMQP", services::env("LONGSHORE_TEST_AMQP"));
+    doctor.env("DOCKER_HOST", services::env("LONGSHORE_TEST_DOCKER_1"));
+    let doctor = finish(doctor);
+    assert_eq!(exit_code(&doctor), 0, "{}", stdout(&doctor));
+    assert!(stdout(&doctor).contains("by a supervisor in each container"), "{}", stdout(&doctor));
+}
+
+#[test]
+fn every_metric_exists_from_the_first_scrape() {
+    let fleet = Fleet::new();
+    let page = |url: &str| {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let client = longshore_protocol::http::plain().no_proxy().build().unwrap();
+        runtime.block_on(async { client.get(url).bearer_auth(TOKEN).send().await.unwrap().text().await.unwrap() })
+    };
+    let workers = fleet.worker.said.lines().find_map(|line| line.split_once("metrics on ")).unwrap().1;
+    let pages = [
+        (page(&format!("{}/metrics", fleet.address)), longshore_coordinator::metrics::METRICS),
+        (page(workers), longshore_worker::METRICS),
+    ];
+    for (page, table) in pages {
+        // A label with open values has none at first.
+        let known = |metric: &&MetricDoc| metric.labels.iter().all(|(_, values)| !values.is_empty());
+        for metric in table.iter().filter(known) {
+            let sample = match metric.kind {
+                MetricKind::Histogram => format!("{}_bucket", metric.name),
+                MetricKind::Counter | MetricKind::Gauge => metric.name.to_owned(),
+            };
+            assert!(page.lines().any(|line| line.starts_with(&sample)), "{sample} is not in\n{page}");
+        }
+    }
+}
+
+/// Takes 4 s to end, so that `cancel` still sees it being cancelled.
+const ENDS_SLOWLY: &str = "trap 'sleep 4; exit 0' TERM; echo up; while :; do sleep 1 & wait $!; done";
+
+#[test]
+fn ctrl_c_only_stops_watching_and_cancel_ends_the_run() {
+    let fleet = Fleet::new();
+    let text = format!("name: long\nsteps:\n  - name: long\n    image: {BUSYBOX}\n    run: \"{ENDS_SLOWLY}\"\n");
+    fleet.sandbox.file("p.yaml", &text);
+    let mut watcher = Process::start(fleet.client(&["submit", "p.yaml", "--watch"]));
+    watcher.wait_for("long | up");
+    watcher.signal(Signal::INT);
+    let (status, _, said) = watcher.end();
+    assert_eq!(status.code(), Some(130));
+    assert!(said.contains("the run goes on"), "{said}");
+    let again = Process::start(fleet.client(&["watch"]));
+    let cancelled = finish(fleet.client(&["cancel", "last"]));
+    assert!(stdout(&cancelled).contains("is being cancelled"), "{}{}", stdout(&cancelled), stderr(&cancelled));
+    let (status, printed, said) = again.end();
+    assert_eq!(status.code(), Some(130), "{printed}{said}");
+}
+
+#[test]
+fn steps_are_cancelled_by_name_and_dots_do_not_cancel_the_run() {
+    let fleet = Fleet::new();
+    let step = |name: &str| format!("  - name: {name}\n    image: {BUSYBOX}\n    run: \"{ENDS_SLOWLY}\"\n");
+    fleet.sandbox.file("p.yaml", &format!("name: long\nsteps:\n{}{}", step("one"), step("two")));
+    let mut watcher = Process::start(fleet.client(&["submit", "p.yaml", "--watch"]));
+    while !(watcher.printed.contains("one | up") && watcher.printed.contains("two | up")) {
+        watcher.wait_for(" | up");
+    }
+    // As part of a path these would address the run.
+    for typed in ["..", ".", ""] {
+        let refused = finish(fleet.client(&["cancel", "last", typed]));
+        assert_eq!(exit_code(&refused), 2, "{typed:?}: {}", stdout(&refused));
+        assert!(stderr(&refused).contains("its steps are one, two"), "{typed:?}: {}", stderr(&refused));
+    }
+    let cancel = |step: &str| stdout(&finish(fleet.client(&["cancel", "last", step])));
+    assert_eq!(cancel("one"), "one is being cancelled\n");
+    watcher.wait_for("one  cancelled");
+    assert_eq!(cancel("t?o"), "two is being cancelled\n");
+    let (status, printed, said) = watcher.end();
+    assert_eq!(status.code(), Some(130), "{printed}{said}");
+
+    let state = fleet.sandbox.path("coordinator").display().to_string();
+    let replayed =
+        objects(&stdout(&finish(fleet.sandbox.longshore(&["--output", "json", "replay", "--state", &state]))));
+    assert_eq!(replayed.len(), 2, "the workers and the run: {replayed:?}");
+    assert!(replayed.iter().all(|replayed| replayed["verdict"] == "same"), "{replayed:?}");
+}
+
+#[test]
+fn a_secret_is_set_used_and_removed_and_outputs_come_back() {
+    let fleet = Fleet::new();
+    let mut set = fleet.client(&["secret", "set", "TOKEN"]);
+    set.stdin(std::fs::File::open(fleet.sandbox.file("value", "correct horse\n")).unwrap());
+    assert_eq!(stdout(&finish(set)), "secret TOKEN is set\n");
+    let listed = stdout(&finish(fleet.client(&["--output", "json", "secret", "list"])));
+    assert!(objects(&listed)[0]["name"] == "TOKEN" && !listed.contains("horse"), "{listed}");
+
+    let step =
+        format!("{{name: a, image: '{BUSYBOX}', secrets: [TOKEN], outputs: [/n], run: 'echo ${{#TOKEN}} > /n'}}");
+    fleet.sandbox.file("p.yaml", &format!("{{name: p, steps: [{step}]}}"));
+    let submit = || finish(fleet.client(&["submit", "p.yaml", "--watch"]));
+    let passed = submit();
+    assert_eq!(exit_code(&passed), 0, "{passed:?}");
+    assert_eq!(stdout(&finish(fleet.client(&["get", "last", "a", "/n", "-o", "out"]))), "a: 1 file, 3 B in out\n");
+    assert_eq!(std::fs::read_to_string(fleet.sandbox.path("out/n")).unwrap(), "13\n");
+
+    let remove = || finish(fleet.client(&["secret", "remove", "TOKEN"]));
+    assert_eq!((stdout(&remove()).as_str(), exit_code(&remove())), ("secret TOKEN is removed\n", 2));
+    assert!(stdout(&finish(fleet.client(&["secret", "list"]))).starts_with("no secrets yet"));
+    let failed = submit();
+    assert!(exit_code(&failed) == 1 && stdout(&failed).contains("✗ a  error: "), "{failed:?}");
+}

@@ -1,0 +1,15 @@
+//! Tests of the program `longshore`, as a user runs it. One file per topic.
+
+#![allow(clippy::unwrap_used)] // a panic is how a test fails
+#![allow(unreachable_pub)] // `pub` says here what a module offers to the next
+
+mod harness;
+
+mod cache;
+mod cli;
+mod docker_settings;
+mod embedded;
+mod fleet;
+mod jobs;
+mod released;
+mod tls;

@@ -1,0 +1,71 @@
+//! A state directory that 0.1.0 wrote opens whole: `tests/released/state`, made with its `longshore run` by
+//! `tests/released/make.sh`. So does one of each later format.
+
+use std::path::Path;
+use std::process::Command;
+
+use crate::harness::{Sandbox, exit_code, finish, stderr, stdout};
+
+/// A sandbox with a copy of this fixture as its state directory.
+fn opened(fixture: &str) -> Sandbox {
+    let sandbox = Sandbox::new();
+    let state = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests").join(fixture).join("state/.");
+    assert!(Command::new("cp").arg("-r").arg(state).arg(sandbox.state()).status().unwrap().success());
+    sandbox
+}
+
+fn printed(sandbox: &Sandbox, args: &[&str]) -> String {
+    let output = finish(sandbox.longshore(args));
+    assert_eq!(exit_code(&output), 0, "{args:?}: {}{}", stdout(&output), stderr(&output));
+    stdout(&output)
+}
+
+#[test]
+fn the_runs_of_the_first_release_are_listed_shown_and_replayed() {
+    let sandbox = opened("released");
+    let text = |args: &[&str]| printed(&sandbox, args);
+    let listed = text(&["ls"]);
+    assert_eq!(listed.matches("released").count(), 1, "{listed}");
+    let shown = text(&["show", "last"]);
+    for expected in ["build  ✓ passed", "fails  ✗ failed{3}", "clean  ✓ passed", "after  - skipped because of fails"]
+    {
+        assert!(shown.contains(expected), "{expected} in {shown}");
+    }
+    // What the release itself printed then.
+    assert_eq!(text(&["logs", "last"]), include_str!("../released/logs.txt"));
+    assert!(text(&["why", "last", "fails"]).contains("it failed with exit status 3"));
+    let replayed = text(&["replay", "last"]);
+    assert!(replayed.contains("released  same  28 entries"), "{replayed}");
+    assert!(text(&["gc", "--keep", "0s", "--dry-run"]).contains("would delete 1 run"));
+}
+
+#[test]
+fn format_2_has_its_hits_its_pin_and_its_cache_records() {
+    let sandbox = opened("format-2");
+    assert!(printed(&sandbox, &["gc", "--keep", "0s"]).ends_with("pinned\n\nnothing to delete\n"));
+    assert_eq!(std::fs::read_dir(sandbox.state().join("cache")).unwrap().count(), 2, "gc removes unreadable records");
+    assert_eq!(printed(&sandbox, &["show"]).matches("✓ cached").count(), 2);
+    assert_eq!(printed(&sandbox, &["logs", "last", "test"]), "built\n");
+    assert!(printed(&sandbox, &["replay", "last"]).contains("format-2  same"));
+}
+
+#[test]
+fn format_3_has_its_outputs_its_values_and_its_computed_instances() {
+    let sandbox = opened("format-3");
+    assert!(printed(&sandbox, &["gc", "--keep", "0s"]).ends_with("pinned\n\nnothing to delete\n"));
+    let shown = printed(&sandbox, &["show"]);
+    for expected in ["each[part=b]  ✓ passed", "skipped because of its condition", r#"parts=["a", "b"]"#] {
+        assert!(shown.contains(expected), "{expected} in {shown}");
+    }
+    printed(&sandbox, &["get", "last", "each"]);
+    assert_eq!(std::fs::read_to_string(sandbox.path("part=b/result")).unwrap(), "built b\n");
+    assert!(printed(&sandbox, &["replay", "last"]).contains("format-3  same"));
+}
+
+#[test]
+fn format_4_has_the_run_of_longshore_up_with_its_label() {
+    let sandbox = opened("format-4");
+    assert!(printed(&sandbox, &["ls", "--output", "json"]).contains(r#""labels":{"branch":"main"}"#));
+    assert_eq!(printed(&sandbox, &["logs", "last", "test"]), "built\n");
+    assert!(printed(&sandbox, &["replay", "last"]).contains("format-4  same"));
+}

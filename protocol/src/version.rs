@@ -1,0 +1,38 @@
+//! Which Longshore this process is.
+//!
+//! Only the binary's crate is compiled with the commit, so that a new commit rebuilds no other crate. It hands the
+//! commit over when it starts.
+
+use std::sync::OnceLock;
+
+use crate::metric::{MetricDoc, MetricKind, describe_and_touch};
+
+/// The release, such as `0.3.0`.
+pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
+
+/// The one metric that every process has.
+pub const BUILD_INFO: MetricDoc = MetricDoc {
+    name: "longshore_build_info",
+    kind: MetricKind::Gauge,
+    help: "Always 1. The labels name the release and the commit that the program was built from.",
+    labels: &[("version", &[]), ("commit", &[])],
+};
+
+static COMMIT: OnceLock<&'static str> = OnceLock::new();
+
+/// Names the commit that this program was built from. The first call counts.
+pub fn set_commit(commit: &'static str) {
+    COMMIT.get_or_init(|| commit);
+}
+
+/// The release with the commit as its build metadata, `0.3.0+1a2b3c4`; only the release if the commit is not known.
+pub fn full() -> String {
+    COMMIT.get().map_or_else(|| RELEASE.to_owned(), |commit| format!("{RELEASE}+{commit}"))
+}
+
+/// Exports [`BUILD_INFO`].
+pub fn export() {
+    describe_and_touch(&[BUILD_INFO]);
+    let commit = COMMIT.get().copied().unwrap_or("unknown");
+    metrics::gauge!(BUILD_INFO.name, "version" => RELEASE, "commit" => commit).set(1.0);
+}

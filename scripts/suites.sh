@@ -1,0 +1,111 @@
+#!/usr/bin/env bash
+# Runs the suites of a tier, and prints a table of their results and minutes. One that fails does not stop the others.
+#
+#   suites.sh short            what CI runs: lint, `make test`, and short forms of the longer suites
+#   suites.sh all              every suite in full, one after the other
+#   suites.sh all SUITE,...    a part of that. The table also has the earlier results of the same sources
+#   suites.sh all rest         those that have not passed with these sources yet
+set -euo pipefail
+# shellcheck source=scripts/lib/common.sh
+. "$(dirname "$0")/lib/common.sh"
+cd "$root"
+
+# Each line is a suite, and its arguments for make. It begins with its lane: "-" runs first, then the others side by
+# side. Their suites mostly wait.
+short() {
+    cat <<'END'
+- lint        lint
+- test        test
+- fleet       test-fleet ROWS=short
+- web         test-web
+1 dashboards  test-dashboards
+2 platforms   test-platforms ROWS=short
+END
+}
+
+all() {
+    cat <<'END'
+- lint        lint
+- test        test
+- web         test-web
+- dashboards  test-dashboards
+- released    test-released
+- chaos       test-chaos
+- fleet       test-fleet
+- platforms   test-platforms
+- compose     test-compose
+- packages    test-packages
+- sim         test-sim
+END
+}
+
+# Names the sources: the commit's files, and the changes to them. Not docs/chaos.md, which a suite writes.
+sources() {
+    { git ls-files --stage -- . ':!docs/chaos.md' && git diff -- . ':!docs/chaos.md'; } | sha256sum | cut -c1-12
+}
+
+# run SUITE ARGUMENTS...: records its result and seconds.
+run() {
+    local suite=$1 began=$SECONDS result=passed
+    shift
+    say "make $*"
+    # Without the flags of the make that called this: its ROWS would reach every suite.
+    env -u MAKEFLAGS -u ROWS -u SEED make --no-print-directory "$@" </dev/null 2>&1 | tee "$results/$suite.log" || result=FAILED
+    echo "$result $((SECONDS - began))" >"$results/$suite"
+}
+
+result_of() { cat "$results/$1" 2>/dev/null || echo 'open 0'; }
+
+is_selected() {
+    case $part in
+        '') ;;
+        rest) [[ $(result_of "$1") != passed* ]] ;;
+        *) [[ ,$part, == *,$1,* ]] ;;
+    esac
+}
+
+# run_lane LANE: its suites one after the other.
+run_lane() {
+    local lane suite arguments
+    while read -r lane suite arguments; do
+        # shellcheck disable=SC2086  # a list of arguments
+        if [ "$lane" = "$1" ] && is_selected "$suite"; then run "$suite" $arguments; fi
+    done < <("$tier")
+}
+
+# The output of each lane is printed when it has ended.
+run_side_by_side() {
+    local lane
+    for lane in $("$tier" | awk '$1 != "-" { print $1 }' | sort -u); do
+        (run_lane "$lane" >"$results/lane-$lane" 2>&1; flock "$results" cat "$results/lane-$lane") &
+    done
+    wait
+}
+
+table() {
+    local suite result seconds
+    printf '\n%-12s %-8s %7s\n' suite result minutes
+    for suite in $suites; do
+        read -r result seconds < <(result_of "$suite")
+        if [ "$result" = open ]; then printf '%-12s not run\n' "$suite"
+        else printf '%-12s %-8s %5d.%d\n' "$suite" "$result" $((seconds / 60)) $((seconds % 60 / 6))
+        fi
+    done
+    echo "this call took $(((SECONDS + 30) / 60)) minutes; the logs are in $results"
+}
+
+[[ $* =~ ^(short|all( [a-z,]+)?)$ ]] || usage
+tier=$1 part=${2:-}
+suites=$("$tier" | awk '{ print $2 }' | xargs)
+for suite in ${part//,/ }; do
+    [[ $part == rest || " $suites " == *" $suite "* ]] || die "there is no suite $suite; there are: $suites"
+done
+results=$target/suites/$tier-$(sources)
+[ "$part" ] || rm -rf "$results"
+mkdir -p "$results"
+
+run_lane -
+run_side_by_side
+report=$(table)
+echo "$report"
+[[ $report != *FAILED* ]]

@@ -1,0 +1,89 @@
+//! Random forks. Each child prints all that it sees, then does things that its siblings must not see.
+
+use longshore_coordinator::core::view::RunOutcome;
+use longshore_tests::actor::{self, Flavour};
+use longshore_tests::{Fleet, Rng};
+use serde_json::{Value, json};
+
+use super::chain::{ACTIONS, path, settings};
+use super::{containers, first_difference};
+
+/// How many forks are tried, unless `LONGSHORE_FORKS` says otherwise.
+const FORKS: usize = 4;
+const CHILDREN: usize = 12;
+
+/// Only children set these attributes, so no step may find them.
+const LOOK: &str = "actor look; for at in / /w /tmp /volume; do actor attribute $at user.left; actor has-acl $at; done";
+
+/// Besides those of chains: what only adds files, and what changes only a directory.
+const OF_CHILDREN: &[fn(&mut Rng) -> String] = &[
+    |rng| format!("actor write {}/added text 644", path(rng)),
+    |rng| format!("actor tree {}.added in-it", path(rng)),
+    |rng| format!("actor symlink /w/added-link {}", path(rng)),
+    |rng| format!("actor names {}", directory(rng)),
+    |rng| format!("actor socket-in {} 1", directory(rng)),
+    |rng| format!("actor write {}/.wh.a text 644", directory(rng)),
+    |rng| format!("actor set-attribute {} user.left behind", directory(rng)),
+    |rng| format!("actor acl {}", directory(rng)),
+];
+
+fn directory(rng: &mut Rng) -> &'static str {
+    rng.pick::<&str>(&["/", "/w", "/tmp", "/volume"])
+}
+
+#[tokio::test]
+async fn random_forks_have_the_same_files_and_output_in_shared_and_in_new_containers() {
+    let sharing = Fleet::new().worker("one", 1).start().await;
+    let separate = Fleet::new().worker("one", 1).args(&["--parked", "0"]).start().await;
+    let repeated = std::env::var_os("LONGSHORE_SEED").is_some();
+    let forks = std::env::var("LONGSHORE_FORKS").map_or(FORKS, |text| text.parse().expect("a number"));
+    let mut reused = 0;
+    for seed in (Rng::seed()..).take(if repeated { 1 } else { forks }) {
+        let mut rng = Rng::new(seed);
+        let image = actor::image(sharing.engine_of("one"), *rng.pick(&[Flavour::Plain, Flavour::Volume]));
+        let pipeline = pipeline(&image, &mut rng);
+        let (shared, new) = (sharing.submit(&pipeline).await, separate.submit(&pipeline).await);
+        let used = containers(&shared.settles(RunOutcome::Passed).await).len();
+        assert_eq!(containers(&new.settles(RunOutcome::Passed).await).len(), CHILDREN + 2);
+        for step in (0..CHILDREN).map(|n| format!("c{n}")) {
+            if let Some(difference) = first_difference(&sharing, &shared.log(&step).await, &new.log(&step).await) {
+                panic!("LONGSHORE_SEED={seed}, step {step}: {difference}\n{pipeline}");
+            }
+        }
+        println!("fork {seed}: {CHILDREN} children in {used} containers");
+        reused += CHILDREN.saturating_sub(used);
+    }
+    assert!(reused > 0, "no sibling reused a container");
+    sharing.check_and_stop().await;
+    separate.check_and_stop().await;
+}
+
+/// A grandparent, a parent and its children. These run in order, so that a seed repeats.
+fn pipeline(image: &str, rng: &mut Rng) -> String {
+    let mut steps = Vec::new();
+    for keys in [json!({"name": "grandparent", "image": image}), json!({"name": "parent", "from": "grandparent"})] {
+        let mut lines = vec!["mkdir -p /w /links".to_owned()];
+        lines.extend((0..20).map(|_| rng.pick(ACTIONS)(rng)));
+        // Old times, or a directory whose time was not restored would look the same: "recent".
+        lines.push("find /w /links /tmp /home -type d -exec touch -d @1000000000 {} +".to_owned());
+        steps.push(step(keys, &lines));
+    }
+    for n in 0..CHILDREN {
+        let mut keys = Value::Object(settings(1, rng));
+        keys["name"] = json!(format!("c{n}"));
+        keys["from"] = json!("parent");
+        if n > 0 {
+            keys["needs"] = json!([format!("c{}", n - 1)]);
+        }
+        // Few actions: one that prevents a reset hides the others.
+        steps.push(step(keys, &[LOOK.to_owned(), rng.pick(OF_CHILDREN)(rng), rng.pick(ACTIONS)(rng)]));
+    }
+    serde_json::to_string_pretty(&json!({ "name": "fork", "steps": steps })).expect("JSON")
+}
+
+/// As in a chain: one stream, and a refused action only prints its error.
+fn step(mut keys: Value, lines: &[String]) -> Value {
+    keys["shell"] = json!(["/bin/sh"]);
+    keys["run"] = json!(format!("exec 2>&1\n{}\ntrue", lines.join("\n")));
+    keys
+}

@@ -1,0 +1,41 @@
+//! What the coordinator of 0.1.0 stored in Postgres and in its state directory opens whole. `../released/make.sh` made
+//! both with its binary.
+
+use std::path::Path;
+use std::process::Command;
+
+use longshore_coordinator::core::view::{RunOutcome, RunView};
+use longshore_protocol::Outcome;
+use longshore_tests::Fleet;
+use longshore_tests::pair::CoordinatorPair;
+use longshore_tests::postgres::Database;
+
+/// The run in the dump, as `released/make.sh` names it.
+const RUN: &str = "01a34d00-0000-7000-8000-000000000001";
+
+#[tokio::test]
+async fn a_run_of_the_first_release_is_shown_and_retried() {
+    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
+    let database = Database::create().await;
+    database.load(std::fs::read_to_string(released.join("database.sql")).unwrap()).await;
+    let state = tempfile::tempdir().unwrap();
+    let copied = Command::new("cp").arg("-r").arg(released.join("state/.")).arg(state.path()).status().unwrap();
+    assert!(copied.success());
+
+    let coordinators = CoordinatorPair::restore(database, state).await;
+    let fleet = Fleet::new().worker("one", 1).coordinated_by(&coordinators).start().await;
+    let run = fleet.run(RUN.parse().unwrap());
+    let view = run.settles(RunOutcome::Failed).await;
+    let outcomes: Vec<_> = view.steps.iter().map(|step| step.outcome.clone().unwrap()).collect();
+    let skipped = Outcome::Skipped { because: "fails".parse().unwrap() };
+    assert_eq!(outcomes, [Outcome::Passed, Outcome::Failed { exit: 3 }, skipped, Outcome::Passed]);
+    assert_eq!(run.log("build").await, "1\n2\n3\n");
+    assert_eq!(run.log("fails").await, "built\nlast words\n");
+
+    // The worker that had the files of `build` is gone, so `build` is rebuilt.
+    run.retry(&["failed"]).await;
+    let has_four_attempts = |view: &RunView| view.steps[1].attempts.len() == 4;
+    run.until("`fails` ran twice more, as its retry rule says", has_four_attempts).await;
+    run.settles(RunOutcome::Failed).await;
+    assert_eq!(run.log("fails").await, "built\nlast words\n");
+}
