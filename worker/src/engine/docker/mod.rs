@@ -117,7 +117,7 @@ impl Engine for DockerEngine {
 
     async fn end(&self) {
         self.parts.ipv6.end().await;
-        self.parts.namespaces.end().await;
+        tokio::join!(self.parts.namespaces.end(), self.parts.snapshots.end());
     }
 
     async fn mark(&self, worker: &WorkerId) -> Result<(), EngineError> {

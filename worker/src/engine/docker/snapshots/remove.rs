@@ -127,7 +127,7 @@ impl Snapshots {
 
     /// Removes the removed snapshots that nothing uses any more. Called when a container or a snapshot is gone, which may
     /// have been the last to use one. Those whose worker has died are found by a listing: at the first call of each
-    /// process, and then once a minute.
+    /// process, then once a minute, and at its [`end`](Self::end).
     pub(crate) async fn remove_unused(&self) -> Result<(), EngineError> {
         let is_listing_due = self.removed().is_listing_due();
         if is_listing_due {
@@ -143,6 +143,15 @@ impl Snapshots {
             }
         }
         Ok(())
+    }
+
+    /// The last [`remove_unused`](Self::remove_unused) of a process, with a listing. Another worker of this Engine may have
+    /// removed a snapshot that one of our containers used, and stopped since: then nobody else would come back for it.
+    pub(crate) async fn end(&self) {
+        self.removed().listed = None;
+        if let Err(error) = self.remove_unused().await {
+            tracing::warn!(%error, "a removed snapshot may still be here");
+        }
     }
 
     /// Removes an image that has no name any more. If it is in use it gets a name: else nobody would ever remove it.
