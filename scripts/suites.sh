@@ -76,9 +76,13 @@ run_lane() {
 # The output of each lane is printed when it has ended.
 run_side_by_side() {
     local lane
+    # Each in a process group of its own, which gets a Ctrl-C from here.
+    trap 'for lane in $(jobs -p); do kill -TERM -- "-$lane"; done; wait; exit 130' INT TERM HUP
+    set -m
     for lane in $("$tier" | awk '$1 != "-" { print $1 }' | sort -u); do
         (run_lane "$lane" >"$results/lane-$lane" 2>&1; flock "$results" cat "$results/lane-$lane") &
     done
+    set +m
     wait
 }
 
@@ -100,12 +104,15 @@ suites=$("$tier" | awk '{ print $2 }' | xargs)
 for suite in ${part//,/ }; do
     [[ $part == rest || " $suites " == *" $suite "* ]] || die "there is no suite $suite; there are: $suites"
 done
-results=$target/suites/$tier-$(sources)
+results=$target/suites/$tier
+[ "$tier" = short ] || results+=-$(sources)
 [ "$part" ] || rm -rf "$results"
 mkdir -p "$results"
 
 run_lane -
+# Before the lanes: one reads apt's lists, which this renews. If it fails, its suite says so.
+[ "$tier" != short ] || scripts/setup.sh dashboards || true
 run_side_by_side
 report=$(table)
 echo "$report"
-[[ $report != *FAILED* ]]
+[[ $report != *FAILED* ]] && [[ $part || $report != *'not run'* ]]

@@ -90,9 +90,11 @@ on_postgres() {
 }
 
 local_runs_open() {
+    local logs
     fails_as_planned "$old" run "$pipeline"
+    logs=$("$old" logs last 2>&1)
     shows_the_run "$new"
-    [ "$("$new" logs last 2>&1)" = "$("$old" logs last 2>&1)" ]
+    [ "$("$new" logs last 2>&1)" = "$logs" ]
     prints 'released +same' "$new" replay last
     fails_as_planned "$new" run "$pipeline"
 }

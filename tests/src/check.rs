@@ -105,10 +105,13 @@ impl Fleet {
         for run in self.runs() {
             let view: RunView = self.get(&format!("/v1/runs/{run}")).await;
             failed.extend(all_attempts(&view).filter(has_failed).filter_map(|attempt| attempt.container.clone()));
-            // An attempt whose command could not start names no container, but one was created for it.
-            for step in &view.steps {
-                let own = |attempt: &AttemptView| format!("{prefix}{}.{}", step.execution.to_hex(), attempt.attempt);
-                failed.extend(step.attempts.iter().filter(has_failed).map(own));
+            for step in view.steps.iter().filter(|step| step.attempts.iter().any(|attempt| has_failed(&attempt))) {
+                // A step that fails may also have done so on a worker whose lease had ended: that attempt is `infra`.
+                let is_lost = |attempt: &AttemptView| matches!(attempt.outcome, Some(Outcome::Infra { .. }));
+                for attempt in step.attempts.iter().filter(|attempt| has_failed(attempt) || is_lost(attempt)) {
+                    // One whose command could not start names no container, but one was created for it.
+                    failed.insert(format!("{prefix}{}.{}", step.execution.to_hex(), attempt.attempt));
+                }
             }
         }
         failed
