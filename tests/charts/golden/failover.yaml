@@ -34,7 +34,7 @@ spec:
         app.kubernetes.io/component: worker
         longshore/pool: default
       annotations:
-        checksum/secret: 36882a5985e121d131a1f92a3f645fc931a57cf01f528c0ae906bff3a97ea4ca
+        checksum/secret: f403ada1bb79a8c2e3fd4962fd2c9c28ccd578dff889e973b56daf7c26f5496a
         prometheus.io/scrape: 'true'
         prometheus.io/path: /metrics
         prometheus.io/port: '9464'
@@ -344,7 +344,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: coordinator
       annotations:
-        checksum/secret: 36882a5985e121d131a1f92a3f645fc931a57cf01f528c0ae906bff3a97ea4ca
+        checksum/secret: f403ada1bb79a8c2e3fd4962fd2c9c28ccd578dff889e973b56daf7c26f5496a
     spec:
       serviceAccountName: fleet-longshore
       automountServiceAccountToken: false

@@ -34,7 +34,7 @@ spec:
         app.kubernetes.io/component: worker
         longshore/pool: '2024'
       annotations:
-        checksum/secret: 92652b28373db5b87e222fa96bc31e7b21796b6a67b720a9e9da9cd38d00003d
+        checksum/secret: 73a2854d157878d55054be9cb15f2282060a8c4a88e75ed0fca3d7ab2e5d81ea
         prometheus.io/scrape: 'true'
         prometheus.io/path: /metrics
         prometheus.io/port: '9464'
@@ -160,7 +160,7 @@ spec:
         app.kubernetes.io/component: worker
         longshore/pool: default
       annotations:
-        checksum/secret: 92652b28373db5b87e222fa96bc31e7b21796b6a67b720a9e9da9cd38d00003d
+        checksum/secret: 73a2854d157878d55054be9cb15f2282060a8c4a88e75ed0fca3d7ab2e5d81ea
         prometheus.io/scrape: 'true'
         prometheus.io/path: /metrics
         prometheus.io/port: '9464'
@@ -291,7 +291,7 @@ spec:
         app.kubernetes.io/component: worker
         longshore/pool: docker
       annotations:
-        checksum/secret: 92652b28373db5b87e222fa96bc31e7b21796b6a67b720a9e9da9cd38d00003d
+        checksum/secret: 73a2854d157878d55054be9cb15f2282060a8c4a88e75ed0fca3d7ab2e5d81ea
         prometheus.io/scrape: 'true'
         prometheus.io/path: /metrics
         prometheus.io/port: '9464'
@@ -546,7 +546,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: coordinator
       annotations:
-        checksum/secret: 92652b28373db5b87e222fa96bc31e7b21796b6a67b720a9e9da9cd38d00003d
+        checksum/secret: 73a2854d157878d55054be9cb15f2282060a8c4a88e75ed0fca3d7ab2e5d81ea
     spec:
       serviceAccountName: fleet-longshore
       automountServiceAccountToken: false
