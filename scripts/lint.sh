@@ -79,7 +79,7 @@ set -x
 cargo fmt --all --check
 cargo clippy --workspace --all-targets --locked -- -D warnings
 # The one crate that is another without the simulator's feature.
-cargo clippy --package longshore-protocol --locked -- -D warnings
+cargo clippy --package longshore-protocol --all-targets --locked -- -D warnings
 shellcheck -x -a scripts/*.sh .ci/run ./*/tests/*/make.sh
 biome ci --error-on-warnings
 ruff check --quiet
