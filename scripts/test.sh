@@ -27,7 +27,7 @@ at_exit stop
 # The simulator is built apart: its feature puts hooks into the crates, and the others test what ships.
 others=(--locked --workspace --exclude longshore-sim)
 
-# It only computes, and most other tests wait for an Engine or a lease. So it is built and run beside them.
+# It only computes. So it is built and run beside the others, at the lowest priority, and fills their waits.
 simulate() {
     # nextest runs no doctests.
     cargo test --quiet --doc "${others[@]}" &&
