@@ -26,13 +26,18 @@ fn main() {
     assert_eq!(var("CARGO_CFG_TARGET_OS"), "linux", "a worker runs on Linux: its supervisor is a Linux program");
 
     let target = var("TARGET").into_string().expect("target triples are ASCII");
-    let dir = Path::new(&var("OUT_DIR")).join("supervisor");
+    let out = PathBuf::from(var("OUT_DIR"));
+    // Beside the directories of all build scripts: clippy, the tests and the simulator each have another OUT_DIR, and
+    // would each build the same program.
+    let dir = out.ancestors().nth(2).expect("cargo's layout: build/PACKAGE/out").join(PACKAGE);
     let status = cargo(root, &target, &dir).status().expect("cargo runs this, so cargo can be run");
     assert!(status.success(), "building the supervisor failed ({status}); cargo has said above why");
 
-    let binary = dir.join(&target).join(PROFILE).join(PACKAGE);
+    // A copy, which still has this name after the next build there.
+    let binary = out.join(PACKAGE);
+    std::fs::copy(dir.join(&target).join(PROFILE).join(PACKAGE), &binary).expect("cargo has just built it");
+    let bytes = std::fs::read(&binary).expect("it has just been copied");
     println!("cargo::rustc-env=LONGSHORE_SUPERVISOR={}", binary.display());
-    let bytes = std::fs::read(&binary).expect("cargo has just built it");
     println!("cargo::rustc-env=LONGSHORE_SUPERVISOR_NAME=supervisor-{:016x}", hash(&bytes));
 }
 
