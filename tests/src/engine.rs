@@ -1,7 +1,5 @@
 //! A Docker Engine as its own command line and its API show it, independent of Longshore.
 
-use std::io::Write as _;
-use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{Command, Output};
 
@@ -26,15 +24,9 @@ pub fn try_docker(engine: &str, args: &[&str]) -> Output {
     command.output().unwrap_or_else(|e| panic!("docker: {e}"))
 }
 
-/// The Engine's answer to a GET. For what tests ask again and again: starting the client costs far more than the answer.
+/// The Engine's answer to a GET. For what tests ask again and again.
 fn get(engine: &str, path: &str) -> Value {
-    let ask = || {
-        let mut connection = UnixStream::connect(engine.trim_start_matches("unix://"))?;
-        // The answer to HTTP/1.0 is not chunked, and ends with the connection.
-        connection.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
-        std::io::read_to_string(connection)
-    };
-    let answer = ask().unwrap_or_else(|error| panic!("{engine}{path}: {error}"));
+    let answer = longshore_test_kit::engine::ask(engine, path);
     let body = answer.split_once("\r\n\r\n").filter(|(head, _)| head.starts_with("HTTP/1.0 200"));
     body.and_then(|(_, body)| serde_json::from_str(body).ok()).unwrap_or_else(|| panic!("{engine}{path}: {answer}"))
 }

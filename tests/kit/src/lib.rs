@@ -1,6 +1,8 @@
-//! What the tests of every crate share: their [`services`], and a [`lock`] between their processes.
+//! What the tests of every crate share: their [`services`], the API of an [`engine`], and a [`lock`] between their
+//! processes.
 //!
 //! Depending on this crate also gives a crate's tests the features of the whole workspace (see `Cargo.toml`).
 
+pub mod engine;
 pub mod lock;
 pub mod services;

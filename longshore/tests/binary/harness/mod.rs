@@ -3,8 +3,7 @@
 pub mod engine_proxy;
 
 use std::collections::BTreeSet;
-use std::io::{BufRead, BufReader, Read, Write as _};
-use std::os::unix::net::UnixStream;
+use std::io::{BufRead, BufReader, Read};
 use std::path::PathBuf;
 use std::process::{Child, ChildStdout, Command, ExitStatus, Output, Stdio};
 
@@ -81,13 +80,7 @@ impl Sandbox {
 
     /// The first Engine's raw response to a GET request.
     pub fn ask_engine(path: &str) -> String {
-        let engine = services::env("LONGSHORE_TEST_DOCKER_1");
-        let mut connection = UnixStream::connect(engine.strip_prefix("unix://").unwrap()).unwrap();
-        let request = format!("GET {path} HTTP/1.0\r\n\r\n");
-        connection.write_all(request.as_bytes()).unwrap();
-        let mut answer = String::new();
-        connection.read_to_string(&mut answer).unwrap();
-        answer
+        longshore_test_kit::engine::ask(&services::env("LONGSHORE_TEST_DOCKER_1"), path)
     }
 
     /// All containers of this state directory, those of its workers included.
