@@ -62,6 +62,7 @@ at_exit stop
 build "$@"
 make_venv
 say "starting RabbitMQ and two Docker Engines in $services"
+export GOGC=100 # Docker as users have it
 "$root/scripts/services.sh" up "$services" --only rabbitmq,docker-1,docker-2 --while $$ 8>&-
 load_env "$services/env"
 DOCKER_HOST=$LONGSHORE_TEST_DOCKER_1 "$root/scripts/base-image.sh" test

@@ -41,6 +41,7 @@ flatten() { docker_cli export "$1" | docker_cli import -; }
 
 mkdir -p "$dir"
 at_exit stop
+export GOGC=100 # Docker as users have it
 "$root/scripts/services.sh" up "$dir/services" --only docker-1
 load_env "$dir/services/env"
 export DOCKER_HOST=$LONGSHORE_TEST_DOCKER_1

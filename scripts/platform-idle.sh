@@ -34,6 +34,7 @@ engine_ticks() {
 
 mkdir -p "$dir"
 at_exit stop
+export GOGC=100 # Docker as users have it
 "$root/scripts/services.sh" up "$dir/services" --only rabbitmq,docker-1
 load_env "$dir/services/env"
 export DOCKER_HOST=$LONGSHORE_TEST_DOCKER_1

@@ -173,7 +173,7 @@ verb=$1
 [[ $verb =~ ^(up|down|env|kill|start|watch)$ ]] || usage
 if [ "$(id -u)" != 0 ] && [ "$verb" != env ]; then
     have sudo || die "needs root: it starts Docker Engines in network namespaces"
-    exec sudo --preserve-env=DOCKER_STORE,LONGSHORE_TEST_AMQP,LONGSHORE_TEST_POSTGRES,LONGSHORE_TEST_DOCKER_1,LONGSHORE_TEST_DOCKER_2,LONGSHORE_TEST_REGISTRY "$0" "$@"
+    exec sudo --preserve-env=DOCKER_STORE,GOGC,LONGSHORE_TEST_AMQP,LONGSHORE_TEST_POSTGRES,LONGSHORE_TEST_DOCKER_1,LONGSHORE_TEST_DOCKER_2,LONGSHORE_TEST_REGISTRY "$0" "$@"
 fi
 if [ "$verb" = up ]; then mkdir -p "$2"; fi
 # The directory may be missing: `down` also works after somebody has removed it.

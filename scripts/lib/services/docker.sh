@@ -29,6 +29,10 @@ host_bridge() {
 
 # ---- engine ---------------------------------------------------------------------
 
+# For each container and commit, dockerd starts itself anew, and that process collects garbage before it does anything.
+# Without that they take a fifth less processor time. What measures Docker sets Go's default, GOGC=100.
+export GOGC=${GOGC:-400}
+
 # containerd_start N: the containerd of engine N. Otherwise dockerd would use the machine's containerd, if one runs, and
 # share its container names with all other engines there.
 containerd_start() {
