@@ -29,6 +29,7 @@ biome_version=2.6.11
 ruff_version=0.17.8
 moto_version=5.2.5
 crane_version=v0.15.2 # Debian 12's Go can build it
+crane_built_version=0.21.6 # of conda-forge
 pg8000_version=1.31.8 # as in examples/ci.yaml
 helm_version=v3.19.0
 # The newest version that Go before 1.21 can build. Debian 12 has such a Go, which cannot download a toolchain.
@@ -232,7 +233,7 @@ install_helm() {
 }
 
 install_crane() {
-    if have crane; then return; fi
+    if have crane || from_conda crane "$crane_built_version" crane; then return; fi
     have go || install_packages golang-go
     say "building crane $crane_version into $cache/bin (a minute)"
     GOBIN=$cache/bin GOFLAGS=-trimpath CGO_ENABLED=0 \

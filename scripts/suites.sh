@@ -11,15 +11,16 @@ set -euo pipefail
 cd "$root"
 
 # Each line is a suite, and its arguments for make. It begins with its lane: "-" runs first, then the others side by
-# side. Their suites mostly wait.
+# side. Their suites mostly wait, and the simulator fills the waits.
 short() {
     cat <<'END'
 - lint        lint
 - test        test
-- fleet       test-fleet ROWS=short
-- web         test-web
 1 dashboards  test-dashboards
+1 web         test-web
 2 platforms   test-platforms ROWS=short
+2 fleet       test-fleet ROWS=short
+3 sim         test-sim ROWS=short
 END
 }
 
@@ -73,17 +74,29 @@ run_lane() {
     done < <("$tier")
 }
 
-# The output of each lane is printed when it has ended.
-run_side_by_side() {
-    local lane
-    # Each in a process group of its own, which gets a Ctrl-C from here.
-    trap 'for lane in $(jobs -p); do kill -TERM -- "-$lane"; done; wait; exit 130' INT TERM HUP
+# beside NAME COMMAND...: starts it in a process group of its own, which `interrupt` ends. Its output is printed when it
+# has ended.
+beside() {
+    local log=$results/$1.out
+    shift
     set -m
-    for lane in $("$tier" | awk '$1 != "-" { print $1 }' | sort -u); do
-        (run_lane "$lane" >"$results/lane-$lane" 2>&1; flock "$results" cat "$results/lane-$lane") &
-    done
+    ("$@" >"$log" 2>&1 </dev/null || true; flock "$results" cat "$log") &
     set +m
+}
+
+interrupt() {
+    local job
+    for job in $(jobs -p); do kill -TERM -- "-$job" 2>/dev/null || true; done
     wait
+    exit 130
+}
+
+# Mostly downloads, which need not wait for their suites. If one fails, its suite tries again and says so.
+install_ahead() {
+    local profile
+    for profile in test charts dashboards web fleet; do scripts/setup.sh "$profile"; done
+    scripts/base-image.sh debian-cc-files
+    scripts/debian-root.sh trixie true
 }
 
 table() {
@@ -109,10 +122,17 @@ results=$target/suites/$tier
 [ "$part" ] || rm -rf "$results"
 mkdir -p "$results"
 
+trap interrupt INT TERM HUP
+if [ "$tier" = short ]; then
+    # First what lint waits for. And sudo cannot ask for a password in the background.
+    scripts/setup.sh lint
+    as_root true
+    beside install install_ahead
+fi
 run_lane -
-# Before the lanes: one reads apt's lists, which this renews. If it fails, its suite says so.
-[ "$tier" != short ] || scripts/setup.sh dashboards || true
-run_side_by_side
+wait
+for lane in $("$tier" | awk '$1 != "-" { print $1 }' | sort -u); do beside "lane-$lane" run_lane "$lane"; done
+wait
 report=$(table)
 echo "$report"
 [[ $report != *FAILED* ]] && [[ $part || $report != *'not run'* ]]

@@ -31,6 +31,7 @@ stop() {
 
 # inside SUITE ROWS
 inside() {
+    local binary=$LONGSHORE_TEST_BINARY
     at_exit stop
     ip link set lo up
     # Rows empty and damage the Engines, so these must be this run's own. No proxy can be reached from here.
@@ -41,7 +42,7 @@ inside() {
     load_env "$services/env"
     # The fleets' state and spools must be on a disk, and /tmp may be in memory.
     mkdir -p "$fleet/tmp"
-    in_group env RUST_BACKTRACE=0 "TMPDIR=$fleet/tmp" "LONGSHORE_TEST_BINARY=$target/debug/longshore" \
+    in_group env RUST_BACKTRACE=0 "TMPDIR=$fleet/tmp" "LONGSHORE_TEST_BINARY=$binary" \
         "LONGSHORE_FLEET_PACKAGES=$cache/ci-packages" "LONGSHORE_FLEET_ROWS=$2" "$1"
 }
 
@@ -58,8 +59,8 @@ esac
 case ,${1:-all}, in ,all, | *,docker,*) "$root/scripts/newer-dockerd.sh" >/dev/null ;; esac
 mkdir -p "$fleet"
 only_one "$fleet/lock" "make test-fleet"
-cargo build --quiet --locked
+binary=$(test_binary)
 suite=$(build)
 # The rest needs root: it creates a namespace and mounts small disks.
-as_root env "PATH=$PATH" "CARGO_TARGET_DIR=$target" "XDG_CACHE_HOME=${cache%/*}" \
+as_root env "PATH=$PATH" "CARGO_TARGET_DIR=$target" "XDG_CACHE_HOME=${cache%/*}" "LONGSHORE_TEST_BINARY=$binary" \
     unshare --net "$root/scripts/test-fleet.sh" --inside "$suite" "${1:-all}"

@@ -34,10 +34,9 @@ simulate() {
         cargo nextest run --locked --package longshore-sim --profile simulator
 }
 
+# run_all LOG OTHERS...: in a shell of its own, which inherits no array.
 run_all() {
-    local rc=0 log=$1
-    shift
-    others=("$@")
+    local rc=0 log=$1 others=("${@:2}")
     # It holds cargo's lock while it compiles, so the others are listed before it starts.
     cargo nextest list "${others[@]}" --list-type binaries-only --message-format json >"$log.programs" || return
     (renice -n 19 -p "$BASHPID" >/dev/null && simulate) >"$log" 2>&1 &

@@ -187,7 +187,7 @@ steps:
   - name: deploy
     image: "longshore-test/busybox:latest"
     exclusive: true
-    run: sleep 75
+    run: sleep 50 # more than two leases
   - name: after
     from: deploy
     run: echo after

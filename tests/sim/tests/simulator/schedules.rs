@@ -1,9 +1,9 @@
-//! Runs five thousand schedules with every `make test`. `make test-sim` runs a hundred thousand.
+//! Runs a thousand schedules with every `make test`. CI adds four thousand; `make test-sim` runs a hundred thousand.
 
 use longshore_sim::runner::run_all;
 
 /// Without optimisation, a schedule takes a tenth of a second.
-const SCHEDULES: u64 = 5_000;
+const SCHEDULES: u64 = 1_000;
 /// Far from the seeds of `make test-sim`.
 const FIRST: u64 = 1_000_000;
 
