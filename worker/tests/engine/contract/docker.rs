@@ -2,12 +2,12 @@
 
 use std::collections::HashMap;
 use std::io::Cursor;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use bollard::models::ImageConfig;
 use bollard::query_parameters::{
     CreateContainerOptionsBuilder, EventsOptionsBuilder, PushImageOptionsBuilder, RemoveContainerOptionsBuilder,
-    RemoveImageOptions, TagImageOptionsBuilder,
+    RemoveImageOptions, TagImageOptionsBuilder, UploadToContainerOptionsBuilder,
 };
 use futures_util::{StreamExt, TryStreamExt, future};
 use longshore_protocol::job::{Network, Resources};
@@ -16,7 +16,7 @@ use longshore_worker::engine::docker::DockerEngine;
 use longshore_worker::engine::{Cleaned, Engine, EngineError, ErrorClass};
 use uuid::Uuid;
 
-use crate::contract::bench::{IMAGE, read, tar_of};
+use crate::contract::bench::{IMAGE, PATIENCE, read, tar_of};
 use crate::contract::docker_kit::{behind, in_both_ways, supervised as bench};
 
 /// An image with USER tester, WORKDIR /home/tester, ENV, ENTRYPOINT and CMD.
@@ -189,9 +189,15 @@ async fn the_kernel_enforces_limits_and_hardening() {
 #[tokio::test]
 async fn an_oom_kill_differs_from_a_kill() {
     for bench in in_both_ways().await {
-        let mut spec = bench.spec("exec tail /dev/zero"); // keeps the last line, which never ends
+        // tail keeps the last line, which never ends. It waits: the Engine watches the memory only after the start.
+        let mut spec = bench.spec("until [ -e /started ]; do usleep 20000; done; exec tail /dev/zero");
         spec.resources.memory_bytes = Some(16 << 20);
-        let ran = bench.run(&spec).await;
+        bench.create(&spec).await;
+        let running = bench.start(&spec).await;
+        let options = UploadToContainerOptionsBuilder::new().path("/").build();
+        let started = bollard::body_full(tar_of(&[("started", "")]).into());
+        behind().await.upload_to_container(spec.name.as_str(), Some(options), started).await.unwrap();
+        let ran = read(running).await;
         assert_eq!(ran.status(), bench.killed());
         assert!(ran.exit.unwrap().oom_killed);
         bench.clean().await;
@@ -342,7 +348,7 @@ async fn a_removed_snapshot_leaves_no_image_behind() {
         bench.engine.commit(&spec.name, &child).await.unwrap();
         bench.engine.destroy(&spec.name).await.unwrap();
         bench.engine.remove_snapshot(&child).await.unwrap();
-        assert!(client.inspect_image(&id).await.is_err());
+        until_gone(&id).await;
         bench.clean().await;
     }
 }
@@ -361,7 +367,18 @@ async fn a_snapshot_that_a_stopped_worker_removed_goes_when_the_worker_that_used
     remover.clean().await;
     behind().await.inspect_image(&id).await.unwrap();
     user.clean().await;
-    assert!(behind().await.inspect_image(&id).await.is_err());
+    until_gone(&id).await;
+}
+
+/// Another test's worker may have taken the image's last name, and still be removing it.
+async fn until_gone(image_id: &str) {
+    let (client, mut looks) = (behind().await, tokio::time::interval(Duration::from_millis(50)));
+    let gone = async {
+        while client.inspect_image(image_id).await.is_ok() {
+            looks.tick().await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, gone).await.expect("the image is removed");
 }
 
 /// Neither the supervisor's mount nor injected files leave traces in an image.
