@@ -35,7 +35,9 @@ export class Rows {
     viewport.addEventListener("wheel", (event) => move(event, ofWheel(event)), { passive: false });
     viewport.addEventListener("keydown", (event) => {
       const page = viewport.clientHeight - HEIGHT;
-      move(event, { ArrowDown: HEIGHT, ArrowUp: -HEIGHT, PageDown: page, PageUp: -page }[event.key]);
+      const steps = { ArrowDown: HEIGHT, ArrowUp: -HEIGHT, PageDown: page, PageUp: -page };
+      // The browser would animate these two, and stop on the way when a resize sets the position.
+      move(event, { ...steps, End: Infinity, Home: -Infinity }[event.key]);
     });
   }
 
