@@ -54,6 +54,8 @@ case " $* " in
         ;;
 esac
 
+[[ ! ${LONGSHORE_TEST_BINARY:-} || " $* " == *' --rows '* ]] ||
+    die "with LONGSHORE_TEST_BINARY, name the rows: a full run writes docs/benchmarks.md"
 "$root/scripts/setup.sh" bench
 mkdir -p "$bench/tmp"
 only_one "$bench/lock" "a benchmark"

@@ -142,9 +142,12 @@ available() {
     done
 }
 
-install_packages() {
-    local packages epmd_before=''
-    [ $# -gt 0 ] || return 0
+# In a subshell, for a turn of its own: all profiles share apt.
+install_packages() (
+    epmd_before=''
+    [ $# -gt 0 ] || exit 0
+    take_turn apt
+    trap end_turn EXIT
     say "installing from Debian: $* (with dependencies, without starting services)"
     update_lists
     packages=$(available "$@")
@@ -153,7 +156,7 @@ install_packages() {
     without_services apt_get install -y --no-install-recommends $packages >/dev/null
     # The installation of rabbitmq-server starts Erlang's port mapper. It does not stop while a node is registered.
     if [ -z "$epmd_before" ] && have epmd; then epmd -kill >/dev/null 2>&1 || true; fi
-}
+)
 
 # ---- tools that Debian lacks ---------------------------------------------------------
 
@@ -288,7 +291,7 @@ install_web_linters() {
 
 have cargo || die "needs cargo: install Rust first"
 have apt-get || die "needs Debian: it installs with apt-get"
-take_turn setup
+take_turn "setup-${1:-}"
 # A daemon that a package starts may have inherited the lock.
 trap end_turn EXIT
 case ${1:-} in

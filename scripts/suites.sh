@@ -124,10 +124,10 @@ mkdir -p "$results"
 
 trap interrupt INT TERM HUP
 if [ "$tier" = short ]; then
-    # First what lint waits for. And sudo cannot ask for a password in the background.
-    scripts/setup.sh lint
-    as_root true
-    beside install install_ahead
+    # First what lint waits for.
+    scripts/setup.sh lint || true
+    # In the background, sudo cannot ask for a password.
+    if [ "$(id -u)" = 0 ]; then beside install install_ahead; else install_ahead || true; fi
 fi
 run_lane -
 wait

@@ -28,8 +28,9 @@ fn main() {
     let target = var("TARGET").into_string().expect("target triples are ASCII");
     let out = PathBuf::from(var("OUT_DIR"));
     // Beside the directories of all build scripts: clippy, the tests and the simulator each have another OUT_DIR, and
-    // would each build the same program.
-    let dir = out.ancestors().nth(2).expect("cargo's layout: build/PACKAGE/out").join(PACKAGE);
+    // would each build the same program. One for each source tree, which cargo would tell apart only by their times.
+    let name = format!("{PACKAGE}-of-{:016x}", hash(root.as_os_str().as_encoded_bytes()));
+    let dir = out.ancestors().nth(2).expect("cargo's layout: build/PACKAGE/out").join(name);
     let status = cargo(root, &target, &dir).status().expect("cargo runs this, so cargo can be run");
     assert!(status.success(), "building the supervisor failed ({status}); cargo has said above why");
 

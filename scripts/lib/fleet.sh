@@ -12,7 +12,7 @@ start_fleet() {
     address=127.0.0.1:$(free_port)
     export LONGSHORE_AMQP=$LONGSHORE_TEST_AMQP LONGSHORE_PREFIX=released-${dir##*/} LONGSHORE_COORDINATOR=http://$address
     # An earlier fleet in this directory has written "ready" there.
-    : >"$dir/coordinator.log" 2>"$dir/worker.log"
+    truncate --size 0 "$dir"/{coordinator,worker}.log
     "$coordinator" coordinator --listen "$address" --state "$dir/coordinator" "$@" >"$dir/coordinator.log" 2>&1 &
     fleet+=($!)
     "$worker" worker --docker "$LONGSHORE_TEST_DOCKER_1" --state "$dir/worker" >"$dir/worker.log" 2>&1 &

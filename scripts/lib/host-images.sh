@@ -16,8 +16,8 @@ copy_libraries() {
     mkdir -p "$to"/usr/{lib,lib64}
     ln -s usr/lib "$to/lib"
     ln -s usr/lib64 "$to/lib64"
-    # ldd fails for scripts and static programs.
-    { find "$to" -type f \( -perm -u+x -o -name '*.so' \) -exec ldd {} + 2>/dev/null || true; } |
+    # ldd fails for scripts and static programs. It calls some static that need the loader: /bin/sh brings that.
+    { find -H /bin/sh "$to" -type f \( -perm -u+x -o -name '*.so' \) -exec ldd {} + 2>/dev/null || true; } |
         sed -n 's|^\t\(.* => \)\?\(/[^ ]*\) (0x.*|\2|p' | sort -u >"$to.libraries"
     while read -r library; do install -D "$library" "$to$library"; done <"$to.libraries"
 }
