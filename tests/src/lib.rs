@@ -53,10 +53,9 @@ pub mod rng;
 pub mod rows;
 pub mod run;
 pub mod store_contract;
-pub mod wait;
 
 pub use builder::FleetBuilder;
 pub use fleet::Fleet;
-pub use longshore_test_kit::services;
+pub use longshore_test_kit::{services, wait};
 pub use rng::Rng;
 pub use run::Run;

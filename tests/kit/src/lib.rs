@@ -1,8 +1,9 @@
-//! What the tests of every crate share: their [`services`], the API of an [`engine`], and a [`lock`] between their
-//! processes.
+//! What the tests of every crate share: their [`services`], the API of an [`engine`], a [`lock`] between their
+//! processes, and how they [`wait`].
 //!
 //! Depending on this crate also gives a crate's tests the features of the whole workspace (see `Cargo.toml`).
 
 pub mod engine;
 pub mod lock;
 pub mod services;
+pub mod wait;

@@ -12,11 +12,12 @@ use bollard::query_parameters::{
 use futures_util::{StreamExt, TryStreamExt, future};
 use longshore_protocol::job::{Network, Resources};
 use longshore_test_kit::services;
+use longshore_test_kit::wait::poll;
 use longshore_worker::engine::docker::DockerEngine;
 use longshore_worker::engine::{Cleaned, Engine, EngineError, ErrorClass};
 use uuid::Uuid;
 
-use crate::contract::bench::{IMAGE, PATIENCE, read, tar_of};
+use crate::contract::bench::{IMAGE, read, tar_of};
 use crate::contract::docker_kit::{behind, in_both_ways, supervised as bench};
 
 /// An image with USER tester, WORKDIR /home/tester, ENV, ENTRYPOINT and CMD.
@@ -372,13 +373,9 @@ async fn a_snapshot_that_a_stopped_worker_removed_goes_when_the_worker_that_used
 
 /// Another test's worker may have taken the image's last name, and still be removing it.
 async fn until_gone(image_id: &str) {
-    let (client, mut looks) = (behind().await, tokio::time::interval(Duration::from_millis(50)));
-    let gone = async {
-        while client.inspect_image(image_id).await.is_ok() {
-            looks.tick().await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, gone).await.expect("the image is removed");
+    let client = behind().await;
+    let is_gone = || async { client.inspect_image(image_id).await.is_err() };
+    assert!(poll(Duration::from_millis(50), is_gone).await, "the image is not removed");
 }
 
 /// Neither the supervisor's mount nor injected files leave traces in an image.

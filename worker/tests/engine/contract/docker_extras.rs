@@ -8,11 +8,12 @@ use longshore_protocol::extras::{Build, Probe};
 use longshore_protocol::job::Network;
 use longshore_protocol::output::Offsets;
 use longshore_test_kit::services;
+use longshore_test_kit::wait::poll;
 use longshore_worker::engine::{
     Cleaned, ContainerSpec, Engine as _, EngineError, Keeps as _, Kept, Probed, Services as _,
 };
 use tokio::sync::mpsc;
-use tokio::time::{interval, timeout};
+use tokio::time::timeout;
 
 use crate::contract::bench::{IMAGE, PATIENCE, create, read, read_until, tar_of};
 use crate::contract::beside::{service, until_ready, with_db};
@@ -192,13 +193,8 @@ async fn a_build_that_is_dropped_leaves_no_process() {
         begun = timeout(4 * PATIENCE, begun) => begun.expect("the build's command starts"),
     }
     // No event of the Engine tells of it.
-    let mut looks = interval(Duration::from_millis(50));
-    let ended = async {
-        while is_running() {
-            looks.tick().await;
-        }
-    };
-    timeout(PATIENCE, ended).await.expect("the Engine ends the build's command");
+    let ended = poll(Duration::from_millis(50), || async { !is_running() }).await;
+    assert!(ended, "the Engine does not end the build's command");
     bench.clean().await;
 }
 
