@@ -29,7 +29,7 @@ use std::time::Instant;
 use crate::failure::Result;
 use crate::options::{Options, USAGE};
 use crate::rows::Name;
-use crate::rows::{noop, scale};
+use crate::rows::{core_scale, noop};
 use crate::testbed::Testbed;
 
 #[tokio::main]
@@ -38,8 +38,8 @@ async fn main() -> ExitCode {
     if args.first().is_some_and(|arg| arg == noop::WORKERS_COMMAND) {
         return exit_code(noop::workers(&args[1..]).await.map(|()| Vec::new()));
     }
-    if args.first().is_some_and(|arg| arg == scale::COMMAND) {
-        return exit_code(scale::print_measurement(&args[1..]).map(|()| Vec::new()));
+    if args.first().is_some_and(|arg| arg == core_scale::COMMAND) {
+        return exit_code(core_scale::print_measurement(&args[1..]).map(|()| Vec::new()));
     }
     match Options::parse(args) {
         Ok(Options::List) => {

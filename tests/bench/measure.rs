@@ -2,9 +2,12 @@
 
 use std::fmt::Write as _;
 use std::panic::AssertUnwindSafe;
+use std::path::Path;
+use std::process::Stdio;
 use std::time::Instant;
 
 use futures_util::FutureExt as _;
+use tokio::process::Command;
 
 use crate::failure::{Failure, Result};
 use crate::figure::{Entry, Figure, Pair};
@@ -96,4 +99,13 @@ async fn profile_once<R: Row>(row: &mut R, testbed: &Testbed) -> Result<String> 
     let file = profile.end(&row.breakdown()).await?;
     ran?;
     Ok(file.display().to_string())
+}
+
+/// The numbers that a program prints. For what is measured in a new process, since freed memory is not returned to the
+/// system.
+pub(crate) async fn numbers_of<const N: usize>(program: &Path, args: &[&str]) -> Result<[f64; N]> {
+    let output = Command::new(program).args(args).stderr(Stdio::inherit()).kill_on_drop(true).output().await?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    let numbers: Vec<f64> = text.split_whitespace().filter_map(|number| number.parse().ok()).collect();
+    numbers.try_into().map_err(|_| Failure::new(format!("{} printed {text:?}, not {N} numbers", args.join(" "))))
 }

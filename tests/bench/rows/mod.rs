@@ -3,6 +3,7 @@
 mod chain;
 mod commit;
 mod commits;
+pub(crate) mod core_scale;
 mod fan;
 mod followers;
 mod handover;
@@ -16,7 +17,7 @@ mod output;
 mod outputs;
 mod page;
 mod rerun;
-pub(crate) mod scale;
+mod scale;
 mod start;
 mod submits;
 
@@ -46,6 +47,7 @@ pub(crate) enum Name {
     InjectMemory,
     Commit100,
     Idle,
+    Core,
     Scale,
     Page,
     Followers,
@@ -54,7 +56,7 @@ pub(crate) enum Name {
 
 impl Name {
     /// All rows, in the table's order.
-    pub(crate) const ALL: [Self; 22] = [
+    pub(crate) const ALL: [Self; 23] = [
         Self::Chain10,
         Self::Chain10Keys,
         Self::Handover,
@@ -73,6 +75,7 @@ impl Name {
         Self::InjectMemory,
         Self::Commit100,
         Self::Idle,
+        Self::Core,
         Self::Scale,
         Self::Page,
         Self::Followers,
@@ -99,6 +102,7 @@ impl Name {
             Self::InjectMemory => "inject-memory",
             Self::Commit100 => "commit100",
             Self::Idle => "idle",
+            Self::Core => "core",
             Self::Scale => "scale",
             Self::Page => "page",
             Self::Followers => "followers",
@@ -131,6 +135,7 @@ impl Name {
             Self::InjectMemory => inject::Memory::FIGURES,
             Self::Commit100 => commit::Commit::FIGURES,
             Self::Idle => idle::Idle::FIGURES,
+            Self::Core => core_scale::Core::FIGURES,
             Self::Scale => scale::Scale::FIGURES,
             Self::Page => page::Page::FIGURES,
             Self::Followers => followers::Followers::FIGURES,
@@ -158,6 +163,7 @@ impl Name {
             Self::InjectMemory => measure::<inject::Memory>(testbed, runs).await,
             Self::Commit100 => measure::<commit::Commit>(testbed, runs).await,
             Self::Idle => measure::<idle::Idle>(testbed, runs).await,
+            Self::Core => measure::<core_scale::Core>(testbed, runs).await,
             Self::Scale => measure::<scale::Scale>(testbed, runs).await,
             Self::Page => measure::<page::Page>(testbed, runs).await,
             Self::Followers => measure::<followers::Followers>(testbed, runs).await,

@@ -1,0 +1,104 @@
+//! A million open steps in the core alone, with ten thousand modelled workers, without disk and broker.
+
+use crate::failure::{Failure, Result};
+use crate::figure::{Figure, Goal};
+use crate::measure::{Row, numbers_of};
+use crate::testbed::Testbed;
+
+#[path = "../../../coordinator/tests/core_scale/measure.rs"]
+mod measure;
+
+pub(super) const MANY: usize = 1_000_000;
+pub(super) const FEW: usize = 10_000;
+
+/// Steps for each modelled worker.
+const STEPS: usize = 100;
+
+pub(crate) struct Core {
+    last: Option<[f64; 5]>,
+}
+
+impl Row for Core {
+    const FIGURES: &'static [Figure] = &[
+        Figure {
+            name: "scale-event",
+            title: "time of the core for an event, with 1,000,000 open steps on 10,000 workers",
+            unit: "us",
+            baseline: "10,000 open steps on 100 workers",
+            goal: Goal::RatioAtMost(1.2),
+            limit: Some(
+                "The data is spread over a hundred times as much memory, so the same instructions miss the processor's \
+                 caches more often",
+            ),
+        },
+        Figure {
+            name: "scale-bytes",
+            title: "memory of the core for each of 1,000,000 open steps",
+            unit: "B",
+            baseline: "10,000 steps on 100 workers",
+            goal: Goal::AtMost(1024.0),
+            limit: None,
+        },
+        Figure {
+            name: "scale-share",
+            title: "fairness between 100 tenants that all have waiting steps (Jain's index)",
+            unit: "",
+            baseline: "10,000 steps on 100 workers",
+            goal: Goal::AtLeast(0.95),
+            limit: None,
+        },
+        Figure {
+            name: "scale-delay",
+            title: "time until a run of 3 steps among them gets its first slot, p99 of 200; steps take 1 to 10 s",
+            unit: "s",
+            baseline: "10,000 steps on 100 workers",
+            goal: Goal::AtMost(10.0),
+            limit: None,
+        },
+    ];
+
+    async fn set_up(_: &Testbed) -> Result<Self> {
+        Ok(Self { last: None })
+    }
+
+    async fn ours(&mut self) -> Result<Vec<f64>> {
+        let measured = measured(MANY).await?;
+        self.last = Some(measured);
+        Ok(figures(measured))
+    }
+
+    async fn baseline(&mut self) -> Result<Vec<f64>> {
+        Ok(figures(measured(FEW).await?))
+    }
+
+    fn settings(&self) -> String {
+        let details = |[micros, _, _, median, _]: [f64; 5]| {
+            format!("; {:.0} events/s, and the median of those delays is {median:.1} s", 1e6 / micros)
+        };
+        format!("a new process for each{}", self.last.map(details).unwrap_or_default())
+    }
+
+    async fn finish(self) -> Result<()> {
+        Ok(())
+    }
+}
+
+fn figures([micros, bytes, jain, _, worst]: [f64; 5]) -> Vec<f64> {
+    vec![micros, bytes, jain, worst]
+}
+
+/// The hidden command with which this program starts itself for [`print_measurement`].
+pub(crate) const COMMAND: &str = "steps-at-scale";
+
+/// Measures the core with this number of steps and prints the result. Argument: STEPS.
+pub(crate) fn print_measurement(args: &[String]) -> Result<()> {
+    let steps = args.first().and_then(|steps| steps.parse().ok()).ok_or_else(|| Failure::new("STEPS"))?;
+    let measure::Measured { bytes_of_a_step, micros_of_an_event, jain, delay: [median, worst] } =
+        measure::measure(steps / STEPS, steps, (MANY / 10 / steps).max(1));
+    println!("{micros_of_an_event} {bytes_of_a_step} {jain} {median} {worst}");
+    Ok(())
+}
+
+async fn measured(steps: usize) -> Result<[f64; 5]> {
+    numbers_of(&std::env::current_exe()?, &[COMMAND, &steps.to_string()]).await
+}
