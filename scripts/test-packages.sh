@@ -2,7 +2,7 @@
 # Installs Longshore by cargo, from the archive and from the Debian package, and runs the demo with each. Archive and
 # package get the binary of `cargo install`, of the profile dist. They are installed into a copy of Debian trixie.
 #
-#   test-packages.sh [COMMIT]     what cargo installs; by default HEAD
+#   test-packages.sh [COMMIT]     what cargo installs, 0.3.0 or later; by default HEAD
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"
