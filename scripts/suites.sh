@@ -3,7 +3,7 @@
 #
 #   suites.sh short            what CI runs: lint, `make test`, and short forms of the longer suites
 #   suites.sh all              every suite in full, one after the other
-#   suites.sh all SUITE,...    a part of that. The table also has the earlier results of the same sources
+#   suites.sh all SUITE,...    a part of that. The table also has the earlier results of the same sources, CI's too
 #   suites.sh all rest         those that have not passed with these sources yet
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
@@ -11,16 +11,16 @@ set -euo pipefail
 cd "$root"
 
 # Each line is a suite, and its arguments for make. It begins with its lane: "-" runs first, then the others side by
-# side. Their suites mostly wait, and the simulator fills the waits.
+# side. Their suites mostly wait, and the simulator fills the waits. A name means the same in both tiers.
 short() {
     cat <<'END'
-- lint        lint
-- test        test
-1 dashboards  test-dashboards
-1 web         test-web
-2 platforms   test-platforms ROWS=short
-2 fleet       test-fleet ROWS=short
-3 sim         test-sim ROWS=short
+- lint             lint
+- test             test
+1 dashboards       test-dashboards
+1 web              test-web
+2 platforms-short  test-platforms ROWS=short
+2 fleet-short      test-fleet ROWS=short
+3 sim-short        test-sim ROWS=short
 END
 }
 
@@ -40,9 +40,12 @@ all() {
 END
 }
 
-# Names the sources: the commit's files, and the changes to them. Not docs/chaos.md, which a suite writes.
+# Names the sources: the commit's files, and the changes to them. Not docs/chaos.md, which a suite writes. Outside a
+# repository, each call has a new name.
 sources() {
-    { git ls-files --stage -- . ':!docs/chaos.md' && git diff -- . ':!docs/chaos.md'; } | sha256sum | cut -c1-12
+    local files=(-- . ':!docs/chaos.md')
+    if git rev-parse 2>/dev/null; then git ls-files --stage "${files[@]}" && git diff "${files[@]}"; else date +%s%N; fi |
+        sha256sum | cut -c1-12
 }
 
 # run SUITE ARGUMENTS...: records its result and seconds.
@@ -101,11 +104,11 @@ install_ahead() {
 
 table() {
     local suite result seconds
-    printf '\n%-12s %-8s %7s\n' suite result minutes
+    printf '\n%-16s %-8s %7s\n' suite result minutes
     for suite in $suites; do
         read -r result seconds < <(result_of "$suite")
-        if [ "$result" = open ]; then printf '%-12s not run\n' "$suite"
-        else printf '%-12s %-8s %5d.%d\n' "$suite" "$result" $((seconds / 60)) $((seconds % 60 / 6))
+        if [ "$result" = open ]; then printf '%-16s not run\n' "$suite"
+        else printf '%-16s %-8s %5d.%d\n' "$suite" "$result" $((seconds / 60)) $((seconds % 60 / 6))
         fi
     done
     echo "this call took $(((SECONDS + 30) / 60)) minutes; the logs are in $results"
@@ -117,10 +120,9 @@ suites=$("$tier" | awk '{ print $2 }' | xargs)
 for suite in ${part//,/ }; do
     [[ $part == rest || " $suites " == *" $suite "* ]] || die "there is no suite $suite; there are: $suites"
 done
-results=$target/suites/$tier
-[ "$tier" = short ] || results+=-$(sources)
-[ "$part" ] || rm -rf "$results"
+results=$target/suites/$(sources)
 mkdir -p "$results"
+[ "$part" ] || for suite in $suites; do rm -f "$results/$suite"; done
 
 trap interrupt INT TERM HUP
 if [ "$tier" = short ]; then
