@@ -29,7 +29,7 @@ image_fits_the_chart() {
     version=$(image '{{index .Config.Labels "org.opencontainers.image.version"}}')
     [ "$(image '{{.Config.User}}')" = 10001:10001 ]
     for user in 10001 0; do
-        prints "^longshore $version$" \
+        prints "^longshore $version\+[0-9a-f]{7}\$" \
             docker run --rm --user $user --read-only --cap-drop ALL --entrypoint longshore longshore:local --version
     done
     fails docker run --rm --entrypoint sh longshore:local -c true
