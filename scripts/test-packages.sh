@@ -45,9 +45,10 @@ dir=$(mktemp -d "$target/longshore-packages.XXXX")
 at_exit stop
 
 say "cargo install: a build of the profile dist"
+# In an empty directory. Cargo takes its checkouts for unchanging, and would reuse what another commit has built.
 check "cargo installs from a git URL" \
     cargo install --profile dist --locked --git "file://$root" --rev "$commit" --root "$dir/cargo" \
-    --target-dir "$target" longshore
+    --target-dir "$dir/target" longshore
 check "its version names that commit" prints "\+${commit:0:7}\$" "$dir/cargo/bin/longshore" --version
 check "package.sh makes archive and package" "$root/scripts/package.sh" "$dir/cargo/bin/longshore" "$dir/dist"
 check "it makes the same bytes again" same_bytes_again
