@@ -136,6 +136,7 @@ impl Failure {
     }
 }
 
+/// `code` is [translated](super::operators::translate).
 pub(super) fn evaluate(environment: &Environment<'_>, code: &str, context: Value) -> Result<Value, Failure> {
     let value = environment.compile_expression_owned(code.to_owned()).and_then(|expression| expression.eval(context));
     let value = value.map_err(|bad| match (bad.kind(), bad.detail()) {
@@ -155,12 +156,13 @@ pub(super) fn text_of(value: &Value) -> Result<String, Failure> {
     }
 }
 
-/// A result as a condition. Values are texts, so `true` and `false` count in that form too; any other text is an error,
-/// because "no" and "0" would be true.
+/// A result as a condition. Values are texts, so `true` and `false` count in that form too; any other text is more
+/// likely a forgotten comparison.
 pub(super) fn truth_of(value: &Value) -> Result<bool, Failure> {
     match (value.kind(), value.as_str()) {
         (ValueKind::Bool, _) => Ok(value.is_true()),
-        (_, Some(word @ ("true" | "false"))) => Ok(word == "true"),
+        (_, Some(word)) if word.eq_ignore_ascii_case("true") => Ok(true),
+        (_, Some(word)) if word.eq_ignore_ascii_case("false") => Ok(false),
         _ => Err(Failure::Other(format!("is {}, not true or false; compare it with `==`", shown(value)))),
     }
 }

@@ -9,7 +9,8 @@
 //! Beside them:
 //!
 //! * [`model`] a resolved pipeline, and [`retry`] its rule for retries;
-//! * [`submission`] what templates know beyond the file, [`expression`] their syntax, [`matrix`] a step's instances;
+//! * [`submission`] what templates know beyond the file, [`expression`] their syntax, [`operators`] what those
+//!   make of texts, [`matrix`] a step's instances;
 //! * [`deferred`] what depends on other steps, and [`scope`] how the core evaluates it, within a [`budget`];
 //! * [`limits`], [`extra_limits`] and [`labels`] the limits of every value, [`units`] durations and sizes;
 //! * [`normalize`] one spelling for each name, [`select`] the steps that a typed name selects;
@@ -28,6 +29,7 @@ mod limits;
 mod matrix;
 mod model;
 mod normalize;
+mod operators;
 mod resolve;
 mod retry;
 mod scope;

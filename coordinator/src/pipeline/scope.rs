@@ -1,6 +1,8 @@
 //! Evaluates what was [deferred](Deferred), once the steps that it names are settled.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use indexmap::IndexMap;
@@ -14,10 +16,11 @@ use super::deferred::{Axis, ComputedMatrix, Deferred, Part, Template};
 use super::expression::{self, CLOSE, Failure, OPEN};
 use super::limits::{self, ARGS_BYTES_MAX, STEPS_MAX};
 use super::matrix::{self, Values};
+use super::operators::{self, Refusal};
 
 /// The filters of expressions that depend on steps. None makes a result much larger than its input.
-pub(super) const FILTERS: [&str; 12] =
-    ["default", "first", "float", "int", "last", "length", "lines", "lower", "replace", "split", "trim", "upper"];
+pub(super) const FILTERS: [&str; 13] =
+    ["default", "first", "float", "int", "last", "length", "lines", "lower", "replace", "split", "string", "trim", "upper"];
 
 /// Their tests, as in `is defined`.
 pub(super) const TESTS: [&str; 3] = ["defined", "startingwith", "endingwith"];
@@ -39,8 +42,12 @@ fn environment(budget: &Arc<Budget>) -> Environment<'static> {
     add("lower", Value::from_function(filters::lower));
     add("replace", Value::from_function(replace));
     add("split", Value::from_function(filters::split));
+    add("string", Value::from_function(filters::string));
     add("trim", Value::from_function(filters::trim));
     add("upper", Value::from_function(filters::upper));
+    for (name, filter) in operators::FILTERS {
+        add(name, Value::from_function(filter));
+    }
     environment.add_test("defined", tests::is_defined);
     environment.add_test("startingwith", tests::is_startingwith);
     environment.add_test("endingwith", tests::is_endingwith);
@@ -80,6 +87,8 @@ pub struct Scope<'a> {
     context: BTreeMap<&'a str, Value>,
     budget: Arc<Budget>,
     environment: Environment<'static>,
+    /// By the code, and whether it is a condition. Each instance of a matrix has the same ones.
+    translated: RefCell<BTreeMap<(String, bool), String>>,
 }
 
 impl<'a> Scope<'a> {
@@ -94,12 +103,12 @@ impl<'a> Scope<'a> {
         let outcome = move |name: &str| outcomes.get(name).map_or(Value::UNDEFINED, |word| Value::from(*word));
         context.insert("outcome", Value::from_function(outcome));
         let budget = Arc::default();
-        Self { deferred, results, context, environment: environment(&budget), budget }
+        Self { deferred, results, context, environment: environment(&budget), budget, translated: RefCell::default() }
     }
 
     /// Whether the step's condition is true, or it has none.
     pub fn holds(&self) -> Result<bool, String> {
-        self.deferred.condition.as_ref().map_or(Ok(true), |code| self.evaluate(code, expression::truth_of))
+        self.deferred.condition.as_ref().map_or(Ok(true), |code| self.evaluate(code, true, expression::truth_of))
     }
 
     /// The instances of a computed matrix of the step with this name.
@@ -108,7 +117,7 @@ impl<'a> Scope<'a> {
         for (key, axis) in &computed.axes {
             let values = match axis {
                 Axis::Values(values) => values.clone(),
-                Axis::Computed(code) => self.evaluate(code, expression::list_of)?,
+                Axis::Computed(code) => self.evaluate(code, false, expression::list_of)?,
             };
             values.iter().try_for_each(|value| matrix::check_value(value)).map_err(|why| format!("`{key}`: {why}"))?;
             axes.insert(key.clone(), values);
@@ -175,7 +184,7 @@ impl<'a> Scope<'a> {
         for part in &template.0 {
             match part {
                 Part::Text(part) => text.push_str(part),
-                Part::Expression(code) => text.push_str(&self.evaluate(code, expression::text_of)?),
+                Part::Expression(code) => text.push_str(&self.evaluate(code, false, expression::text_of)?),
             }
             if text.len() > ARGS_BYTES_MAX {
                 return Err(too_long());
@@ -184,10 +193,19 @@ impl<'a> Scope<'a> {
         Ok(text)
     }
 
-    fn evaluate<T>(&self, code: &str, convert: fn(&Value) -> Result<T, Failure>) -> Result<T, String> {
+    fn evaluate<T>(&self, code: &str, is_condition: bool, convert: fn(&Value) -> Result<T, Failure>) -> Result<T, String> {
         self.budget.begin(code, &self.context)?;
         let context = Value::from_pairs(self.context.iter().map(|(name, value)| (*name, value.clone())));
-        expression::evaluate(&self.environment, code, context).and_then(|value| convert(&value)).map_err(|failure| {
+        let mut translated = self.translated.borrow_mut();
+        let translated = match translated.entry((code.to_owned(), is_condition)) {
+            Entry::Occupied(known) => known.into_mut(),
+            // The planner of 0.2.0 did not refuse these.
+            Entry::Vacant(new) => new.insert(
+                operators::translate(code, &context, is_condition)
+                    .map_err(|Refusal { message, hint }| format!("{message}; {hint}"))?,
+            ),
+        };
+        expression::evaluate(&self.environment, translated, context).and_then(|value| convert(&value)).map_err(|failure| {
             let sentence = failure.sentence(&format!("{OPEN} {code} {CLOSE}"));
             if matches!(failure, Failure::Undefined) { sentence + &self.what_exists(code) } else { sentence }
         })

@@ -13,6 +13,7 @@ use miette::{GraphicalReportHandler, GraphicalTheme};
 use proptest::prelude::*;
 
 mod jobs;
+mod operators;
 
 fn parse(text: &str) -> Result<Pipeline, PipelineErrors> {
     pipeline::parse("pipeline.yaml", text)

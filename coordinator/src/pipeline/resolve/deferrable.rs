@@ -35,25 +35,13 @@ fn unavailable(tokens: &[Token]) -> Option<(String, String)> {
     (!known.contains(&name.as_str())).then(|| (message, format!("it can use {}", known.join(", "))))
 }
 
-/// A comparison at the beginning whose two sides cannot be of one kind.
+/// A comparison at the beginning with an outcome that no step has.
 fn never_equal(tokens: &[Token]) -> Option<(String, String)> {
     match tokens {
         [Word(outcome), Sign('('), Quoted(_), Sign(')'), Sign('=' | '!'), Sign('='), Quoted(word), ..]
             if outcome == "outcome" && !OUTCOMES.contains(&word.as_str()) =>
         {
             Some((format!("`{word}` is not an outcome"), format!("the outcomes are {}", OUTCOMES.join(", "))))
-        }
-        [Word(steps), Sign('.'), Word(_), Sign('.'), Word(key), rest @ ..]
-        | [Word(steps), Sign('['), Quoted(_), Sign(']'), Sign('.'), Word(key), rest @ ..]
-            if steps == "steps" =>
-        {
-            let ([Sign('=' | '!' | '<' | '>'), Sign('='), Word(other), ..] | [Sign('<' | '>'), Word(other), ..]) = rest
-            else {
-                return None;
-            };
-            let is_no_text = other.parse::<u64>().is_ok() || other.to_lowercase().parse::<bool>().is_ok();
-            let hint = "put the other side in quotes, or make the value a number with `| int` or `| float`";
-            is_no_text.then(|| (format!("the value `{key}` is a text, and `{other}` is not"), hint.to_owned()))
         }
         _ => None,
     }

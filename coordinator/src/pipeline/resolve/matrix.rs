@@ -105,7 +105,7 @@ impl MatrixReader<'_> {
             (Value::List(items), _) => items.iter().filter_map(|item| Some((self.scalar(item)?, item))).collect(),
             (_, Some(code)) => {
                 let matrix = Matrix { values: &Values::new(), computed: &[] };
-                match self.templates.evaluate(code, node.text().trim(), matrix, known, list_of) {
+                match self.templates.evaluate(code, node.text().trim(), matrix, known, false, list_of) {
                     Ok(Some(values)) => values.into_iter().map(|value| (value, node)).collect(),
                     Ok(None) => return Axis::Computed(code.to_owned()),
                     Err(error) => return self.invalid(error.at(Some(node), self.text)),

@@ -45,7 +45,7 @@ impl Resolver<'_> {
         }
         // It is decided before a matrix is computed.
         let matrix = Matrix { values, computed: &[] };
-        let holds = self.templates.evaluate(code, code, matrix, &mut self.deferred.known, truth_of);
+        let holds = self.templates.evaluate(code, code, matrix, &mut self.deferred.known, true, truth_of);
         self.deferred.condition = match holds.map_err(|error| self.diagnostics.add(error.at(place, self.text))).ok()? {
             Some(true) => None,
             Some(false) => Some(false.to_string()),

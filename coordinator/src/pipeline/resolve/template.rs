@@ -19,6 +19,7 @@ use crate::pipeline::deferred::{Known, Part, Template};
 use crate::pipeline::diagnostic::nearest;
 use crate::pipeline::expression::{self, CLOSE, Failure, OPEN, Piece, Token};
 use crate::pipeline::matrix::Values;
+use crate::pipeline::operators::{self, Refusal};
 use crate::pipeline::submission::{Checkout, Git, Submission};
 
 const NO_DIRECTORY: &str = "the pipeline has no directory";
@@ -54,6 +55,10 @@ impl Templates {
     pub(super) fn new(submission: &Submission, name: &str, parameters: Group) -> Self {
         let mut environment = Environment::new();
         environment.set_undefined_behavior(UndefinedBehavior::Strict);
+        for (name, filter) in operators::FILTERS {
+            environment.add_filter(name, filter);
+        }
+        environment.add_filter("bool", |value: &Value| operators::is_true(value));
         let (checkout, hashes) = (submission.checkout.clone(), Mutex::default());
         environment.add_function("hash", move |patterns: Rest<String>| {
             hash(checkout.as_deref(), &hashes, &patterns)
@@ -76,7 +81,7 @@ impl Templates {
                     return Err(TemplateError { message, part: line.to_owned(), hint });
                 }
                 Piece::Expression { code, whole } => {
-                    let text = self.evaluate(code, whole, matrix, known, text_in(code))?;
+                    let text = self.evaluate(code, whole, matrix, known, false, text_in(code))?;
                     let Some(text) = text else {
                         parts.push(Part::Expression(code.to_owned()));
                         continue;
@@ -99,6 +104,7 @@ impl Templates {
         whole: &str,
         matrix: Matrix<'_>,
         known: &mut Known,
+        is_condition: bool,
         convert: fn(&Value) -> Result<T, Failure>,
     ) -> Result<Option<T>, TemplateError> {
         let error = |(message, hint)| TemplateError { message, part: whole.to_owned(), hint };
@@ -129,11 +135,16 @@ impl Templates {
                 found => found.map_err(error)?,
             };
         }
+        if is_deferred {
+            check_deferred(code, &names).map_err(error)?;
+        }
+        let context = Value::from(Serde(&used));
+        let translated = operators::translate(code, &context, is_condition)
+            .map_err(|Refusal { message, hint }| error((message, Some(hint.to_owned()))))?;
         if !is_deferred {
-            let value = expression::evaluate(&self.environment, code, Value::from(Serde(&used)));
+            let value = expression::evaluate(&self.environment, &translated, context);
             return value.and_then(|value| convert(&value)).map(Some).map_err(|bad| error((bad.sentence(whole), None)));
         }
-        check_deferred(code, &names).map_err(error)?;
         for (group, values) in used {
             known.entry(group).or_default().extend(values);
         }
