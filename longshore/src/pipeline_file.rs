@@ -5,9 +5,8 @@ use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use longshore_coordinator::pipeline::{self, FILE_BYTES_MAX, Pipeline, Submission};
+use longshore_coordinator::pipeline::{self, FILE_BYTES_MAX, Pipeline, Planned, Submission};
 use longshore_protocol::RunId;
-use longshore_protocol::job::Command;
 
 use crate::checkout::Directory;
 use crate::cli::PipelineArgs;
@@ -33,7 +32,7 @@ pub(crate) struct Prepared {
     sources: Sources,
 }
 
-/// Reads a pipeline file, or stdin for `-`. `run` and `name` are those of the run that it is for.
+/// Reads a pipeline file, or stdin for `-`, and prints its warnings. `run` and `name` are those of the run that it is for.
 pub(crate) fn read(args: &PipelineArgs, run: Option<RunId>, name: Option<&str>) -> Result<Pipeline, Failure> {
     let submission = Submission {
         run,
@@ -41,7 +40,11 @@ pub(crate) fn read(args: &PipelineArgs, run: Option<RunId>, name: Option<&str>) 
         parameters: args.set.clone(),
         checkout: Some(Arc::new(Directory(directory_of(&args.file)))),
     };
-    let mut pipeline = pipeline::parse_for(&submission, &args.file.display().to_string(), &text_of(&args.file)?)?;
+    let Planned { mut pipeline, warnings } =
+        pipeline::parse_for(&submission, &args.file.display().to_string(), &text_of(&args.file)?)?;
+    for warning in warnings {
+        screen::note(&format!("longshore: warning: {warning}"));
+    }
     if let Some(name) = submission.name {
         pipeline.name = name;
         pipeline::validate(&pipeline).map_err(|error| Failure::input(format!("--name: {error}")))?;
@@ -83,7 +86,6 @@ pub(crate) async fn prepare(mut pipeline: Pipeline, file: &Path) -> Result<Prepa
     });
     let prepared =
         packing.await.map_err(|error| Failure::infra(format!("the sources cannot be packed: {error}")))??;
-    warn_of_lost_variables(&prepared.pipeline);
     for (path, packed) in prepared.sources.iter() {
         report(path, packed);
     }
@@ -114,25 +116,5 @@ fn report(path: &Path, packed: &Packed) {
         if !shown.is_empty() {
             screen::note(&format!("longshore: left out of {} ({reason}): {}", path.display(), shown.join(", ")));
         }
-    }
-}
-
-/// Debian's and Alpine's `sh` remove variables from the environment whose names a shell cannot write: a script would
-/// silently miss `discovery.type`.
-fn warn_of_lost_variables(pipeline: &Pipeline) {
-    let is_shell_name = |name: &str| {
-        name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') && !name.starts_with(|c: char| c.is_ascii_digit())
-    };
-    let lost = pipeline.steps.iter().find_map(|step| {
-        let Command::Script { shell, .. } = &step.spec.command else { return None };
-        let program = shell.first()?.rsplit('/').next()?;
-        let name = step.spec.env.keys().find(|name| !is_shell_name(name))?;
-        matches!(program, "sh" | "ash" | "dash").then_some((&step.name, name, program))
-    });
-    if let Some((step, name, program)) = lost {
-        screen::note(&format!(
-            "longshore: step `{step}`: in many images `{program}` does not pass the variable `{name}` on to the programs \
-             that the script starts; use `command` or `shell: [bash, -e]`"
-        ));
     }
 }

@@ -57,7 +57,7 @@ fn show(caller: &Caller, text: &str, problem: Option<&str>) -> Answer {
 
 fn read(run: RunId, text: &str) -> Result<Pipeline, String> {
     let submission = Submission { run: Some(run), ..Submission::default() };
-    let pipeline = parse_for(&submission, "pipeline.yaml", text).map_err(|errors| format!("{errors:#}"))?;
+    let pipeline = parse_for(&submission, "pipeline.yaml", text).map_err(|errors| format!("{errors:#}"))?.pipeline;
     if pipeline.steps.iter().any(|step| !step.sources.is_empty()) || pipeline.builds().next().is_some() {
         return Err("Sources and built images need their directory: use `longshore submit FILE`.".to_owned());
     }

@@ -14,7 +14,7 @@
 //! * [`deferred`] what depends on other steps, and [`scope`] how the core evaluates it, within a [`budget`];
 //! * [`limits`], [`extra_limits`] and [`labels`] the limits of every value, [`units`] durations and sizes;
 //! * [`normalize`] one spelling for each name, [`select`] the steps that a typed name selects;
-//! * [`diagnostic`] errors with their place in the file and a hint; [`show`] what `longshore plan` prints.
+//! * [`diagnostic`] errors with their place in the file and a hint, and [`warnings`]; [`show`] what `longshore plan` prints.
 
 #![deny(clippy::disallowed_methods)] // pure: see clippy.toml
 
@@ -38,6 +38,7 @@ mod show;
 mod submission;
 mod units;
 mod validate;
+mod warnings;
 
 pub use deferred::{Axis, ComputedMatrix, Deferred, Known, Part, Template};
 pub use diagnostic::{Diagnostic, PipelineErrors};
@@ -53,19 +54,28 @@ pub use normalize::{find_name, normalized};
 pub use retry::{Retry, RetryOn};
 pub use scope::{Instance, Scope, StepResult};
 pub use select::select_names;
-pub use show::{to_dot, to_text, warnings};
+pub use show::{to_dot, to_text};
 pub use submission::{Checkout, Git, Submission};
 pub use units::{duration_ms, duration_text, size_bytes};
 pub use validate::validate;
 
 use diagnostic::Diagnostics;
 
+/// A file that was read.
+#[derive(Debug)]
+pub struct Planned {
+    /// What it resolves to.
+    pub pipeline: Pipeline,
+    /// For its author: what will probably not work as meant.
+    pub warnings: Vec<String>,
+}
+
 /// [`parse_for`] without parameters and without a directory.
 ///
 /// # Errors
 /// Everything that is wrong with the file, each error with its place.
 pub fn parse(file_name: &str, text: &str) -> Result<Pipeline, PipelineErrors> {
-    parse_for(&Submission::default(), file_name, text)
+    parse_for(&Submission::default(), file_name, text).map(|planned| planned.pipeline)
 }
 
 /// Reads a pipeline file, YAML or JSON, and resolves it: defaults are merged, matrices expanded, templates rendered,
@@ -73,19 +83,18 @@ pub fn parse(file_name: &str, text: &str) -> Result<Pipeline, PipelineErrors> {
 ///
 /// # Errors
 /// Everything that is wrong with the file, each error with its place.
-pub fn parse_for(submission: &Submission, file_name: &str, text: &str) -> Result<Pipeline, PipelineErrors> {
+pub fn parse_for(submission: &Submission, file_name: &str, text: &str) -> Result<Planned, PipelineErrors> {
     // The byte-order mark that Windows writes does not count for lines and columns.
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let mut diagnostics = Diagnostics::default();
-    let pipeline = read(submission, text, &mut diagnostics);
-    match pipeline {
-        Some(pipeline) if diagnostics.is_empty() => Ok(pipeline),
+    match read(submission, text, &mut diagnostics) {
+        Some(planned) if diagnostics.is_empty() => Ok(planned),
         _ => Err(diagnostics.into_errors(file_name, text)),
     }
 }
 
 /// `None` only after an error was added.
-fn read(submission: &Submission, text: &str, diagnostics: &mut Diagnostics) -> Option<Pipeline> {
+fn read(submission: &Submission, text: &str, diagnostics: &mut Diagnostics) -> Option<Planned> {
     let (raw, root) = file::read(text, diagnostics)?;
     let pipeline = resolve::resolve(submission, &raw, &root, text, diagnostics)?;
     if diagnostics.is_empty()
@@ -94,5 +103,5 @@ fn read(submission: &Submission, text: &str, diagnostics: &mut Diagnostics) -> O
         // Templates may have made texts too long.
         diagnostics.add(Diagnostic::new(message).at(root.place("steps"), "in these steps"));
     }
-    Some(pipeline)
+    Some(Planned { warnings: warnings::of(&raw, &pipeline), pipeline })
 }

@@ -3,11 +3,9 @@
 use std::collections::{HashMap, HashSet};
 use std::fmt::Write as _;
 
-use longshore_protocol::job::{Command, Network};
+use longshore_protocol::job::Network;
 use unicode_width::UnicodeWidthStr;
 
-use super::deferred::Template;
-use super::expression::references;
 use super::model::{Parent, Pipeline, PlannedStep, SnapshotRule, When};
 use super::units::duration_text;
 
@@ -185,41 +183,6 @@ fn extras(step: &PlannedStep) -> Vec<String> {
     list("caches", extras.shape.caches.iter().map(|cache| &*cache.path).collect());
     words.extend(extras.entrypoint.then(|| "entrypoint".to_owned()));
     words
-}
-
-/// What is allowed but risky: a step's value that becomes part of a script. Once for each step of the file.
-pub fn warnings(pipeline: &Pipeline) -> Vec<String> {
-    let mut warnings = Vec::new();
-    for step in &pipeline.steps {
-        let Some(deferred) = &step.deferred else { continue };
-        let (key, script) = match step.spec.command {
-            Command::Script { .. } => ("run", &deferred.command[..]),
-            Command::Argv(_) => {
-                ("command", shell_script(&deferred.command).map(std::slice::from_ref).unwrap_or_default())
-            }
-        };
-        // Outcomes are five known words.
-        let is_value =
-            |code: &&str| references(code).is_ok_and(|all| all.is_empty() || all.iter().any(|it| !it.is_outcome));
-        if let Some(code) = script.iter().flat_map(Template::codes).find(is_value) {
-            let name = step.name.base();
-            warnings.push(format!(
-                "step `{name}`: the value of `{code}` becomes shell code in `{key}`; put it under `env`, and use the variable"
-            ));
-        }
-    }
-    warnings.dedup();
-    warnings
-}
-
-/// The script in a command such as `[sh, -ec, SCRIPT]`. Later words are its arguments, and no code.
-fn shell_script(words: &[Template]) -> Option<&Template> {
-    let is_shell = |word: &str| matches!(word.rsplit('/').next(), Some("sh" | "ash" | "bash" | "dash" | "ksh" | "zsh"));
-    let is_c = |word: &str| word.starts_with('-') && !word.starts_with("--") && word.contains('c');
-    let mut words = words.iter();
-    words.find(|word| is_shell(&word.to_string()))?;
-    words.find(|word| is_c(&word.to_string()))?;
-    words.find(|word| !word.is_plain() || !word.to_string().starts_with('-'))
 }
 
 /// The graph for Graphviz. Solid edges pass files on, dashed ones only define the order.

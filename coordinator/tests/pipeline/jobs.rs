@@ -86,18 +86,6 @@ fn a_value_is_never_taken_for_a_template() {
 }
 
 #[test]
-fn only_a_value_in_a_script_gets_a_warning() {
-    let warnings =
-        |keys: &str| pipeline::warnings(&steps(&format!("- {{name: a, run: x}}\n- {{name: b, {keys}}}"))).len();
-    assert_eq!(warnings("matrix: {n: [1, 2]}, run: 'echo ${{ steps.a.x }}'"), 1);
-    assert_eq!(warnings("matrix: {n: '${{ steps.a.x }}'}, run: 'echo ${{ matrix.n }}'"), 1);
-    assert_eq!(warnings("env: {A: '${{ steps.a.x }}'}, run: 'echo ${{ outcome(\"a\") }}'"), 0);
-    assert_eq!(warnings("command: [echo, '${{ steps.a.x }}']"), 0);
-    assert_eq!(warnings("command: [/bin/sh, -ec, 'echo ${{ steps.a.x }}']"), 1);
-    assert_eq!(warnings("command: [sh, -c, 'echo $0', '${{ steps.a.x }}']"), 0);
-}
-
-#[test]
 fn a_condition_is_true_false_or_an_error() {
     let holds = |code: &str| {
         let pipeline = steps(&format!("- {{name: a, run: x}}\n- name: b\n  run: x\n  when: {code}"));
@@ -208,7 +196,7 @@ fn templates_know_the_submission() {
             "name: p\nparameters: {{n: {{type: number, default: 1}}, on: {{default: false}}, v: {{default: 3.10}}}}\n\
              steps:\n- name: a\n  image: i\n  run: {template}"
         );
-        pipeline::parse_for(&submission, "p.yaml", &text).map(|it| script(&it.steps[0])).map_err(|it| format!("{it:#}"))
+        pipeline::parse_for(&submission, "p.yaml", &text).map(|it| script(&it.pipeline.steps[0])).map_err(|it| format!("{it:#}"))
     };
     let all = "${{ parameters.n + 1 }} ${{ parameters.on }} ${{ parameters.v }}";
     assert_eq!(render(all, &[]).unwrap(), "2 false 3.10");

@@ -14,6 +14,7 @@ use proptest::prelude::*;
 
 mod jobs;
 mod operators;
+mod warnings;
 
 fn parse(text: &str) -> Result<Pipeline, PipelineErrors> {
     pipeline::parse("pipeline.yaml", text)

@@ -9,9 +9,6 @@ use crate::render::{json, screen};
 
 pub(super) fn run(args: &PlanArgs, output: Output) -> Result<u8, Failure> {
     let pipeline = pipeline_file::read(&args.pipeline, None, None)?;
-    for warning in pipeline::warnings(&pipeline) {
-        screen::note(&format!("longshore: warning: {warning}"));
-    }
     match (args.format, output) {
         (PlanFormat::Text, Output::Text) => screen::print(pipeline::to_text(&pipeline).as_bytes())?,
         (PlanFormat::Text, Output::Json) => json::print("pipeline", &pipeline)?,

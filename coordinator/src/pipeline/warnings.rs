@@ -1,0 +1,114 @@
+//! What a file may say, but will probably not do what its author expects.
+
+use std::collections::{HashMap, HashSet};
+use std::path::{Component, Path};
+
+use indexmap::IndexSet;
+use longshore_protocol::job::Command;
+
+use super::deferred::Template;
+use super::expression::references;
+use super::file::keys::RawPipeline;
+use super::model::{Parent, Pipeline, PlannedStep, SourceDir};
+
+/// Once for each step of the file, however many instances it has.
+pub(super) fn of(raw: &RawPipeline, pipeline: &Pipeline) -> Vec<String> {
+    let by_name: HashMap<_, _> = pipeline.steps.iter().map(|step| (&step.name, step)).collect();
+    let with_pool: HashSet<&str> = raw.steps.iter().filter(|step| step.pool.is_some()).map(|step| &*step.name).collect();
+    let mut warnings = IndexSet::new();
+    for step in &pipeline.steps {
+        let name = step.name.base();
+        let parent = if let Parent::Step(parent) = &step.parent { by_name.get(parent) } else { None };
+        let found = [
+            value_in_script(step),
+            sources_in_cache(step),
+            parent.and_then(|parent| old_sources(step, parent)),
+            parent.filter(|_| !with_pool.contains(name)).and_then(|parent| other_pool(step, parent)),
+        ];
+        warnings.extend(found.into_iter().flatten().map(|warning| format!("step `{name}`: {warning}")));
+    }
+    // Only the first: the pipeline's own `env` is in every step.
+    let lost = |step: &PlannedStep| Some(format!("step `{}`: {}", step.name.base(), lost_variable(step)?));
+    warnings.extend(pipeline.steps.iter().find_map(lost));
+    warnings.into_iter().collect()
+}
+
+/// A hit has the sources of the run that made it.
+fn old_sources(child: &PlannedStep, parent: &PlannedStep) -> Option<String> {
+    let files = parent.cache.iter().flat_map(|cache| &cache.files);
+    let by = if parent.cache_key.is_some() { "key" } else { files.clone().next().map(|_| "files")? };
+    let is_current = |source: &SourceDir| {
+        let mut covered = files.clone().chain(child.sources.iter().map(|own| &own.path));
+        covered.any(|dir| is_within(&source.path, dir.trim_end_matches("**")))
+    };
+    let SourceDir { path, target, .. } = parent.sources.iter().find(|source| !is_current(source))?;
+    Some(format!(
+        "`{}` is cached by its `{by}`, so after a hit {target} has the sources of an earlier run; to get today's, add \
+         `sources: [{{path: {path}, target: {target}}}]`",
+        parent.name.base()
+    ))
+}
+
+fn other_pool(child: &PlannedStep, parent: &PlannedStep) -> Option<String> {
+    let (own, parents) = (&child.spec.pool, &parent.spec.pool);
+    (own != parents).then(|| {
+        format!(
+            "it runs in pool {own}, with the files that `{}` made in pool {parents}; write `pool: {parents}`, or \
+             `pool: {own}` if that is meant",
+            parent.name.base()
+        )
+    })
+}
+
+fn sources_in_cache(step: &PlannedStep) -> Option<String> {
+    let caches = &step.spec.extras.shape.caches;
+    let within = |source: &SourceDir| caches.iter().find(|cache| is_within(&source.target, &cache.path));
+    let cache = step.sources.iter().find_map(within)?;
+    Some(format!(
+        "its sources go into the cache {}, which keeps the files that you delete; give them another `target`",
+        cache.path
+    ))
+}
+
+fn is_within(path: &str, dir: &str) -> bool {
+    let names = |path| Path::new(path).components().filter(|part| *part != Component::CurDir).collect::<Vec<_>>();
+    let (path, dir) = (names(path), names(dir));
+    path.starts_with(&dir) && !path[dir.len()..].contains(&Component::ParentDir)
+}
+
+/// Debian's and Alpine's `sh` remove variables from the environment whose names a shell cannot write: a script would
+/// silently miss `discovery.type`.
+fn lost_variable(step: &PlannedStep) -> Option<String> {
+    let is_shell_name = |name: &str| {
+        name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') && !name.starts_with(|c: char| c.is_ascii_digit())
+    };
+    let Command::Script { shell, .. } = &step.spec.command else { return None };
+    let program = shell.first()?.rsplit('/').next().filter(|program| matches!(*program, "sh" | "ash" | "dash"))?;
+    let name = step.spec.env.keys().find(|name| !is_shell_name(name))?;
+    Some(format!(
+        "in many images `{program}` does not pass the variable `{name}` on to the programs that the script starts; use \
+         `command` or `shell: [bash, -e]`"
+    ))
+}
+
+fn value_in_script(step: &PlannedStep) -> Option<String> {
+    let deferred = step.deferred.as_ref()?;
+    let (key, script) = match step.spec.command {
+        Command::Script { .. } => ("run", &deferred.command[..]),
+        Command::Argv(_) => ("command", std::slice::from_ref(shell_script(&deferred.command)?)),
+    };
+    // Outcomes are five known words.
+    let is_value = |code: &&str| references(code).is_ok_and(|all| all.is_empty() || all.iter().any(|it| !it.is_outcome));
+    let code = script.iter().flat_map(Template::codes).find(is_value)?;
+    Some(format!("the value of `{code}` becomes shell code in `{key}`; put it under `env`, and use the variable"))
+}
+
+/// The script in a command such as `[sh, -ec, SCRIPT]`. Later words are its arguments, and no code.
+fn shell_script(words: &[Template]) -> Option<&Template> {
+    let is_shell = |word: &str| matches!(word.rsplit('/').next(), Some("sh" | "ash" | "bash" | "dash" | "ksh" | "zsh"));
+    let is_c = |word: &str| word.starts_with('-') && !word.starts_with("--") && word.contains('c');
+    let mut words = words.iter();
+    words.find(|word| is_shell(&word.to_string()))?;
+    words.find(|word| is_c(&word.to_string()))?;
+    words.find(|word| !word.is_plain() || !word.to_string().starts_with('-'))
+}
