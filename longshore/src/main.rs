@@ -17,7 +17,6 @@ mod client;
 mod commands;
 mod daemon;
 mod embedded;
-mod encoding;
 mod failure;
 mod follow;
 mod logging;

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use longshore_coordinator::pipeline::{self, FILE_BYTES_MAX, Pipeline, Planned, Submission};
 use longshore_protocol::RunId;
+use longshore_protocol::encoding::{SAVE_AS_UTF8, decode};
 
 use crate::checkout::Directory;
 use crate::cli::PipelineArgs;
 use crate::client::Client;
-use crate::encoding::{SAVE_AS_UTF8, decode};
 use crate::failure::Failure;
 use crate::render::format::{bytes, counted};
 use crate::render::screen;

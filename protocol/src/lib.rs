@@ -19,7 +19,8 @@
 //! 4. [`broker`]: the trait that moves messages, over RabbitMQ or in memory.
 //!
 //! Coordinator and worker also share [`process`], their access to tasks, time and random numbers; [`metric`], the
-//! table of their metrics; [`http`], where their HTTP clients begin; and their [`version`].
+//! table of their metrics; [`http`], where their HTTP clients begin; [`encoding`], how they read text files; and their
+//! [`version`].
 //!
 //! The rules `P1` … `P31` are numbered in `docs/protocol.md`, the promises 1 to 8 in `docs/architecture.md`.
 
@@ -27,6 +28,7 @@ pub mod broker;
 pub mod cache;
 pub mod control;
 pub mod debug;
+pub mod encoding;
 pub mod event;
 pub mod extras;
 pub mod hashes;

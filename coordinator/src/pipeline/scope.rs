@@ -19,8 +19,10 @@ use super::matrix::{self, Values};
 use super::operators::{self, Refusal};
 
 /// The filters of expressions that depend on steps. None makes a result much larger than its input.
-pub(super) const FILTERS: [&str; 13] =
-    ["default", "first", "float", "int", "last", "length", "lines", "lower", "replace", "split", "string", "trim", "upper"];
+pub(super) const FILTERS: [&str; 13] = [
+    "default", "first", "float", "int", "last", "length", "lines", "lower", "replace", "split", "string", "trim",
+    "upper",
+];
 
 /// Their tests, as in `is defined`.
 pub(super) const TESTS: [&str; 3] = ["defined", "startingwith", "endingwith"];
@@ -193,7 +195,12 @@ impl<'a> Scope<'a> {
         Ok(text)
     }
 
-    fn evaluate<T>(&self, code: &str, is_condition: bool, convert: fn(&Value) -> Result<T, Failure>) -> Result<T, String> {
+    fn evaluate<T>(
+        &self,
+        code: &str,
+        is_condition: bool,
+        convert: fn(&Value) -> Result<T, Failure>,
+    ) -> Result<T, String> {
         self.budget.begin(code, &self.context)?;
         let context = Value::from_pairs(self.context.iter().map(|(name, value)| (*name, value.clone())));
         let mut translated = self.translated.borrow_mut();
@@ -205,10 +212,12 @@ impl<'a> Scope<'a> {
                     .map_err(|Refusal { message, hint }| format!("{message}; {hint}"))?,
             ),
         };
-        expression::evaluate(&self.environment, translated, context).and_then(|value| convert(&value)).map_err(|failure| {
-            let sentence = failure.sentence(&format!("{OPEN} {code} {CLOSE}"));
-            if matches!(failure, Failure::Undefined) { sentence + &self.what_exists(code) } else { sentence }
-        })
+        expression::evaluate(&self.environment, translated, context).and_then(|value| convert(&value)).map_err(
+            |failure| {
+                let sentence = failure.sentence(&format!("{OPEN} {code} {CLOSE}"));
+                if matches!(failure, Failure::Undefined) { sentence + &self.what_exists(code) } else { sentence }
+            },
+        )
     }
 
     /// Lists the values of the steps that an expression names.

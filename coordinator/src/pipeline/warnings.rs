@@ -14,7 +14,8 @@ use super::model::{Parent, Pipeline, PlannedStep, SourceDir};
 /// Once for each step of the file, however many instances it has.
 pub(super) fn of(raw: &RawPipeline, pipeline: &Pipeline) -> Vec<String> {
     let by_name: HashMap<_, _> = pipeline.steps.iter().map(|step| (&step.name, step)).collect();
-    let with_pool: HashSet<&str> = raw.steps.iter().filter(|step| step.pool.is_some()).map(|step| &*step.name).collect();
+    let with_pool: HashSet<&str> =
+        raw.steps.iter().filter(|step| step.pool.is_some()).map(|step| &*step.name).collect();
     let mut warnings = IndexSet::new();
     for step in &pipeline.steps {
         let name = step.name.base();
@@ -98,7 +99,8 @@ fn value_in_script(step: &PlannedStep) -> Option<String> {
         Command::Argv(_) => ("command", std::slice::from_ref(shell_script(&deferred.command)?)),
     };
     // Outcomes are five known words.
-    let is_value = |code: &&str| references(code).is_ok_and(|all| all.is_empty() || all.iter().any(|it| !it.is_outcome));
+    let is_value =
+        |code: &&str| references(code).is_ok_and(|all| all.is_empty() || all.iter().any(|it| !it.is_outcome));
     let code = script.iter().flat_map(Template::codes).find(is_value)?;
     Some(format!("the value of `{code}` becomes shell code in `{key}`; put it under `env`, and use the variable"))
 }

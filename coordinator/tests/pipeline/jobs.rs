@@ -196,7 +196,9 @@ fn templates_know_the_submission() {
             "name: p\nparameters: {{n: {{type: number, default: 1}}, on: {{default: false}}, v: {{default: 3.10}}}}\n\
              steps:\n- name: a\n  image: i\n  run: {template}"
         );
-        pipeline::parse_for(&submission, "p.yaml", &text).map(|it| script(&it.pipeline.steps[0])).map_err(|it| format!("{it:#}"))
+        pipeline::parse_for(&submission, "p.yaml", &text)
+            .map(|it| script(&it.pipeline.steps[0]))
+            .map_err(|it| format!("{it:#}"))
     };
     let all = "${{ parameters.n + 1 }} ${{ parameters.on }} ${{ parameters.v }}";
     assert_eq!(render(all, &[]).unwrap(), "2 false 3.10");

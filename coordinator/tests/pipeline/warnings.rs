@@ -49,6 +49,7 @@ fn a_child_that_leaves_its_parents_pool_must_say_so() {
 
 #[test]
 fn sources_in_a_cache_get_a_warning() {
-    let of = |cache| warnings("", &format!("run: x, sources: [{{path: ., target: /app}}], caches: [{{path: {cache}}}]"));
+    let of =
+        |cache| warnings("", &format!("run: x, sources: [{{path: ., target: /app}}], caches: [{{path: {cache}}}]"));
     assert_eq!(["/app/", "/app/build", "/ap"].map(|cache| of(cache).len()), [1, 0, 0]);
 }

@@ -6,7 +6,6 @@ use longshore_protocol::secret::check_secret_name;
 
 /// The values by their names. An error has the number of the line, and none of its text.
 pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
-    let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let (mut secrets, mut rest) = (BTreeMap::new(), text.trim_start());
     while !rest.is_empty() {
         let wrong =
@@ -66,6 +65,8 @@ fn split_line(text: &str) -> (&str, &str) {
 
 #[cfg(test)]
 mod tests {
+    use longshore_protocol::encoding::decode_lines;
+
     use super::*;
 
     #[test]
@@ -74,7 +75,7 @@ mod tests {
         let expected =
             [("A", "a=b#$c\\n"), ("B", "b b"), ("C", "1\n\\n \"2\""), ("D", "1\n\"\\x"), ("E", ""), ("F", "f")];
         for line_end in ["\n", "\r\n", "\r"] {
-            let read = parse(&text.replace('\n', line_end)).unwrap();
+            let read = parse(&decode_lines(text.replace('\n', line_end).into()).unwrap()).unwrap();
             assert_eq!(read.iter().map(|(name, value)| (&**name, &**value)).collect::<Vec<_>>(), expected);
         }
     }

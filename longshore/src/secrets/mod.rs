@@ -11,9 +11,9 @@ use std::path::Path;
 
 use longshore_coordinator::pipeline::Pipeline;
 use longshore_coordinator::{SecretSource, SecretsKey};
+use longshore_protocol::encoding::{SAVE_AS_UTF8, decode_lines};
 use longshore_protocol::secret::SecretValue;
 
-use crate::encoding::{SAVE_AS_UTF8, decode};
 use crate::failure::Failure;
 
 /// Room for a hundred of the largest secrets. A device such as `/dev/urandom` has no end.
@@ -57,7 +57,7 @@ fn unless_empty(path: Option<&Path>) -> Option<&Path> {
 fn read_secrets(path: &Path) -> Result<BTreeMap<String, String>, Failure> {
     let wrong = |reason: String| Failure::input(format!("--secrets-file {}: {reason}", path.display()));
     let bytes = read(path).map_err(|error| wrong(error.to_string()))?;
-    let text = decode(bytes).map_err(|_| wrong("it is not UTF-8 text".to_owned()).hint(SAVE_AS_UTF8))?;
+    let text = decode_lines(bytes).map_err(|_| wrong("it is not UTF-8 text".to_owned()).hint(SAVE_AS_UTF8))?;
     file::parse(&text).map_err(wrong)
 }
 

@@ -7,9 +7,9 @@ use std::io::ErrorKind;
 use std::path::{Component, Path, PathBuf};
 
 use globset::{GlobBuilder, GlobMatcher};
+use longshore_protocol::encoding::{SAVE_AS_UTF8, decode_lines};
 
 use super::error::SourceError;
-use crate::encoding::{SAVE_AS_UTF8, decode};
 
 /// The default excludes nothing.
 #[derive(Debug, Default)]
@@ -37,7 +37,7 @@ impl DockerIgnore {
             let text = match std::fs::read(&path) {
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
                 Err(error) => Err(error.to_string()),
-                Ok(bytes) => decode(bytes).map_err(|error| format!("{error}; {SAVE_AS_UTF8}")),
+                Ok(bytes) => decode_lines(bytes).map_err(|error| format!("{error}; {SAVE_AS_UTF8}")),
             };
             let rules = text.and_then(|text| Self::parse(&text, dockerfile));
             return rules.map_err(|reason| SourceError::DockerIgnore { path, reason });
@@ -47,7 +47,7 @@ impl DockerIgnore {
 
     fn parse(text: &str, dockerfile: &str) -> Result<Self, String> {
         let mut rules = Vec::new();
-        for (index, line) in text.replace("\r\n", "\n").split(['\n', '\r']).enumerate() {
+        for (index, line) in text.lines().enumerate() {
             if line.starts_with('#') || line.trim().is_empty() {
                 continue;
             }
@@ -94,7 +94,7 @@ mod tests {
     const NAMES: [&str; 7] = [".env", "a.log", "ci/", "ci/Dockerfile", "target/", "target/app", "target/b.log"];
 
     fn excluded(text: &str) -> String {
-        let ignore = DockerIgnore::parse(text, "./ci/Dockerfile").unwrap();
+        let ignore = DockerIgnore::parse(&decode_lines(text.into()).unwrap(), "./ci/Dockerfile").unwrap();
         NAMES
             .into_iter()
             .filter(|name| ignore.excludes(name.trim_end_matches('/').as_ref(), name.ends_with('/')))

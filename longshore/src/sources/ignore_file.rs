@@ -9,9 +9,8 @@ use std::io::ErrorKind::{IsADirectory, NotADirectory, NotFound};
 use std::path::{Path, PathBuf};
 
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
+use longshore_protocol::encoding::{SAVE_AS_UTF8, decode_lines};
 use walkdir::DirEntry;
-
-use crate::encoding::{SAVE_AS_UTF8, decode};
 
 pub(super) const IGNORE_FILE: &str = ".longshoreignore";
 
@@ -56,9 +55,7 @@ impl IgnoreRules {
 }
 
 fn parse(dir: &Path, bytes: Vec<u8>) -> Result<Gitignore, String> {
-    let text = decode(bytes).map_err(|error| format!("{error}; {SAVE_AS_UTF8}"))?;
-    // Old Mac editors end lines with a carriage return alone: the whole file would be one comment.
-    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    let text = decode_lines(bytes).map_err(|error| format!("{error}; {SAVE_AS_UTF8}"))?;
     let mut rules = GitignoreBuilder::new(dir);
     for (index, line) in text.lines().enumerate() {
         let wrong = |reason: &str| format!("line {}, `{}`: {reason}", index + 1, line.trim_end());

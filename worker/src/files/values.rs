@@ -10,10 +10,12 @@
 
 use std::collections::BTreeMap;
 
+use longshore_protocol::encoding::decode;
+
 /// A later value replaces an earlier one. The error is for the step's author. It quotes nothing, because the file may
 /// contain a secret.
 pub(crate) fn parse(file: &[u8]) -> Result<BTreeMap<String, String>, String> {
-    let text = str::from_utf8(file).map_err(|_| "it is not UTF-8")?;
+    let text = decode(file.to_vec()).map_err(|_| "it is not UTF-8")?;
     if text.contains('\0') {
         return Err("it has a NUL character".to_owned());
     }
@@ -68,6 +70,8 @@ mod tests {
         for file in [unix.to_owned(), format!("\u{feff}{}\r\n", unix.replace('\n', "\r\n"))] {
             assert_eq!(parse(file.as_bytes()).as_ref(), Ok(&expected), "{file:?}");
         }
+        let utf16: Vec<u8> = format!("\u{feff}{unix}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        assert_eq!(parse(&utf16), Ok(expected));
         assert_eq!(parse(b""), Ok(BTreeMap::new()));
     }
 
@@ -79,7 +83,7 @@ mod tests {
             (b"a b=hunter2", "line 1 is neither"),
             (b"a<<\nhunter2\n\n", "line 1 is neither"),
             (b"\na<<hunter2\nhunter2 \n", "begins in line 2 lacks its end mark"),
-            (b"\xff\xfea\0=\0", "not UTF-8"),
+            (b"a=\xff", "not UTF-8"),
             (b"a=\0", "NUL"),
         ] {
             let error = parse(file).unwrap_err();

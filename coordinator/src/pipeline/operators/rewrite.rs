@@ -62,14 +62,17 @@ impl Writer {
                     "length" | "count" | "first" | "last" => self.filtered(input, Use::Value, LISTED),
                     _ => self.operand(input, Use::Value),
                 });
-                let arguments = if filter.args.is_empty() { String::new() } else { format!("({})", self.arguments(&filter.args)) };
+                let arguments =
+                    if filter.args.is_empty() { String::new() } else { format!("({})", self.arguments(&filter.args)) };
                 format!("{} | {}{arguments}", input.unwrap_or_default(), filter.name)
             }
             Expr::Test(test) => {
                 format!("{} is {}({})", self.operand(&test.expr, Use::Value), test.name, self.arguments(&test.args))
             }
             Expr::List(list) => format!("[{}]", self.values(&list.items).join(", ")),
-            Expr::Tuple(tuple) => format!("({})", self.values(&tuple.items).into_iter().map(|it| it + ",").collect::<String>()),
+            Expr::Tuple(tuple) => {
+                format!("({})", self.values(&tuple.items).into_iter().map(|it| it + ",").collect::<String>())
+            }
             Expr::Map(map) => {
                 let pairs = self.values(&map.keys).into_iter().zip(self.values(&map.values));
                 format!("{{{}}}", pairs.map(|(key, value)| format!("{key}: {value}")).collect::<Vec<_>>().join(", "))
@@ -91,7 +94,9 @@ impl Writer {
                 (self.filtered(left, used, filter), self.operand(right, used))
             }
             BinOpKind::In => (self.operand(left, Use::Value), self.filtered(right, Use::Value, LISTED)),
-            BinOpKind::Concat | BinOpKind::Add => (self.chained(left, *op, Use::Value), self.operand(right, Use::Value)),
+            BinOpKind::Concat | BinOpKind::Add => {
+                (self.chained(left, *op, Use::Value), self.operand(right, Use::Value))
+            }
             _ => (self.operand(left, Use::Value), self.operand(right, Use::Value)),
         };
         format!("{left} {} {right}", symbol(*op))

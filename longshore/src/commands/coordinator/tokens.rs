@@ -6,6 +6,7 @@ use std::path::Path;
 
 use longshore_coordinator::Tokens;
 use longshore_coordinator::core::WEIGHT_MAX;
+use longshore_protocol::encoding::{SAVE_AS_UTF8, decode_lines};
 
 use crate::failure::Failure;
 
@@ -15,13 +16,18 @@ type Weights = BTreeMap<String, u32>;
 /// The tokens of `--token` and `--tokens`.
 pub(super) fn read(token: Option<&str>, file: Option<&Path>) -> Result<(Tokens, Weights), Failure> {
     let mut weights = Weights::new();
-    let mut all = Vec::new();
-    if let Some(file) = file {
-        let text = fs::read_to_string(file)
-            .map_err(|error| Failure::input(format!("the tokens in {} cannot be read: {error}", file.display())))?;
-        all.extend(parse(file, &text, &mut weights)?);
+    let admin = token.unwrap_or_default();
+    let Some(file) = file else { return Ok((Tokens::default().with_admin(admin), weights)) };
+    let unreadable = |why: String| Failure::input(format!("the tokens in {} cannot be read: {why}", file.display()));
+    let bytes = fs::read(file).map_err(|error| unreadable(error.to_string()))?;
+    // Not the decoder's own words: they have a byte of the file.
+    let text = decode_lines(bytes).map_err(|_| unreadable("it is not UTF-8 text".to_owned()).hint(SAVE_AS_UTF8))?;
+    let tokens = Tokens::new(parse(file, &text, &mut weights)?).with_admin(admin);
+    if tokens.is_empty() {
+        return Err(Failure::input(format!("{} has no token, so everybody could use the coordinator", file.display()))
+            .hint("add a line TOKEN TENANT, or give --token"));
     }
-    Ok((Tokens::new(all).with_admin(token.unwrap_or_default()), weights))
+    Ok((tokens, weights))
 }
 
 /// Reads lines of the form `TOKEN TENANT [weight=N]`. Skips empty lines and those that begin with `#`. No error repeats
@@ -54,6 +60,33 @@ fn parse(file: &Path, text: &str, weights: &mut Weights) -> Result<Vec<(String, 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn of_file(bytes: &[u8], token: Option<&str>) -> Result<Tokens, String> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, bytes).unwrap();
+        read(token, Some(file.path())).map(|(tokens, _)| tokens).map_err(|failure| failure.into_text_and_hint().0)
+    }
+
+    #[test]
+    fn a_file_has_its_tokens_however_it_was_saved() {
+        let text = "first red\n# more\nsecond blue\n";
+        let marked = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+        let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [text.replace('\n', "\r").as_bytes(), marked.as_bytes(), &utf16] {
+            let tokens = of_file(bytes, None).unwrap();
+            assert_eq!(["first", "second"].map(|token| &*tokens.grant(token).unwrap().tenant), ["red", "blue"]);
+        }
+    }
+
+    #[test]
+    fn a_file_that_leaves_no_token_is_refused() {
+        for text in ["", "\u{feff}", "# none yet\n\n"] {
+            for token in [None, Some("")] {
+                assert!(of_file(text.as_bytes(), token).unwrap_err().contains("has no token"), "{text:?}");
+            }
+            assert!(!of_file(text.as_bytes(), Some("admin")).unwrap().is_empty());
+        }
+    }
 
     #[test]
     fn an_error_does_not_show_the_line_with_its_token() {

@@ -8,6 +8,7 @@ use std::env;
 use std::path::{Path, PathBuf};
 
 use bollard::{ClientVersion, Docker};
+use longshore_protocol::encoding;
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 
@@ -122,15 +123,14 @@ impl Endpoint {
         };
         let contexts = config_dir.join("contexts");
         let id = Sha256::digest(name).iter().fold(String::new(), |id, byte| id + &format!("{byte:02x}"));
-        let meta = match std::fs::read(contexts.join("meta").join(&id).join("meta.json")) {
+        let meta = match encoding::read(&contexts.join("meta").join(&id).join("meta.json")) {
             Ok(meta) => meta,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
                 return Err(unusable("does not exist (`docker context ls` lists them)"));
             }
             Err(error) => return Err(unusable(&format!("cannot be read: {error}"))),
         };
-        let meta: Meta =
-            serde_json::from_slice(&meta).map_err(|_| unusable("has a meta.json that cannot be parsed"))?;
+        let meta: Meta = serde_json::from_str(&meta).map_err(|_| unusable("has a meta.json that cannot be parsed"))?;
         let stored = meta.endpoints.docker.filter(|stored| !stored.host.is_empty());
         let stored = stored.ok_or_else(|| unusable("names no Docker Engine"))?;
         if stored.skip_tls_verify {

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::env;
 use std::path::{Path, PathBuf};
 
+use longshore_protocol::encoding;
 use serde::Deserialize;
 
 /// The proxies of this name are for every Engine that has none of its own.
@@ -35,7 +36,7 @@ impl Settings {
     /// Reads the file. A missing or unreadable one counts as empty, as in Docker's own client.
     pub(crate) fn read(config_dir: &Path) -> Self {
         let path = config_dir.join("config.json");
-        let text = match std::fs::read(&path) {
+        let text = match encoding::read(&path) {
             Ok(text) => text,
             Err(error) => {
                 if error.kind() != std::io::ErrorKind::NotFound {
@@ -44,7 +45,7 @@ impl Settings {
                 return Self::default();
             }
         };
-        serde_json::from_slice(&text).unwrap_or_else(|error| {
+        serde_json::from_str(&text).unwrap_or_else(|error| {
             // The parser's message could quote the file, so only the line is logged.
             let line = error.line();
             tracing::warn!(path = %path.display(), line, "Docker's config.json cannot be parsed: its context and proxies are not used");

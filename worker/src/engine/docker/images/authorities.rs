@@ -3,14 +3,16 @@
 use std::fs;
 use std::path::Path;
 
+use longshore_protocol::encoding;
+
 /// All of them in PEM, from the daemon's directory and the user's. Blocks.
 pub(super) fn read(config_dir: &Path, host: &str) -> Vec<u8> {
     let dirs = [Path::new("/etc/docker"), config_dir].map(|dir| dir.join("certs.d").join(host));
     let files = dirs.iter().flat_map(fs::read_dir).flatten().flatten().map(|entry| entry.path());
     let mut pem = Vec::new();
     for path in files.filter(|path| path.extension().is_some_and(|extension| extension == "crt")) {
-        match fs::read(&path) {
-            Ok(certificates) => pem.extend(certificates.into_iter().chain(*b"\n")),
+        match encoding::read(&path) {
+            Ok(certificates) => pem.extend(certificates.bytes().chain(*b"\n")),
             Err(error) => tracing::warn!(path = %path.display(), %error, "cannot read a registry's authority"),
         }
     }

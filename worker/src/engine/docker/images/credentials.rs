@@ -12,6 +12,8 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
+use longshore_protocol::encoding;
+use longshore_protocol::process::blocking;
 use serde::{Deserialize, Serialize};
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
@@ -101,8 +103,9 @@ async fn find_in(variable: Option<&[u8]>, config_dir: &Path, registry: &str) -> 
         return Some(found);
     }
     let path = config_dir.join("config.json");
-    match tokio::fs::read(&path).await {
-        Ok(text) => look_up(&text, &path.display().to_string(), registry).await,
+    let file = path.clone();
+    match blocking(move || encoding::read(&file)).await {
+        Ok(text) => look_up(text.as_bytes(), &path.display().to_string(), registry).await,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
         Err(error) => {
             tracing::warn!(path = %path.display(), %error, "Docker's config.json cannot be read: pulling without its credentials");

@@ -1,21 +1,34 @@
 //! Decodes text files in the encodings that editors write.
 
+use std::path::Path;
+use std::{fs, io};
+
 /// Why a file cannot be decoded without guessing.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum EncodingError {
+pub enum EncodingError {
+    /// An old code page, or no text.
     #[error("line {line} is not UTF-8 text (byte 0x{byte:02X})")]
-    NotUtf8 { line: usize, byte: u8 },
+    NotUtf8 {
+        /// From 1.
+        line: usize,
+        /// The first wrong one.
+        byte: u8,
+    },
+    /// It was cut, or something else was appended.
     #[error("it begins as UTF-16 text, but line {line} is not UTF-16")]
-    NotUtf16 { line: usize },
+    NotUtf16 {
+        /// From 1.
+        line: usize,
+    },
 }
 
 /// The hint for all of them. Notepad and others offer it under "Save as".
-pub(crate) const SAVE_AS_UTF8: &str = "save it with the encoding UTF-8";
+pub const SAVE_AS_UTF8: &str = "save it with the encoding UTF-8";
 
 /// Decodes UTF-8, and UTF-16 as Windows writes it, and removes the byte-order mark.
 ///
 /// Refuses old code pages: the bytes do not say which one it is.
-pub(crate) fn decode(bytes: Vec<u8>) -> Result<String, EncodingError> {
+pub fn decode(bytes: Vec<u8>) -> Result<String, EncodingError> {
     let to_u16: Option<fn([u8; 2]) -> u16> = match *bytes {
         [0xff, 0xfe, ..] => Some(u16::from_le_bytes),
         [0xfe, 0xff, ..] => Some(u16::from_be_bytes),
@@ -36,6 +49,16 @@ pub(crate) fn decode(bytes: Vec<u8>) -> Result<String, EncodingError> {
         text.remove(0);
     }
     Ok(text)
+}
+
+/// As [`decode`], for a file of lines: each ends with `\n`, and none begins with the mark of a file that was appended.
+pub fn decode_lines(bytes: Vec<u8>) -> Result<String, EncodingError> {
+    Ok(decode(bytes)?.replace("\r\n", "\n").replace('\r', "\n").replace("\n\u{feff}", "\n"))
+}
+
+/// Reads a text file. One that cannot be decoded is [`io::ErrorKind::InvalidData`].
+pub fn read(path: &Path) -> io::Result<String> {
+    decode_lines(fs::read(path)?).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
 fn from_utf16(bytes: &[u8], to_u16: fn([u8; 2]) -> u16) -> Result<String, EncodingError> {
@@ -77,6 +100,11 @@ mod tests {
             assert_eq!(decode(bytes).unwrap(), text);
         }
         assert_eq!(decode(Vec::new()).unwrap(), "");
+    }
+
+    #[test]
+    fn lines_end_in_any_way() {
+        assert_eq!(decode_lines("a\r\nb\rc\n\u{feff}d\r".into()).unwrap(), "a\nb\nc\nd\n");
     }
 
     #[test]
