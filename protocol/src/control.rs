@@ -65,6 +65,9 @@ pub enum Control {
         claim: AttemptId,
         /// Who or what cancelled it.
         by: CancelledBy,
+        /// After a second cancel: what the command has left is not collected.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        at_once: bool,
     },
     /// The coordinator has appended `finished` to its journal and stored the whole log. The worker deletes record and
     /// spool (P9, P14).

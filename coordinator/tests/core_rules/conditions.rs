@@ -6,7 +6,7 @@ use longshore_protocol::Outcome;
 use longshore_protocol::job::Base;
 use longshore_protocol::outcome::CancelledBy;
 
-use crate::harness::{FAILED, NOTHING, ReadDecision, TestCore, cancel, claim_of, names, orders, outputs};
+use crate::harness::{FAILED, NOTHING, ReadDecision, TestCore, cancel, cancel_at_once, claim_of, names, orders, outputs};
 
 const BY_USER: Outcome = Outcome::Cancelled { by: CancelledBy::User };
 
@@ -75,7 +75,7 @@ fn a_first_cancel_spares_clean_up_steps_and_a_second_ends_them() {
     let clean = claim_of(&ended.first_job());
     core.accept("a", &clean);
     core.restart();
-    assert_eq!(core.cancel(run).commands(), [cancel("a", &clean, CancelledBy::User)]);
+    assert_eq!(core.cancel(run).commands(), [cancel_at_once("a", &clean)]);
     assert_eq!(core.cancel(run).entry_types(), NOTHING);
     core.finish("a", &clean, BY_USER);
     assert_eq!(core.run_outcome(run), Some(RunOutcome::Cancelled));

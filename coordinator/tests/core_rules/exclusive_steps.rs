@@ -10,7 +10,7 @@ use longshore_protocol::outcome::{CancelledBy, InfraCause, InfraStage};
 use longshore_protocol::{Outcome, RunId};
 
 use crate::harness::{
-    ReadDecision, TestCore, abandon, cancel, child, claim, files_of, finished, finished_record, preparing, rebuild,
+    ReadDecision, TestCore, abandon, cancel, cancel_at_once, child, claim, files_of, finished, finished_record, preparing, rebuild,
     running, snapshot, step, to,
 };
 
@@ -55,7 +55,7 @@ fn p18_only_the_owner_gets_a_go() {
     assert_eq!(answers(&mut core, "b", 1, vec![preparing(&s)]), [abandon("b", &s)]);
     // Its job may arrive a second time (P3). After the end of the attempt, nobody may start it again.
     core.finish("a", &s, Outcome::Passed);
-    assert_eq!(core.accept("a", &s).commands(), [cancel("a", &s, CancelledBy::User)]);
+    assert_eq!(core.accept("a", &s).commands(), [cancel_at_once("a", &s)]);
     assert_eq!(core.accept("b", &s).commands(), [abandon("b", &s)]);
     // Other steps start without a go.
     let (other, _) = core.submit(vec![step("s")]);

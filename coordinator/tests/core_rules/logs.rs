@@ -3,11 +3,10 @@
 use longshore_coordinator::core::journal::{Entry, Input, LogGap};
 use longshore_protocol::control::Control;
 use longshore_protocol::event::{AttemptId, Event};
-use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::output::{Offsets, STORED_EVERY_BYTES};
 use longshore_protocol::{Outcome, RunId};
 
-use crate::harness::{ReadDecision, TestCore, cancel, claim, finished_record, finished_with_output, running, step, to};
+use crate::harness::{ReadDecision, TestCore, cancel_at_once, claim, finished_record, finished_with_output, running, step, to};
 
 fn stdout(bytes: u64) -> Offsets {
     Offsets { stdout: bytes, stderr: 0 }
@@ -121,7 +120,7 @@ fn p14_a_restarted_coordinator_requests_the_output_that_its_store_lacks() {
 fn p14_a_settled_attempt_that_runs_again_is_cancelled_and_not_abandoned_so_that_its_files_stay() {
     let (mut core, _, s) = with_incomplete_log();
     store(&mut core, &s, 10);
-    assert_eq!(core.heartbeat("a", vec![running(&s)]).commands(), [cancel("a", &s, CancelledBy::User)]);
+    assert_eq!(core.heartbeat("a", vec![running(&s)]).commands(), [cancel_at_once("a", &s)]);
 }
 
 #[test]

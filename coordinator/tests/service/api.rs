@@ -97,7 +97,7 @@ async fn p11_a_cancelled_run_settles_when_its_worker_reports_the_end() {
     let (status, summary) = fleet.post(&format!("/v1/runs/{run}/cancel"), &json!({})).await;
     assert_eq!((status, &summary["cancelling"]), (StatusCode::ACCEPTED, &json!(true)));
     let control = worker.next_control().await.control;
-    assert_eq!(control, Control::Cancel { claim: claim(&job), by: CancelledBy::User });
+    assert_eq!(control, Control::Cancel { claim: claim(&job), by: CancelledBy::User, at_once: false });
     assert_eq!(fleet.show(run).await.summary.outcome, None);
     worker.finished(&job, Outcome::Cancelled { by: CancelledBy::User }, Offsets::default()).await;
     assert_eq!(fleet.settled(run).await.summary.outcome, Some(RunOutcome::Cancelled));

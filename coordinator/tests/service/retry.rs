@@ -44,7 +44,7 @@ async fn steps_are_cancelled_by_name_by_matrix_and_by_pattern() {
     assert_eq!(cancel("test%5Bcc=clang%2C*").await, (StatusCode::ACCEPTED, clang));
     assert_eq!(cancel("test").await.1.len(), 4);
     let control = worker.control_matching(|control| matches!(control, Control::Cancel { .. })).await.control;
-    assert_eq!(control, Control::Cancel { claim: claim(&job), by: CancelledBy::User });
+    assert_eq!(control, Control::Cancel { claim: claim(&job), by: CancelledBy::User, at_once: false });
     worker.finished(&job, Outcome::Cancelled { by: CancelledBy::User }, Offsets::default()).await;
     let view = fleet.settled(run).await;
     assert_eq!(view.summary.outcome, Some(RunOutcome::Cancelled));

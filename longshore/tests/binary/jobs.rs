@@ -278,3 +278,26 @@ fn the_instances_of_a_computed_matrix_keep_their_snapshots_when_the_run_is_kille
     ends_with(0, sandbox.with_docker(&["gc", "--keep", "0s"]));
     assert_eq!(sandbox.snapshots(), [""; 0]);
 }
+
+#[test]
+fn a_cleanup_step_gets_the_values_and_files_of_a_step_that_was_cancelled() {
+    let sandbox = with_steps(
+        r#"
+- name: create
+  outputs: [state]
+  run: echo id=vm-42 >> $LONGSHORE_OUTPUT; echo up > state; echo made >> $LONGSHORE_SUMMARY; echo created; exec sleep 600
+- name: destroy
+  when: always
+  env: {ID: "${{ steps.create.id }}"}
+  inputs: [{from: create, target: /in}]
+  run: echo $ID was $(cat /in/state)
+"#,
+    );
+    let mut run = Process::start(sandbox.with_docker(&["run", "p.yaml"]));
+    run.wait_for("| created");
+    run.signal(Signal::INT);
+    let (_, printed, _) = run.end();
+    assert!(printed.contains("destroy | vm-42 was up"), "{printed}");
+    let shown = ends_with(0, sandbox.longshore(&["--output", "json", "show"]));
+    assert!(shown.contains(r#""summary":"#), "{shown}");
+}

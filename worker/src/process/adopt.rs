@@ -18,7 +18,8 @@ use crate::engine::{Adopted, ContainerName, Engine, EngineError};
 use crate::metrics::{ADOPTED, SPOOL_BYTES};
 use crate::output::sender;
 use crate::state::context::Context;
-use crate::state::handle::{AttemptHandle, SpoolProgress, StopReason};
+use crate::state::handle::{AttemptHandle, SpoolProgress};
+use crate::state::stop::StopReason;
 use crate::step::task::{Found, FoundState};
 use crate::step::{evict, park, remove, run};
 

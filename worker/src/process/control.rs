@@ -18,8 +18,8 @@ use crate::engine::Engine;
 use crate::error::WorkerError;
 use crate::metrics::FENCED;
 use crate::state::context::Context;
-use crate::state::handle::StopReason;
 use crate::state::lease::Lease;
+use crate::state::stop::StopReason;
 use crate::step::{evict, snapshot};
 use crate::transfer::{Order, Orders};
 
@@ -158,9 +158,12 @@ impl<E: Engine> Controller<'_, E> {
                     tracing::warn!(attempt = %self.context.fence(&claim), "cannot open secrets, and asks for them again");
                 }
             }
-            Control::Cancel { claim, by } => {
+            Control::Cancel { claim, by, at_once } => {
                 // Changes nothing if the attempt has finished, was settled or was never accepted.
                 let _ = attempts.stop(AttemptKey::of(&claim), StopReason::Cancelled(by));
+                if at_once {
+                    attempts.stop_collecting(AttemptKey::of(&claim));
+                }
             }
             Control::Settled { claim } => {
                 let key = AttemptKey::of(&claim);

@@ -15,9 +15,10 @@ use longshore_protocol::output::Offsets;
 use longshore_protocol::process::{blocking, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::handle::{AttemptHandle, SpoolProgress, Stop, StopReason};
+use super::handle::{AttemptHandle, SpoolProgress};
 use super::lease::Lease;
 use super::secrets::{SecretValues, Secrets};
+use super::stop::{StopReason, Stopper};
 use super::unsettled::UnsettledValues;
 use crate::clock::BootTime;
 use crate::disk::Disk;
@@ -52,7 +53,7 @@ struct Row {
     record: AttemptRecord,
     /// The parent whose files it waits for.
     waits_for: Option<AttemptKey>,
-    stop: watch::Sender<Option<StopReason>>,
+    stop: Stopper,
     progress: watch::Sender<SpoolProgress>,
     lease: watch::Sender<Lease>,
     secrets: watch::Sender<Secrets>,
@@ -132,7 +133,7 @@ impl Attempts {
         secrets: Secrets,
         progress: SpoolProgress,
     ) -> AttemptHandle {
-        let (stop, stopped) = watch::channel(None);
+        let stop = Stopper::default();
         let share = self.space.share();
         // The spool of an earlier incarnation is on the disk, whether there is space for it or not.
         share.try_reserve(progress.held());
@@ -148,7 +149,7 @@ impl Attempts {
             progress: progress.clone(),
             partials: watch::Sender::default(),
             share,
-            stop: Stop(stopped),
+            stop: stop.subscribe(),
             lease: lease.clone(),
             secrets: secrets.clone(),
             forgotten: forgotten.clone(),
@@ -236,7 +237,7 @@ impl Attempts {
         }
         let mut table = self.lock();
         let Some(row) = table.attempts.get_mut(&key) else { return false };
-        if *row.stop.borrow() == Some(StopReason::Abandoned) {
+        if row.stop.subscribe().reason() == Some(StopReason::Abandoned) {
             return false;
         }
         row.record.phase = Phase::Finished(boxed);
@@ -263,14 +264,21 @@ impl Attempts {
         if let Phase::Finished(finished) = &row.record.phase {
             return Some((**finished).clone());
         }
-        request_stop(&row.stop, reason);
+        row.stop.request(reason);
         None
+    }
+
+    /// A second cancel: a stopped attempt hands out nothing that it has not collected yet.
+    pub(crate) fn stop_collecting(&self, key: AttemptKey) {
+        if let Some(row) = self.lock().attempts.get(&key) {
+            row.stop.end_grace();
+        }
     }
 
     /// Tells every task to stop.
     pub(crate) fn stop_all(&self, reason: &StopReason) {
         for row in self.lock().attempts.values() {
-            request_stop(&row.stop, reason.clone());
+            row.stop.request(reason.clone());
         }
     }
 
@@ -372,15 +380,4 @@ fn parent_of(base: &Base) -> Option<AttemptKey> {
         Base::Parent { execution, attempt, .. } => Some(AttemptKey::new(*execution, *attempt)),
         Base::Image { .. } => None,
     }
-}
-
-/// The first reason stays, but `Abandoned` overrides any other.
-fn request_stop(stop: &watch::Sender<Option<StopReason>>, reason: StopReason) {
-    stop.send_if_modified(|current| {
-        let wins = current.is_none() || (reason == StopReason::Abandoned && *current != Some(StopReason::Abandoned));
-        if wins {
-            *current = Some(reason);
-        }
-        wins
-    });
 }

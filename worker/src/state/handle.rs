@@ -4,13 +4,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use longshore_protocol::event::AttemptId;
-use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::output::{Offsets, Segment};
 use longshore_protocol::process::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::lease::Lease;
 use super::secrets::Secrets;
+use super::stop::Stop;
 use crate::disk::records::AttemptKey;
 use crate::disk::space::Share;
 
@@ -58,40 +58,5 @@ impl SpoolProgress {
     /// Bytes that the spool takes on the disk.
     pub(crate) fn held(&self) -> u64 {
         self.written - self.freed
-    }
-}
-
-/// Why an attempt is stopped before its end.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum StopReason {
-    /// It belongs to another worker: nothing is reported. Overrides the other reasons.
-    Abandoned,
-    /// It was cancelled.
-    Cancelled(CancelledBy),
-    /// The worker is stopping.
-    Shutdown,
-}
-
-/// Tells an attempt's task to stop.
-#[derive(Clone, Debug)]
-pub(crate) struct Stop(pub(super) watch::Receiver<Option<StopReason>>);
-
-impl Stop {
-    /// The reason, if the task should stop.
-    pub(crate) fn reason(&self) -> Option<StopReason> {
-        self.0.borrow().clone()
-    }
-
-    /// Waits for a reason.
-    pub(crate) async fn requested(&mut self) -> StopReason {
-        loop {
-            if let Some(reason) = self.0.borrow_and_update().clone() {
-                return reason;
-            }
-            if self.0.changed().await.is_err() {
-                // The attempt left the table without a reason: no request can come any more.
-                std::future::pending::<()>().await;
-            }
-        }
     }
 }

@@ -26,8 +26,9 @@ use crate::engine::{ContainerName, Engine};
 use crate::metrics::CLAIMS;
 use crate::output::sender;
 use crate::state::context::Context;
-use crate::state::handle::{AttemptHandle, StopReason};
+use crate::state::handle::AttemptHandle;
 use crate::state::host_disk::InUse;
+use crate::state::stop::StopReason;
 
 /// A job that cannot be claimed is given back. Without this pause its deliveries would be used up within a second.
 const AFTER_FAILURE: Duration = Duration::from_secs(3);

@@ -15,7 +15,8 @@ use crate::clock::{now_ms, since_ms};
 use crate::engine::{CommandSpec, ContainerName, Engine, EngineError, Exit, ExitStatus, Running};
 use crate::metrics::{PHASE_SECONDS, QUEUE_TO_START_SECONDS};
 use crate::state::context::Context;
-use crate::state::handle::{AttemptHandle, SpoolProgress, StopReason};
+use crate::state::handle::{AttemptHandle, SpoolProgress};
+use crate::state::stop::StopReason;
 
 /// After a command was stopped, its exit and the end of its streams follow at once, behind output that is still being
 /// written. So this limits a dead connection, not the command.
@@ -38,8 +39,8 @@ enum Ended {
     Exited(Result<Exit, EngineError>),
     /// The worker stopped it after its timeout. If it had ended just before, this has its exit.
     TimedOut(Option<Exit>),
-    /// The worker stopped it for another reason.
-    Stopped(StopReason),
+    /// The worker stopped it for another reason. This has its exit, if that came.
+    Stopped(StopReason, Option<Exit>),
 }
 
 /// Starts the command in its container and follows it to its end. `Passed` means that exit status 0 was reported.
@@ -131,7 +132,7 @@ pub(super) async fn follow<E: Engine>(context: &Context<E>, task: &mut Task, run
         }
     };
     let exit = match &ended {
-        Ended::Exited(Ok(exit)) | Ended::TimedOut(Some(exit)) => Some(*exit),
+        Ended::Exited(Ok(exit)) | Ended::TimedOut(Some(exit)) | Ended::Stopped(_, Some(exit)) => Some(*exit),
         _ => None,
     };
     let ran = exit.and_then(|exit| exit.ran).unwrap_or(took);
@@ -213,7 +214,7 @@ impl Watcher {
         let ended = tokio::select! {
             biased;
             ended = &mut exit => Ended::Exited(exit_of(ended)),
-            reason = stop.requested() => Ended::Stopped(reason),
+            reason = stop.requested() => Ended::Stopped(reason, None),
             () = tokio::time::sleep_until(self.deadline) => Ended::TimedOut(None),
             lost = layer_is_lost(context, &self.container) => Ended::Exited(Err(lost)),
         };
@@ -239,6 +240,7 @@ impl Watcher {
         }
         match (ended, exit) {
             (Ended::TimedOut(_), Some(Ok(exit))) => (Ended::TimedOut(Some(exit)), false),
+            (Ended::Stopped(reason, _), Some(Ok(exit))) => (Ended::Stopped(reason, Some(exit)), false),
             (ended, _) => (ended, false),
         }
     }
@@ -247,16 +249,16 @@ impl Watcher {
     /// (promise 2). Returns the grace to give it.
     async fn record_stop<E: Engine>(&self, context: &Context<E>, ended: &Ended) -> Duration {
         match ended {
-            Ended::Stopped(StopReason::Shutdown) => {
+            Ended::Stopped(StopReason::Shutdown, _) => {
                 context.attempts.handed_back(&self.attempt.claim).await;
                 self.grace.min(SHUTDOWN_GRACE_MAX)
             }
-            Ended::Stopped(StopReason::Cancelled(by)) => {
+            Ended::Stopped(StopReason::Cancelled(by), _) => {
                 context.attempts.cancelled(&self.attempt.claim, by).await;
                 self.grace
             }
             // Nobody reads its last output.
-            Ended::Stopped(StopReason::Abandoned) => Duration::ZERO,
+            Ended::Stopped(StopReason::Abandoned, _) => Duration::ZERO,
             Ended::TimedOut(_) | Ended::Exited(_) => self.grace,
         }
     }
@@ -342,7 +344,7 @@ fn end_of<E: Engine>(context: &Context<E>, ended: Ended, timeout: Duration) -> E
             context.note_engine_error(&error);
             End::infra(InfraStage::Exec, error.to_string())
         }
-        Ended::Stopped(reason) => End::stopped(reason, InfraStage::Exec),
+        Ended::Stopped(reason, _) => End::stopped(reason, InfraStage::Exec),
     }
 }
 

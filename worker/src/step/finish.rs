@@ -15,8 +15,9 @@ use crate::disk::records::ParkedContainer;
 use crate::engine::Engine;
 use crate::metrics::STEPS;
 use crate::state::context::Context;
-use crate::state::handle::{AttemptHandle, StopReason};
+use crate::state::handle::AttemptHandle;
 use crate::state::parked::ParkedLock;
+use crate::state::stop::StopReason;
 
 /// How long an attempt waits for an Engine that went away, so that nothing of it runs any more when it is reported
 /// (P11): a restart of dockerd takes some seconds. After that the step should rather run on another host. If the Engine

@@ -22,17 +22,13 @@ use crate::remote::store::Stored;
 use crate::remote::{Content, RemoteError};
 use crate::scratch::CHUNK_BYTES;
 use crate::state::context::Context;
-use crate::state::handle::{Stop, StopReason};
+use crate::state::stop::Stop;
 
 /// How long an upload is tried again. Longer than a change of leader or a restart of the coordinator takes: giving up
 /// runs the command again.
 const UPLOAD_PATIENCE: Duration = Duration::from_mins(5);
 const UPLOAD_WAIT_FIRST: Duration = Duration::from_millis(200);
 const UPLOAD_WAIT_MAX: Duration = Duration::from_secs(5);
-
-/// How long a stopping worker still reads, then packs, and then uploads, before it hands back a step whose command has
-/// ended.
-const SHUTDOWN_GRACE: Duration = Duration::from_secs(3);
 
 const NOT_KEPT: &str = "the outputs of the step could not be kept";
 
@@ -54,10 +50,10 @@ impl Problem {
     }
 }
 
-/// Sets [`Task::outputs`]. A problem with them is the outcome of a step that passed; one that failed keeps its own. A
-/// stop ends both alike.
+/// Sets [`Task::outputs`]. A problem with them is the outcome of a step that passed; one that failed or was cancelled
+/// keeps its own.
 pub(super) async fn collect<E: Engine>(context: &Context<E>, task: &mut Task, end: End) -> End {
-    if !end.has_result() {
+    if !task.hands_out(&end) {
         return end;
     }
     let began = Instant::now();
@@ -190,18 +186,11 @@ async fn store_files<E: Engine>(
     Ok(None)
 }
 
-/// Drops `work` if the attempt is stopped first.
+/// Drops `work` if a stop leaves no time for it.
 pub(super) async fn in_time<T>(stop: &mut Stop, work: impl Future<Output = T>) -> Result<T, End> {
-    let stopped = async {
-        let reason = stop.requested().await;
-        if reason == StopReason::Shutdown {
-            sleep(SHUTDOWN_GRACE).await;
-        }
-        End::stopped(reason, InfraStage::Snapshot)
-    };
     tokio::select! {
         biased;
-        end = stopped => Err(end),
+        reason = stop.out_of_time() => Err(End::stopped(reason, InfraStage::Snapshot)),
         done = work => Ok(done),
     }
 }

@@ -13,8 +13,8 @@ use crate::disk::records::AttemptKey;
 use crate::engine::{ContainerSpec, Created, Engine, EngineError, Image, Kept};
 use crate::metrics::PARENTS;
 use crate::state::context::Context;
-use crate::state::handle::Stop;
 use crate::state::parked::spare::Fork;
+use crate::state::stop::Stop;
 
 /// What the step has now.
 pub(super) enum Prepared {

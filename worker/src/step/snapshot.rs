@@ -14,7 +14,7 @@ use crate::engine::{Cleaned, ContainerName, Engine, EngineError};
 use crate::keep::{self, Cause, Facts, Plan};
 use crate::metrics::COMMITS;
 use crate::state::context::Context;
-use crate::state::handle::StopReason;
+use crate::state::stop::StopReason;
 
 /// The reason of the outcome when the Engine's disk is full. The log has the Engine's words.
 const DISK: &str = "disk";

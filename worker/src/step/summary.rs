@@ -23,7 +23,7 @@ const UPLOAD_RETRIES: usize = 6;
 /// Adds the summary to [`Task::outputs`], or says in the log why not. Call before the container is cleaned.
 pub(super) async fn keep<E: Engine>(context: &Context<E>, task: &mut Task, end: &End) {
     // After adoption the secrets are not here yet, and without them nothing can be masked.
-    if !end.has_result() || receive_secrets(task, InfraStage::Snapshot).await.is_err() {
+    if !task.hands_out(end) || receive_secrets(task, InfraStage::Snapshot).await.is_err() {
         return;
     }
     match in_time(&mut task.attempt.stop.clone(), store(context, task)).await {

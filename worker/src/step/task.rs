@@ -20,8 +20,9 @@ use crate::engine::{
 use crate::keep::Chain;
 use crate::metrics::PHASE_SECONDS;
 use crate::output::writer::SpoolWriter;
-use crate::state::handle::{AttemptHandle, Stop, StopReason};
+use crate::state::handle::AttemptHandle;
 use crate::state::parked::spare::Spare;
+use crate::state::stop::{Stop, StopReason};
 use crate::state::unsettled::ValuesRoom;
 
 /// An attempt that is running.
@@ -127,11 +128,6 @@ impl End {
         }
     }
 
-    /// Whether a command has passed or failed, and nothing of it runs: only then does a step hand out anything.
-    pub(crate) fn has_result(&self) -> bool {
-        (self.outcome.is_passed() || self.outcome.is_users_failure()) && !self.may_still_run
-    }
-
     /// The fleet failed, not the user's command.
     pub(crate) fn infra(stage: InfraStage, reason: impl Into<InfraReason>) -> Self {
         Self::of(Outcome::infra(stage, reason))
@@ -177,6 +173,12 @@ impl Task {
             provided: Provided { secrets: self.secrets.clone(), values: self.values_path.is_some(), summary, caches },
             ..command::of(&self.fence, spec, &self.entrypoint, command::environment(*run, step, *attempt, spec, paths))
         }
+    }
+
+    /// Whether it hands out what it has: not after `infra`, and not while anything of it may run.
+    pub(crate) fn hands_out(&self, End { outcome, may_still_run, .. }: &End) -> bool {
+        let was_cancelled = self.started && matches!(outcome, Outcome::Cancelled { .. });
+        (outcome.is_passed() || outcome.is_users_failure() || was_cancelled) && !may_still_run
     }
 
     /// The snapshot of its cache key, if it has one.

@@ -126,7 +126,7 @@ async fn p10_an_adopted_step_takes_a_slot_and_can_be_cancelled() {
     fleet.dispatch(&next).await;
     fleet.heartbeat_where(|hb| hb.slots_free == 0 && hb.attempts.len() == 1).await;
     assert_eq!(fleet.broker.message_count(&fleet.pool_queue()).await.unwrap(), 1);
-    fleet.control(&worker, Control::Cancel { claim: claim(&job), by: CancelledBy::User }).await;
+    fleet.control(&worker, Control::Cancel { claim: claim(&job), by: CancelledBy::User, at_once: false }).await;
     let finished = fleet.finished().await;
     assert_eq!((finished.claim, finished.result.outcome), (claim(&job), Outcome::Cancelled { by: CancelledBy::User }));
     assert_eq!(fleet.finished().await.claim, claim(&next));

@@ -97,7 +97,7 @@ async fn p4_a_full_worker_leaves_jobs_to_others() {
     // The consumer was cancelled before the ack: the job waits in the queue, not at this worker.
     assert_eq!(fleet.broker.message_count(&fleet.pool_queue()).await.unwrap(), 1);
 
-    fleet.control(&worker, Control::Cancel { claim: claim(&first), by: CancelledBy::User }).await;
+    fleet.control(&worker, Control::Cancel { claim: claim(&first), by: CancelledBy::User, at_once: false }).await;
     assert_eq!(fleet.finished().await.result.outcome, Outcome::Cancelled { by: CancelledBy::User });
     assert_eq!(fleet.accepted().await, claim(&second));
     assert_eq!(fleet.finished().await.result.outcome, Outcome::Passed);
@@ -119,7 +119,7 @@ async fn p4_a_surplus_delivery_is_given_back_at_once() {
         fleet.broker.message_count(&fleet.pool_queue()).await.unwrap(),
     ];
     assert_eq!(waiting.iter().sum::<u32>(), 1, "{waiting:?}");
-    fleet.control(&worker, Control::Cancel { claim: first.clone(), by: CancelledBy::User }).await;
+    fleet.control(&worker, Control::Cancel { claim: first.clone(), by: CancelledBy::User, at_once: false }).await;
     assert_eq!(fleet.finished().await.claim, first);
     assert_ne!(fleet.accepted().await, first);
     worker.stop().await;

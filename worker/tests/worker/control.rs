@@ -18,11 +18,11 @@ async fn running(fleet: &mut Fleet, step: &str) -> Job {
 
 /// Only the first of two cancels counts. The outcome names its sender, so it shows which one was obeyed.
 fn stale(job: &Job) -> Control {
-    Control::Cancel { claim: claim(job), by: CancelledBy::Sibling("stale".to_owned()) }
+    Control::Cancel { claim: claim(job), by: CancelledBy::Sibling("stale".to_owned()), at_once: false }
 }
 
 fn current(job: &Job) -> Control {
-    Control::Cancel { claim: claim(job), by: CancelledBy::User }
+    Control::Cancel { claim: claim(job), by: CancelledBy::User, at_once: false }
 }
 
 async fn only_the_current_cancel_counted(fleet: &mut Fleet, worker: &Process, job: &Job) {

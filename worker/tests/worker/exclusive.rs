@@ -101,7 +101,7 @@ async fn p18_a_step_that_waits_for_its_go_can_be_stopped() {
     let (worker, _) = fleet.started().await;
     let job = exclusive(&fleet, "true");
     accepted(&mut fleet, &job).await;
-    fleet.control(&worker, Control::Cancel { claim: claim(&job), by: CancelledBy::User }).await;
+    fleet.control(&worker, Control::Cancel { claim: claim(&job), by: CancelledBy::User, at_once: false }).await;
     assert_eq!(fleet.finished().await.result.outcome, Outcome::Cancelled { by: CancelledBy::User });
     fleet.wait_for_containers(0).await;
     assert_eq!(fleet.engine.calls("start"), 0);
@@ -269,7 +269,7 @@ async fn p18_p11_its_end_is_reported_only_when_it_is_certain() {
     running(&mut fleet, &worker, &job).await;
     refuses(&fleet, &["stop", "destroy"]);
     let began = Instant::now();
-    fleet.control(&worker, Control::Cancel { claim: claim(&job), by: CancelledBy::User }).await;
+    fleet.control(&worker, Control::Cancel { claim: claim(&job), by: CancelledBy::User, at_once: false }).await;
     let container = the_container(&fleet);
     let finished = fleet.finished().await;
     assert_eq!(finished.result.outcome, Outcome::Cancelled { by: CancelledBy::User });

@@ -189,7 +189,7 @@ async fn p27_a_step_that_is_cancelled_during_its_commit_removes_the_snapshot_or_
         let commit = fleet.engine.hold("commit");
         fleet.start_job(&job).await;
         commit.reached().await;
-        fleet.control(&worker, Control::Cancel { claim: claim(&job), by: CancelledBy::User }).await;
+        fleet.control(&worker, Control::Cancel { claim: claim(&job), by: CancelledBy::User, at_once: false }).await;
         fleet.control(&worker, Control::Sync).await;
         assert!(matches!(fleet.event().await, Event::Records { .. }));
         drop(commit);

@@ -184,14 +184,16 @@ async fn outputs_that_the_store_refuses_are_never_named() {
 }
 
 #[tokio::test]
-async fn a_cancel_ends_an_upload() {
+async fn a_second_cancel_ends_an_upload() {
     let mut fleet = Fleet::new().await;
     let (store, mut uploads) = stalling_store().await;
     let worker = start_with_store(&mut fleet, store).await;
     let job = build(&fleet, "build", "true");
     fleet.start_job(&job).await;
     uploads.recv().await;
-    fleet.control(&worker, Control::Cancel { claim: claim(&job), by: CancelledBy::User }).await;
+    for at_once in [false, true] {
+        fleet.control(&worker, Control::Cancel { claim: claim(&job), by: CancelledBy::User, at_once }).await;
+    }
     let result = fleet.finished().await.result;
     assert_eq!((result.outcome, result.outputs), (Outcome::Cancelled { by: CancelledBy::User }, None));
     worker.stop().await;
@@ -320,7 +322,7 @@ async fn a_clean_up_step_gets_the_files_of_a_cancelled_command_also_after_a_cras
         fleet.start_job(&job).await;
         fleet.output().await;
         let commit = fleet.engine.hold("commit");
-        fleet.control(&worker, Control::Cancel { claim: claim(&job), by: CancelledBy::User }).await;
+        fleet.control(&worker, Control::Cancel { claim: claim(&job), by: CancelledBy::User, at_once: false }).await;
         commit.reached().await;
         if crash {
             worker.crash().await;
@@ -344,7 +346,7 @@ async fn no_files_are_kept_of_a_command_that_was_never_started_or_is_handed_back
     let job = Job { keep_failed: true, ..fleet.job("early", "true") };
     fleet.dispatch(&job).await;
     create.reached().await;
-    fleet.control(&worker, Control::Cancel { claim: claim(&job), by: CancelledBy::User }).await;
+    fleet.control(&worker, Control::Cancel { claim: claim(&job), by: CancelledBy::User, at_once: false }).await;
     fleet.control(&worker, Control::Sync).await;
     while !matches!(fleet.event().await, Event::Records { .. }) {}
     drop(create);

@@ -75,7 +75,7 @@ impl Real {
     }
 
     async fn cancel(&self, job: &Job) {
-        let cancel = Control::Cancel { claim: claim(job), by: CancelledBy::User };
+        let cancel = Control::Cancel { claim: claim(job), by: CancelledBy::User, at_once: false };
         let (worker, incarnation) = (self.id.clone(), self.incarnation);
         let message = ControlMessage { epoch: self.fleet.epoch, worker, incarnation, control: cancel };
         let control = self.topology.control(&self.id);

@@ -110,7 +110,7 @@ async fn p9_syncs_block_nothing_while_no_event_can_be_sent() {
     for _ in 0..100 {
         fleet.control(&worker, Control::Sync).await;
     }
-    fleet.control(&worker, Control::Cancel { claim: claim(&job), by: CancelledBy::User }).await;
+    fleet.control(&worker, Control::Cancel { claim: claim(&job), by: CancelledBy::User, at_once: false }).await;
     fleet.heartbeat_where(|hb| matches!(hb.attempts[0].phase, Phase::Finished(_))).await;
     worker.tap.set(".events", Mode::Pass);
     let mut answers = 0;

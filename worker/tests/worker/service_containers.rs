@@ -110,7 +110,7 @@ async fn a_cancel_ends_the_wait_for_a_service() {
     let job = with_db(fleet.job("a", "true"), "await never", &json!({}));
     fleet.dispatch(&job).await;
     probe.reached().await;
-    fleet.control(&worker, Control::Cancel { claim: claim(&job), by: CancelledBy::User }).await;
+    fleet.control(&worker, Control::Cancel { claim: claim(&job), by: CancelledBy::User, at_once: false }).await;
     assert_eq!(fleet.finished().await.result.outcome, Outcome::Cancelled { by: CancelledBy::User });
     assert_eq!(fleet.engine.calls("remove_services"), 1);
     worker.stop().await;
@@ -134,14 +134,14 @@ async fn p10_the_logs_of_services_survive_a_crash_after_their_removal() {
 }
 
 #[tokio::test]
-async fn a_cancel_ends_the_wait_for_the_log_of_a_service() {
+async fn a_second_cancel_ends_the_wait_for_the_log_of_a_service() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
     let log = fleet.engine.hold("service_log");
     let job = with_db(fleet.job("a", "true"), "echo > /up; await never", &json!({}));
     fleet.dispatch(&job).await;
     log.reached().await;
-    fleet.control(&worker, Control::Cancel { claim: claim(&job), by: CancelledBy::User }).await;
+    fleet.control(&worker, Control::Cancel { claim: claim(&job), by: CancelledBy::User, at_once: true }).await;
     assert_eq!(fleet.finished().await.result.outcome, Outcome::Cancelled { by: CancelledBy::User });
     worker.stop().await;
 }

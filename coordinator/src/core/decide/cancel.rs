@@ -41,6 +41,10 @@ impl Core {
         }
     }
 
+    pub(super) fn cancel_message(&self, key: AttemptKey, by: CancelledBy) -> Control {
+        Control::Cancel { claim: self.state.attempt_id(key), by, at_once: self.state.runs[&key.run].cleanup_cancelled }
+    }
+
     /// P11: an unclaimed job is withdrawn at once. An owned attempt ends when its owner reports so, or with its lease.
     pub(super) fn cancel_attempt(&mut self, key: AttemptKey, by: CancelledBy, now: Millis, out: &mut Decision) {
         if self.state.attempt(key).owner.is_some() && self.is_followed(key) {
@@ -49,10 +53,7 @@ impl Core {
             return self.append(Entry::Detached { run: key.run, execution, attempt: key.attempt }, now, out);
         }
         match self.state.attempt(key).owner.clone() {
-            Some(owner) => {
-                let claim = self.state.attempt_id(key);
-                self.tell(&owner, Control::Cancel { claim, by }, out);
-            }
+            Some(owner) => self.tell(&owner, self.cancel_message(key, by), out),
             None => self.end_attempt(key, End::Withdrawn, now, out),
         }
     }

@@ -222,7 +222,7 @@ impl Core {
             self.end_finished(key, &finished.result, now, out);
         } else if let Some(by) = self.attempt_cancelled_by(key) {
             // Said before, but a restarted worker has forgotten it.
-            Self::reply(sender, Control::Cancel { claim: claim.clone(), by }, out);
+            Self::reply(sender, self.cancel_message(key, by), out);
         } else if record.phase == Phase::Preparing {
             // P18
             if sender.number == 0 {
@@ -290,7 +290,7 @@ impl Core {
     /// had deleted the record. It is cancelled and not abandoned, because its files have the same name as before.
     fn cancel_second_run(&self, sender: Sender, key: AttemptKey, out: &mut Decision) {
         if self.state.attempt(key).log.is_some() {
-            let control = Control::Cancel { claim: self.state.attempt_id(key), by: CancelledBy::User };
+            let control = Control::Cancel { claim: self.state.attempt_id(key), by: CancelledBy::User, at_once: true };
             Self::reply(sender, control, out);
         }
     }

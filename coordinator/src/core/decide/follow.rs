@@ -1,7 +1,6 @@
 //! Equal steps run once (P26). The first one that is dispatched leads; the others get an attempt without a job, a copy
 //! of its log, and its result.
 
-use longshore_protocol::control::Control;
 use longshore_protocol::event::{AttemptId, AttemptResult, Phases};
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::output::Offsets;
@@ -107,7 +106,7 @@ impl Core {
         if let (Some(owner), None, true) = (&leader.owner, &leader.end, leader.detached)
             && let Some(by) = self.attempt_cancelled_by(key)
         {
-            self.tell(owner, Control::Cancel { claim: self.state.attempt_id(key), by }, out);
+            self.tell(owner, self.cancel_message(key, by), out);
         }
         // It waits only for the rest of a log whose command has ended.
         if leader.end.is_none() || leader.owner.is_none() {

@@ -44,7 +44,9 @@ impl Run {
     pub(crate) fn outputs(&self, step: usize) -> Option<&Outputs> {
         let step = &self.steps[step];
         let result = step.attempts.last()?.result()?;
-        result.outputs.as_deref().filter(|_| step.outcome.as_ref() == Some(&result.outcome))
+        let outcome = step.outcome.as_ref()?;
+        let was_not_retried = matches!(outcome, Outcome::Cancelled { .. }) && result.outcome.is_users_failure();
+        result.outputs.as_deref().filter(|_| *outcome == result.outcome || was_not_retried)
     }
 
     /// A step's outcome; of one that was skipped because of another, that one's.

@@ -94,5 +94,10 @@ pub(crate) fn abandon(worker: &str, claim: &AttemptId) -> (String, Control) {
 }
 
 pub(crate) fn cancel(worker: &str, claim: &AttemptId, by: CancelledBy) -> (String, Control) {
-    to(worker, Control::Cancel { claim: claim.clone(), by })
+    to(worker, Control::Cancel { claim: claim.clone(), by, at_once: false })
+}
+
+/// A cancel after which nothing is collected.
+pub(crate) fn cancel_at_once(worker: &str, claim: &AttemptId) -> (String, Control) {
+    to(worker, Control::Cancel { claim: claim.clone(), by: CancelledBy::User, at_once: true })
 }

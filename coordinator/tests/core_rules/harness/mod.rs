@@ -9,7 +9,7 @@ mod steps;
 mod test_core;
 mod workers;
 
-pub(crate) use self::decisions::{NOTHING, ReadDecision, abandon, cancel, to};
+pub(crate) use self::decisions::{NOTHING, ReadDecision, abandon, cancel, cancel_at_once, to};
 pub(crate) use self::messages::{
     FAILED, claim, engine_failure, files_of, finished, finished_record, finished_with_output, hello, own_queue,
     pool_queue, preparing, rebuild, running, snapshot, worker_id,

@@ -65,7 +65,7 @@ impl Commands {
     ) {
         let incarnation = self.incarnation.expect("the worker got a command before");
         let claim = AttemptId { run: run.id, execution: run.step("long").await.execution, attempt: Attempt(1) };
-        let control = Control::Cancel { claim, by: CancelledBy::User };
+        let control = Control::Cancel { claim, by: CancelledBy::User, at_once: false };
         let message = ControlMessage { epoch, worker: worker.clone(), incarnation, control };
         let forged = Outgoing::new(topology.control(worker).address(), wire::encode(&message));
         broker.publish(vec![forged]).await.expect("the broker is there");

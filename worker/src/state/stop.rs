@@ -1,0 +1,93 @@
+//! How an attempt's task is told to stop.
+
+use std::time::Duration;
+
+use longshore_protocol::outcome::CancelledBy;
+use longshore_protocol::process::watch;
+
+/// How long a stopping worker still reads, then packs, and then uploads, before it hands back a step whose command has
+/// ended.
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(3);
+
+/// Why an attempt is stopped before its end.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum StopReason {
+    /// It belongs to another worker: nothing is reported. Overrides the other reasons.
+    Abandoned,
+    /// It was cancelled.
+    Cancelled(CancelledBy),
+    /// The worker is stopping.
+    Shutdown,
+}
+
+#[derive(Clone, Debug)]
+struct Request {
+    reason: StopReason,
+    /// How long each part of collecting its outputs may still take. `None`: as long as without a stop.
+    grace: Option<Duration>,
+}
+
+/// The table's end.
+#[derive(Debug, Default)]
+pub(super) struct Stopper(watch::Sender<Option<Request>>);
+
+/// The task's end.
+#[derive(Clone, Debug)]
+pub(crate) struct Stop(watch::Receiver<Option<Request>>);
+
+impl Stopper {
+    pub(super) fn subscribe(&self) -> Stop {
+        Stop(self.0.subscribe())
+    }
+
+    /// The first reason stays, but `Abandoned` overrides any other.
+    pub(super) fn request(&self, reason: StopReason) {
+        let grace = match reason {
+            StopReason::Abandoned => Some(Duration::ZERO),
+            StopReason::Cancelled(_) => None,
+            StopReason::Shutdown => Some(SHUTDOWN_GRACE),
+        };
+        self.0.send_modify(|current| match current {
+            Some(first) if reason != StopReason::Abandoned => first.grace = first.grace.or(grace),
+            _ => *current = Some(Request { reason, grace }),
+        });
+    }
+
+    /// A task that was told to stop collects nothing more.
+    pub(super) fn end_grace(&self) {
+        self.0.send_modify(|current| current.iter_mut().for_each(|request| request.grace = Some(Duration::ZERO)));
+    }
+}
+
+impl Stop {
+    /// The reason, if the task should stop.
+    pub(crate) fn reason(&self) -> Option<StopReason> {
+        self.0.borrow().as_ref().map(|request| request.reason.clone())
+    }
+
+    /// Waits for a reason.
+    pub(crate) async fn requested(&mut self) -> StopReason {
+        self.wait(|request| Some(request.reason.clone())).await
+    }
+
+    /// Waits until there is no more time to collect what a command has left. A first cancel leaves that time.
+    pub(crate) async fn out_of_time(&mut self) -> StopReason {
+        let (reason, grace) = self.wait(|request| Some((request.reason.clone(), request.grace?))).await;
+        if !grace.is_zero() {
+            tokio::time::sleep(grace).await;
+        }
+        reason
+    }
+
+    async fn wait<T>(&mut self, find: impl Fn(&Request) -> Option<T>) -> T {
+        loop {
+            if let Some(found) = self.0.borrow_and_update().as_ref().and_then(&find) {
+                return found;
+            }
+            if self.0.changed().await.is_err() {
+                // The attempt left the table: no request can come any more.
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+}
