@@ -1,18 +1,17 @@
 //! Replaces secrets in a stream of output by `***`, wherever the stream is cut.
 
+mod encoded;
+mod quoted;
+
 use std::fmt;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+use encoded::{base64_alone, base64_within, url_forms};
 
 /// What stands in place of a secret.
 const MASK: &[u8] = b"***";
 
 /// A shorter line or encoding of a secret says little about it, and would hide half of a log: `{`, `---`.
 const PART_BYTES_MIN: usize = 6;
-
-/// The lengths of lines that `base64` and `openssl` write.
-const BASE64_COLUMNS: [usize; 2] = [76, 64];
 
 /// Masks one stream.
 #[derive(Clone)]
@@ -74,7 +73,7 @@ impl fmt::Debug for Masker {
 }
 
 impl Masker {
-    /// Masks these values: as they are, line by line, in base64 and in the form of URLs.
+    /// Masks these values: as they are, line by line, quoted, in base64 and in the form of URLs.
     pub fn new<'a>(secrets: impl IntoIterator<Item = &'a str>) -> Self {
         let mut forms = vec![Vec::new(); 256];
         for secret in secrets {
@@ -100,10 +99,17 @@ impl Masker {
         self.release(true)
     }
 
-    /// Whether a text contains a secret in any of its forms.
+    /// Whether a text contains a secret in any of its forms. A short one is part of many words by chance, so it counts
+    /// only as a word of its own.
     pub fn finds(&self, text: &[u8]) -> bool {
-        (0..text.len())
-            .any(|at| self.forms[usize::from(text[at])].iter().any(|form| form.length_at(&text[at..]).is_some()))
+        let is_letter = |at: Option<usize>| at.and_then(|at| text.get(at)).is_some_and(u8::is_ascii_alphanumeric);
+        let counts = |at: usize, length: usize| {
+            length >= PART_BYTES_MIN || !(is_letter(at.checked_sub(1)) || is_letter(Some(at + length)))
+        };
+        (0..text.len()).any(|at| {
+            let mut found = self.forms[usize::from(text[at])].iter().filter_map(|form| form.length_at(&text[at..]));
+            found.any(|length| counts(at, length))
+        })
     }
 
     fn release(&mut self, at_end: bool) -> Vec<u8> {
@@ -133,6 +139,8 @@ fn forms_of(secret: &str) -> Vec<Form> {
     // Without its last line end, which the log needs, and which a shell drops.
     let trimmed = Some(secret.trim_end()).filter(|whole| !whole.is_empty()).unwrap_or(secret);
     let mut parts: Vec<String> = secret.lines().map(|line| line.trim().to_owned()).collect();
+    let lines = secret.lines().map(str::trim).filter(|line| *line != trimmed && line.len() >= PART_BYTES_MIN);
+    parts.extend(lines.chain([trimmed]).flat_map(quoted::forms));
     let mut within = Vec::new();
     for text in [secret, trimmed] {
         parts.extend(base64_alone(text.as_bytes()));
@@ -146,63 +154,11 @@ fn forms_of(secret: &str) -> Vec<Form> {
     forms
 }
 
-fn base64_alone(secret: &[u8]) -> Vec<String> {
-    let mut forms = Vec::new();
-    for alone in [STANDARD.encode(secret), STANDARD.encode([secret, b"\n"].concat())] {
-        for columns in BASE64_COLUMNS {
-            for line in alone.as_bytes().chunks(columns) {
-                forms.push(String::from_utf8_lossy(line).into_owned());
-            }
-        }
-        forms.push(alone);
-    }
-    forms
-}
-
-/// Within a longer text such as `user:SECRET`, where it can begin at three places of a group.
-fn base64_within(secret: &[u8]) -> Vec<String> {
-    let mut forms = Vec::new();
-    for before in 0..3_usize {
-        let encoded = STANDARD_NO_PAD.encode([&[0; 2][..before], secret].concat());
-        // Only the characters that depend on nothing but the secret.
-        let own = encoded.get((before * 8).div_ceil(6)..(before + secret.len()) * 8 / 6).unwrap_or_default();
-        // A line may end within its first few.
-        for rest in (0..PART_BYTES_MIN).filter_map(|skipped| own.get(skipped..)) {
-            forms.push(rest.to_owned());
-            forms.push(rest.replace('+', "-").replace('/', "_"));
-        }
-    }
-    forms
-}
-
-/// Encoders differ in the case of their digits, in how they write a space, and in what they leave as it is.
-fn url_forms(secret: &str) -> Vec<String> {
-    let mut forms = Vec::new();
-    for kept in ["-_.~", "-_.~/", "-_.~!*'()", "-_.*"] {
-        for lower in [false, true] {
-            let digits = if lower { b"0123456789abcdef" } else { b"0123456789ABCDEF" };
-            for has_plus in [false, true] {
-                let mut encoded = Vec::new();
-                for byte in secret.bytes() {
-                    match byte {
-                        b' ' if has_plus => encoded.push(b'+'),
-                        _ if byte.is_ascii_alphanumeric() || kept.as_bytes().contains(&byte) => encoded.push(byte),
-                        _ => encoded.extend_from_slice(&[
-                            b'%',
-                            digits[usize::from(byte >> 4)],
-                            digits[usize::from(byte & 15)],
-                        ]),
-                    }
-                }
-                forms.push(String::from_utf8_lossy(&encoded).into_owned());
-            }
-        }
-    }
-    forms
-}
-
 #[cfg(test)]
 mod tests {
+    use base64::Engine as _;
+    use base64::engine::general_purpose::STANDARD;
+
     use super::*;
 
     /// Checks that it does not matter where the stream is cut.
@@ -260,6 +216,41 @@ mod tests {
             let mut masker = Masker::new([&*format!("{token}\n")]);
             let shown = [masker.push(lines.join("\r\n").as_bytes()), masker.finish()].concat();
             assert!(shown.len() <= before * 4 / 3 + 16, "{}", String::from_utf8_lossy(&shown));
+        }
+    }
+
+    #[test]
+    fn a_short_secret_is_found_only_as_a_word() {
+        let masker = Masker::new(["ci"]);
+        assert!(masker.finds(b"user=ci") && masker.finds(b"https://ci@host") && !masker.finds(b"decision=pushed"));
+    }
+
+    /// With the programs themselves.
+    #[test]
+    fn a_secret_is_masked_as_programs_quote_it() {
+        let scripts = [
+            r#"set -x; : "$S" "user:$S""#,
+            r#"printf '%q\n' "$S"; declare -p S; echo "${S@Q}"; set | grep ^S="#,
+            r#"dash -c 'set -x; : "$S"; export -p | grep -A9 "^export S=" | sed "/^export [^S]/,\$d"'"#,
+            r#"python3 -c 'if 1:
+                import html, json, os, shlex, sys, csv
+                from xml.sax.saxutils import escape
+                s = os.environ["S"]
+                print(json.dumps(s), json.dumps(s, ensure_ascii=False), json.dumps(json.dumps(s)), repr(s))
+                print(s.encode(), shlex.quote(s), html.escape(s), escape(s))
+                csv.writer(sys.stdout).writerow([s])'"#,
+        ];
+        for secret in [r#"QQQ'Z"Z\\QQQ"#, "QQQ'Z$ `Z`!&<QQQ>", "QQQé\tZ😀/'QQQ", "{\n \"key\": \"QQQ\\nQQQ's\"\n}\n"]
+        {
+            for (script, locale) in scripts.iter().flat_map(|script| [(script, "C"), (script, "C.UTF-8")]) {
+                let mut bash = std::process::Command::new("bash");
+                bash.args(["-ec", &format!("exec 2>&1; {script}")]).env("S", secret).env("LC_ALL", locale);
+                let printed = bash.env("PYTHONUTF8", "1").output().unwrap();
+                let text = String::from_utf8_lossy(&printed.stdout);
+                assert!(printed.status.success() && text.contains("QQQ"), "{text}");
+                let shown = masked(&[secret], &text);
+                assert!(!shown.contains("QQQ"), "{script}: {shown}");
+            }
         }
     }
 

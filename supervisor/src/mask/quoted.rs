@@ -1,0 +1,77 @@
+//! A secret as shells, JSON and other formats write it between their quotes.
+
+/// How one format writes a character, unless it leaves it as it is.
+type Escape = fn(char) -> Option<String>;
+
+const ESCAPES: [Escape; 20] = [
+    // Shells: `set -x`, `export -p`, `declare -p`, `printf %q`.
+    |c| (c == '\'').then(|| r"'\''".to_owned()),
+    |c| (c == '\'').then(|| r#"'"'"'"#.to_owned()),
+    |c| backslashed(c, "\"\\$`"),
+    |c| backslashed(c, " !\"$&'()*,;<>?[\\]^`{|}"),
+    |c| in_c(c, "'\\"),
+    |c| in_c(c, "'\\").or_else(|| beyond_ascii(c, |byte| format!("\\{byte:03o}"))),
+    // JSON: as most write it, as Python does, as PHP does, as Go does, and within JSON.
+    json,
+    json_in_ascii,
+    |c| backslashed(c, "/").or_else(|| json_in_ascii(c)),
+    |c| if matches!(c, '<' | '>' | '&') { Some(utf16(c)) } else { json(c) },
+    |c| json(c).map(|once| escaped(&once, json)),
+    |c| json_in_ascii(c).map(|once| escaped(&once, json)),
+    // Python, of texts and of bytes. It prefers the quotes that are not in the text.
+    |c| in_c(c, "\\"),
+    |c| in_c(c, "\\").or_else(|| beyond_ascii(c, |byte| format!("\\x{byte:02x}"))),
+    |c| in_c(c, "'\\").or_else(|| beyond_ascii(c, |byte| format!("\\x{byte:02x}"))),
+    // YAML and SQL; CSV.
+    |c| (c == '\'').then(|| "''".to_owned()),
+    |c| (c == '"').then(|| "\"\"".to_owned()),
+    // XML, as in test reports: a text, an attribute; HTML.
+    |c| entity(c, "&<>"),
+    |c| entity(c, "&<>\""),
+    |c| entity(c, "&<>\"'"),
+];
+
+/// Those that differ from the text itself.
+pub(super) fn forms(text: &str) -> impl Iterator<Item = String> {
+    ESCAPES.into_iter().map(|escape| escaped(text, escape)).filter(move |form| form != text)
+}
+
+fn escaped(text: &str, escape: Escape) -> String {
+    let mut form = String::with_capacity(text.len());
+    for c in text.chars() {
+        match escape(c) {
+            Some(written) => form.push_str(&written),
+            None => form.push(c),
+        }
+    }
+    form
+}
+
+fn backslashed(c: char, special: &str) -> Option<String> {
+    special.contains(c).then(|| format!("\\{c}"))
+}
+
+fn in_c(c: char, special: &str) -> Option<String> {
+    if matches!(c, '\n' | '\r' | '\t') { Some(c.escape_default().to_string()) } else { backslashed(c, special) }
+}
+
+fn beyond_ascii(c: char, write: fn(u8) -> String) -> Option<String> {
+    (!c.is_ascii()).then(|| c.to_string().bytes().map(write).collect())
+}
+
+fn json(c: char) -> Option<String> {
+    in_c(c, "\"\\").or_else(|| (c < ' ').then(|| utf16(c)))
+}
+
+fn json_in_ascii(c: char) -> Option<String> {
+    if c.is_ascii() { json(c) } else { Some(utf16(c)) }
+}
+
+fn utf16(c: char) -> String {
+    c.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")).collect::<Vec<_>>().concat()
+}
+
+fn entity(c: char, special: &str) -> Option<String> {
+    let names = [('&', "amp"), ('<', "lt"), ('>', "gt"), ('"', "quot"), ('\'', "#x27")];
+    names.iter().find(|(known, _)| *known == c && special.contains(c)).map(|(_, name)| format!("&{name};"))
+}
