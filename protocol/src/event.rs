@@ -161,7 +161,7 @@ impl AttemptResult {
     }
 }
 
-/// What a command and all the child processes that it waited for used, as `getrusage(2)` reports it.
+/// What a command and its child processes used.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Usage {
     /// Processor time in user mode, ms.
@@ -170,6 +170,10 @@ pub struct Usage {
     pub system_ms: u64,
     /// The largest resident set of any one process, bytes.
     pub max_rss_bytes: u64,
+    /// The most that all its processes and its files in memory used together, bytes; sampled at least every 100 ms.
+    /// `None` from older workers, and without a memory cgroup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub peak_memory_bytes: Option<u64>,
 }
 
 /// How long each phase of an attempt took.

@@ -1,5 +1,6 @@
 //! The command that runs, or ran last: its pipes, its output, and how it ends.
 
+use std::ops::RangeInclusive;
 use std::os::fd::{AsFd, OwnedFd};
 
 use longshore_supervisor::mask::Masker;
@@ -11,9 +12,9 @@ use rustix::io::Errno;
 use rustix::pipe::{PipeFlags, pipe_with};
 use rustix::process::Uid;
 
+use crate::cgroup::MemoryGroup;
 use crate::clock;
 use crate::directory::Owner;
-use crate::oom::OomCounter;
 use crate::prepare;
 use crate::provide::{self, Provided};
 use crate::ring::Ring;
@@ -22,6 +23,9 @@ use crate::sys;
 /// KILL is sent again after this. A process that survives it is inside a system call, and ends when that returns;
 /// another one may have been started through the Engine meanwhile.
 const KILL_AGAIN_MS: u64 = 100;
+
+/// The memory in use is read this often: briefly at first, then after a tenth of the time so far.
+const SAMPLE_MS: RangeInclusive<u64> = 10..=100;
 
 /// One output stream.
 #[derive(Default)]
@@ -79,6 +83,8 @@ pub(crate) struct Command {
     /// No process but the supervisor is left.
     processes_gone: bool,
     usage: Usage,
+    /// When the memory in use is read next. `None` where the host does not say it.
+    sample_at_ms: Option<u64>,
     oom_before: Option<u64>,
     /// Until its processes are gone.
     provided: Option<Provided>,
@@ -91,7 +97,7 @@ pub(crate) struct Command {
 pub(crate) const STREAMS: [Stream; 2] = [Stream::Stdout, Stream::Stderr];
 
 impl Command {
-    pub(crate) fn start(start: &StartCommand, oom: &OomCounter) -> Result<Self, CannotStart> {
+    pub(crate) fn start(start: &StartCommand, memory: &MemoryGroup) -> Result<Self, CannotStart> {
         let plan = prepare::prepare(start)?;
         let provided = Some(Provided::new(start, Owner { uid: plan.uid, gid: plan.gid })?);
         let io = |error: std::io::Error| CannotStart {
@@ -103,7 +109,7 @@ impl Command {
         let null = prepare::dev_null().map_err(io)?;
         let (out, out_end) = pipe(plan.uid).map_err(io)?;
         let (err, err_end) = pipe(plan.uid).map_err(io)?;
-        let oom_before = oom.read();
+        let oom_before = memory.oom_kills();
         let stdio = [null.as_fd(), out_end.as_fd(), err_end.as_fd()];
         // Taken before the start, so that the reported time is never too short.
         let now = clock::boot_ms();
@@ -126,6 +132,7 @@ impl Command {
             ran_ms: 0,
             processes_gone: false,
             usage: Usage::default(),
+            sample_at_ms: oom_before.map(|_| now + SAMPLE_MS.start()),
             oom_before,
             provided,
             exit: None,
@@ -228,7 +235,15 @@ impl Command {
         }
         let own = [Some(self.limit_at_ms), self.lease.map(|lease| lease.term_at_ms())];
         let own = own.into_iter().flatten().filter(|_| !self.killed);
-        own.chain(self.kill_at_ms).min()
+        own.chain(self.kill_at_ms).chain(self.sample_at_ms).min()
+    }
+
+    fn sample_memory(&mut self, now_ms: u64, memory: &MemoryGroup) {
+        if self.sample_at_ms.is_some_and(|at| now_ms >= at) {
+            self.usage.peak_memory_bytes = self.usage.peak_memory_bytes.max(memory.used_bytes());
+            let pause = (now_ms - self.started_ms) / 10;
+            self.sample_at_ms = Some(now_ms + pause.clamp(*SAMPLE_MS.start(), *SAMPLE_MS.end()));
+        }
     }
 
     /// Sends the signals that are due.
@@ -253,8 +268,9 @@ impl Command {
     }
 
     /// Acts on deadlines and on processes that have ended. Every child that has ended must be reaped before this.
-    pub(crate) fn advance(&mut self, now_ms: u64, oom: &OomCounter) {
+    pub(crate) fn advance(&mut self, now_ms: u64, memory: &MemoryGroup) {
         if self.main_status.is_none() {
+            self.sample_memory(now_ms, memory);
             self.enforce_deadlines(now_ms);
             return;
         }
@@ -264,7 +280,12 @@ impl Command {
         }
         let Some(status) = self.main_status else { return };
         if self.exit.is_none() && self.processes_gone && self.sources.iter().all(|source| source.pipe.is_none()) {
-            let grew = matches!((self.oom_before, oom.read()), (Some(before), Some(now)) if now > before);
+            let grew = matches!((self.oom_before, memory.oom_kills()), (Some(before), Some(now)) if now > before);
+            if self.sample_at_ms.is_some() {
+                // The kernel knows the peak of a single process, also between two samples.
+                let seen = self.usage.peak_memory_bytes.max(memory.used_bytes());
+                self.usage.peak_memory_bytes = seen.max(Some(self.usage.max_rss_bytes));
+            }
             let [stdout, stderr] = &self.sources;
             self.exit = Some(Exit {
                 status,

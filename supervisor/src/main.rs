@@ -5,6 +5,7 @@
 //! [`clean`]s the container for the next command. A second process of this program may [`probe`] a service.
 //! There is one thread, for ever: when a step has filled the process table, nothing here needs a new entry to end it.
 
+mod cgroup;
 mod clean;
 mod clock;
 mod command;
@@ -14,7 +15,6 @@ mod files;
 mod incoming;
 mod link;
 mod mounts;
-mod oom;
 mod prepare;
 mod probe;
 mod provide;

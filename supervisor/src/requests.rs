@@ -136,7 +136,7 @@ impl Supervisor {
             return self.link.send(&FromSupervisor::CannotStart(cannot));
         }
         self.baseline.note_scratch(&start.volumes);
-        match Command::start(start, &self.oom) {
+        match Command::start(start, &self.memory) {
             Ok(command) => {
                 let started = Started { id: start.id.clone(), pid: command.pid() };
                 self.link.send(&FromSupervisor::Started(started));

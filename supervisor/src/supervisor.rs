@@ -9,11 +9,11 @@ use longshore_supervisor::wire::{
 };
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
+use crate::cgroup::MemoryGroup;
 use crate::clean::Baseline;
 use crate::clock;
 use crate::command::{Command, STREAMS};
 use crate::link::Link;
-use crate::oom::OomCounter;
 use crate::sys::{self, Reaped, Signals};
 
 /// Poll does not count the time that the host sleeps, and deadlines do. So the loop looks at the clock this often.
@@ -35,7 +35,7 @@ pub(crate) enum End {
 pub(crate) struct Supervisor {
     pub(crate) link: Link,
     pub(crate) signals: Signals,
-    pub(crate) oom: OomCounter,
+    pub(crate) memory: MemoryGroup,
     pub(crate) baseline: Baseline,
     pub(crate) command: Option<Command>,
     /// The last command, if it did not start.
@@ -63,7 +63,7 @@ impl Supervisor {
         Ok(Self {
             link: Link::new(socket),
             signals: Signals::new()?,
-            oom: OomCounter::find(),
+            memory: MemoryGroup::find(),
             baseline: Baseline::take(),
             command: None,
             refused: None,
@@ -107,7 +107,7 @@ impl Supervisor {
         }
         let now_ms = clock::boot_ms();
         if let Some(command) = &mut self.command {
-            command.advance(now_ms, &self.oom);
+            command.advance(now_ms, &self.memory);
         }
         self.send_output();
         if self.link.flush().is_err() {

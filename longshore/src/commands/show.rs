@@ -137,10 +137,17 @@ fn usage_table(run: &RunView) -> String {
         ("user", Align::Right),
         ("system", Align::Right),
         ("peak memory", Align::Right),
+        ("largest process", Align::Right),
     ]);
     for (step, usage) in used {
         let (user, system) = (duration(usage.user_ms), duration(usage.system_ms));
-        table.row([step.to_string(), user, system, bytes(usage.max_rss_bytes)]);
+        table.row([
+            step.to_string(),
+            user,
+            system,
+            usage.peak_memory_bytes.map(bytes).unwrap_or_default(),
+            bytes(usage.max_rss_bytes),
+        ]);
     }
     format!("\n{}", table.render())
 }
@@ -185,7 +192,8 @@ mod tests {
             outcome: Some(Outcome::Passed),
             attempts: vec![attempt("west", None)],
         };
-        let usage = Usage { user_ms: 1_200, system_ms: 300, max_rss_bytes: 48_000_000 };
+        let usage =
+            Usage { user_ms: 1_200, system_ms: 300, max_rss_bytes: 48_000_000, peak_memory_bytes: Some(96_000_000) };
         let build = StepView {
             step: name,
             execution,
@@ -219,8 +227,8 @@ build
   rebuilt as build~1, its files were lost: test did not find it
     attempt 1 on west: passed
 
-step    user  system  peak memory
-build  1.2 s   0.3 s      48.0 MB
+step    user  system  peak memory  largest process
+build  1.2 s   0.3 s      96.0 MB          48.0 MB
 ";
         assert!(page.ends_with(expected), "{page}");
     }

@@ -301,3 +301,20 @@ fn a_cleanup_step_gets_the_values_and_files_of_a_step_that_was_cancelled() {
     let shown = ends_with(0, sandbox.longshore(&["--output", "json", "show"]));
     assert!(shown.contains(r#""summary":"#), "{shown}");
 }
+
+#[test]
+fn peak_memory_is_that_of_all_processes_of_one_step_without_the_page_cache() {
+    let sandbox = with_steps(
+        r"
+- name: three
+  run: for n in 1 2 3; do dd if=/dev/zero bs=40M count=1 | { head -c1 > $n; sleep 600; } & done;
+    until test -s 1 -a -s 2 -a -s 3; do :; done; sleep 1
+- {name: file, from: three, run: 'dd if=/dev/zero of=large bs=1M count=100; sleep 1'}
+",
+    );
+    ends_with(0, sandbox.with_docker(&["run", "p.yaml"]));
+    let shown = objects(&ends_with(0, sandbox.longshore(&["--output", "json", "show"])));
+    let mib = |step: usize, field: &str| shown[0]["steps"][step]["attempts"][0]["usage"][field].as_u64().unwrap() >> 20;
+    assert!((115..140).contains(&mib(0, "peak_memory_bytes")) && mib(0, "max_rss_bytes") < 50, "{shown:?}");
+    assert!(mib(1, "peak_memory_bytes") < 20, "{shown:?}");
+}

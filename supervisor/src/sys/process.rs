@@ -83,6 +83,7 @@ fn wait4(which: libc::pid_t, options: libc::c_int) -> Reaped {
         user_ms: millis(usage.ru_utime),
         system_ms: millis(usage.ru_stime),
         max_rss_bytes: u64::try_from(usage.ru_maxrss).unwrap_or(0) * 1024,
+        peak_memory_bytes: None,
     };
     Reaped::Child { pid, status, usage }
 }

@@ -401,6 +401,9 @@ pub struct Usage {
     pub system_ms: u64,
     /// The largest resident size of any of its processes.
     pub max_rss_bytes: u64,
+    /// The most that was seen in use in the container, without the page cache. `None` without a memory cgroup.
+    #[serde(default)]
+    pub peak_memory_bytes: Option<u64>,
 }
 
 /// Why a command ended.

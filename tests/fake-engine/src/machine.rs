@@ -15,7 +15,7 @@ use crate::run::{EndOnDrop, Run};
 use crate::state::gone;
 
 /// What every command reports to have used: not 0, so that a test notices if it gets lost.
-const USAGE: Usage = Usage { user_ms: 1, system_ms: 1, max_rss_bytes: 1024 * 1024 };
+const USAGE: Usage = Usage { user_ms: 1, system_ms: 1, max_rss_bytes: 1024 * 1024, peak_memory_bytes: None };
 
 impl FakeEngine {
     pub(crate) fn machine(&self) -> Handle {

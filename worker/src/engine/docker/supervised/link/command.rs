@@ -232,7 +232,7 @@ fn outcome(id: &str, ended: &wire::Exit) -> Exit {
     if ended.by == wire::EndedBy::Limit {
         tracing::warn!(attempt = id, "the supervisor ended the command, because the worker did not in time (P17)");
     }
-    let wire::Usage { user_ms, system_ms, max_rss_bytes } = ended.usage;
+    let wire::Usage { user_ms, system_ms, max_rss_bytes, peak_memory_bytes } = ended.usage;
     Exit {
         status: match ended.status {
             wire::Status::Code(code) => ExitStatus::Code(code),
@@ -240,7 +240,7 @@ fn outcome(id: &str, ended: &wire::Exit) -> Exit {
         },
         oom_killed: ended.oom_killed,
         ran: Some(Duration::from_millis(ended.ran_ms)),
-        usage: Some(Usage { user_ms, system_ms, max_rss_bytes }),
+        usage: Some(Usage { user_ms, system_ms, max_rss_bytes, peak_memory_bytes }),
         out_of_lease: ended.by == wire::EndedBy::Lease,
         wrote_summary: ended.wrote_summary,
     }
@@ -260,7 +260,7 @@ mod tests {
             status: wire::Status::Signal(9),
             oom_killed: true,
             ran_ms: 5,
-            usage: wire::Usage { user_ms: 1, system_ms: 2, max_rss_bytes: 3 },
+            usage: wire::Usage { user_ms: 1, system_ms: 2, max_rss_bytes: 3, peak_memory_bytes: Some(4) },
             offsets: wire::Offsets { stdout, stderr: 0 },
             by: wire::EndedBy::Itself,
             wrote_summary: false,
@@ -313,7 +313,7 @@ mod tests {
         assert_eq!(running.output.recv().await, None);
         let exit = running.exit.await.unwrap().unwrap();
         assert_eq!((exit.status, exit.oom_killed), (ExitStatus::Signal(9), true));
-        assert_eq!(exit.usage, Some(Usage { user_ms: 1, system_ms: 2, max_rss_bytes: 3 }));
+        assert_eq!(exit.usage, Some(Usage { user_ms: 1, system_ms: 2, max_rss_bytes: 3, peak_memory_bytes: Some(4) }));
     }
 
     #[tokio::test]

@@ -1,29 +1,44 @@
-//! Counts the processes of this container that the kernel's OOM killer ended.
+//! What the kernel counts for the container's memory: how much is in use, and how many processes its OOM killer ended.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::mounts::{self, Mount};
 
-/// The kernel's counter, a file of cgroup version 1 or 2. It is found once, at the start.
-pub(crate) struct OomCounter(Option<PathBuf>);
+/// The file with the count of kills, in cgroup version 1 or 2. It is found once, at the start.
+pub(crate) struct MemoryGroup(Option<PathBuf>);
 
-impl OomCounter {
+impl MemoryGroup {
     pub(crate) fn find() -> Self {
         let own = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        Self(candidates(&own, &mounts::read()).into_iter().find(|path| count(path).is_some()))
+        Self(candidates(&own, &mounts::read()).into_iter().find(|path| kills(path).is_some()))
     }
 
-    /// The count now; `None` where the host has no counter. The kernel counts before it kills: once a process was
-    /// reaped, its kill is counted.
-    pub(crate) fn read(&self) -> Option<u64> {
-        count(self.0.as_deref()?)
+    /// `None` where the host has no counter. The kernel counts before it kills: once a process was reaped, its kill is
+    /// counted.
+    pub(crate) fn oom_kills(&self) -> Option<u64> {
+        kills(self.0.as_deref()?)
+    }
+
+    /// What the kernel cannot drop to keep a limit, so not the page cache. The group's own peak has that, and spans
+    /// all commands of the container.
+    pub(crate) fn used_bytes(&self) -> Option<u64> {
+        used_bytes(&fs::read_to_string(self.0.as_deref()?.with_file_name("memory.stat")).ok()?)
     }
 }
 
 /// A line of `memory.oom_control` (version 1) or `memory.events` (version 2): the same in both.
-fn count(path: &Path) -> Option<u64> {
-    fs::read_to_string(path).ok()?.lines().find_map(|line| line.strip_prefix("oom_kill ")?.trim().parse().ok())
+fn kills(path: &Path) -> Option<u64> {
+    counter(&fs::read_to_string(path).ok()?, "oom_kill")
+}
+
+/// `shmem` has the files in memory too.
+fn used_bytes(stat: &str) -> Option<u64> {
+    Some(counter(stat, "anon").or_else(|| counter(stat, "rss"))? + counter(stat, "shmem").unwrap_or(0))
+}
+
+fn counter(text: &str, name: &str) -> Option<u64> {
+    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.trim().parse().ok())
 }
 
 /// Where the file may be. A container sees its own part of the tree, named as on the host or, with a cgroup namespace,
@@ -57,6 +72,12 @@ mod tests {
     fn mount(kind: &str, root: &str, at: &str, options: &str) -> Mount {
         let (kind, options) = (kind.to_owned(), options.to_owned());
         Mount { root: root.into(), at: at.into(), read_only: true, kind, options }
+    }
+
+    #[test]
+    fn the_page_cache_is_not_in_use() {
+        assert_eq!(used_bytes("cache 900\nrss_huge 7\nrss 20\nshmem 3\ntotal_rss 20\n"), Some(23));
+        assert_eq!(used_bytes("anon 20\nfile 900\nshmem 3\nanon_thp 7\n"), Some(23));
     }
 
     #[test]
