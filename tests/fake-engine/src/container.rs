@@ -89,7 +89,7 @@ impl Container {
         let mut files = self.files();
         files.make_dirs("sys/fs/cgroup");
         files.put("sys/fs/cgroup/memory.max".to_owned(), text(resources.memory_bytes.map(|bytes| bytes.to_string())));
-        files.put("sys/fs/cgroup/pids.max".to_owned(), text(resources.pids.map(|pids| pids.to_string())));
+        files.put("sys/fs/cgroup/pids.max".to_owned(), text(Some(resources.pids.unwrap_or(4 << 20).to_string())));
     }
 
     pub(crate) fn files(&self) -> MutexGuard<'_, Files> {

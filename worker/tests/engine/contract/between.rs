@@ -150,7 +150,7 @@ pub async fn limits_are_changed_in_place<E: Engine>(bench: Bench<E>) {
     let mut lines = shown.lines();
     let is_large = |limit: &str| limit == "max" || limit.parse::<u64>().is_ok_and(|bytes| bytes > 1 << 40);
     assert!(lines.next().is_some_and(is_large), "{shown}");
-    assert_eq!(lines.next(), Some("max"), "{shown}");
+    assert_eq!(lines.next(), Some("4194304"), "as in a new container: {shown}");
     bench.clean().await;
 }
 

@@ -20,6 +20,10 @@ const CREATE: Duration = Duration::from_mins(1);
 /// The kernel's default period for CPU quotas.
 pub(crate) const CPU_PERIOD_US: i64 = 100_000;
 
+/// As many processes as a kernel can have. Without a number, a new container gets systemd's default under its cgroup
+/// driver, and a reused one none. The Engine takes -1 for no number.
+pub(crate) const NO_PIDS_LIMIT: i64 = 4 * 1024 * 1024;
+
 /// The sysctl by which a container's loopback has `::1`, if it is `0`.
 pub(super) const LOOPBACK_SYSCTL: &str = "net.ipv6.conf.lo.disable_ipv6";
 
@@ -42,9 +46,10 @@ const CAPABILITIES: [&str; 11] = [
 /// Creates a container.
 pub(crate) async fn create(api: &Api, name: &str, body: ContainerCreateBody) -> Result<(), EngineError> {
     let options = CreateContainerOptionsBuilder::new().name(name).build();
+    let limits_pids = body.host_config.as_ref().is_some_and(|host| host.pids_limit != Some(NO_PIDS_LIMIT));
     let call = api.client().create_container(Some(options), body);
     let created = api.limited("create", CREATE, call).await?;
-    for warning in created.warnings {
+    for warning in created.warnings.iter().filter(|text| limits_pids || !text.to_lowercase().contains("pids limit")) {
         tracing::warn!(container = name, warning, "the Engine ignores a part of the container's configuration");
     }
     Ok(())
@@ -162,7 +167,7 @@ pub(crate) fn host_config(resources: &Resources) -> HostConfig {
         memory_swap: memory, // memory and swap together: no swap
         cpu_period: resources.cpus.map(|_| CPU_PERIOD_US),
         cpu_quota: resources.cpus.map(cpu_quota),
-        pids_limit: resources.pids.map(i64::from),
+        pids_limit: Some(resources.pids.map_or(NO_PIDS_LIMIT, i64::from)),
         init: Some(false),
         // The worker keeps the output: no second copy on the Engine's disk.
         log_config: Some(HostConfigLogConfig { typ: Some("none".to_owned()), config: None }),
@@ -193,6 +198,6 @@ mod tests {
             (Some(100_000), Some(25_000), Some(10))
         );
         let free = host_config(&Resources::default());
-        assert_eq!((free.memory, free.cpu_quota, free.pids_limit), (None, None, None));
+        assert_eq!((free.memory, free.cpu_quota, free.pids_limit), (None, None, Some(NO_PIDS_LIMIT)));
     }
 }

@@ -5,7 +5,7 @@ use longshore_protocol::job::Resources;
 
 use super::supervisors::Supervisors;
 use crate::engine::docker::api::{QUESTION, errors};
-use crate::engine::docker::containers::{CPU_PERIOD_US, cpu_quota};
+use crate::engine::docker::containers::{CPU_PERIOD_US, NO_PIDS_LIMIT, cpu_quota};
 use crate::engine::{ContainerName, EngineError};
 
 /// More memory than any machine has. The Engine cannot remove a memory limit: 0 means "no change" to it, and so does -1
@@ -64,7 +64,7 @@ fn change(from: &Resources, to: &Resources) -> ContainerUpdateBody {
         change.cpu_quota = Some(to.cpus.map_or(NO_QUOTA, cpu_quota));
     }
     if from.pids != to.pids {
-        change.pids_limit = Some(to.pids.map_or(-1, i64::from));
+        change.pids_limit = Some(to.pids.map_or(NO_PIDS_LIMIT, i64::from));
     }
     change
 }
@@ -82,7 +82,7 @@ pub(super) fn limits_of(host: &HostConfig) -> Resources {
             .filter(|bytes| *bytes < NO_LIMIT_BYTES)
             .and_then(|bytes| bytes.try_into().ok()),
         cpus: quota().or_else(nanos),
-        pids: positive(host.pids_limit).and_then(|pids| pids.try_into().ok()),
+        pids: positive(host.pids_limit).filter(|pids| *pids < NO_PIDS_LIMIT).and_then(|pids| pids.try_into().ok()),
     }
 }
 
@@ -114,7 +114,10 @@ mod tests {
     #[test]
     fn a_cpu_limit_can_be_removed() {
         let off = change(&TIGHT, &FREE);
-        assert_eq!((off.cpu_period, off.cpu_quota, off.nano_cpus, off.pids_limit), (None, Some(-1), None, Some(-1)));
+        assert_eq!(
+            (off.cpu_period, off.cpu_quota, off.nano_cpus, off.pids_limit),
+            (None, Some(-1), None, Some(NO_PIDS_LIMIT))
+        );
     }
 
     #[test]
