@@ -44,6 +44,9 @@ pub struct Extras {
     /// Outputs of other steps, put into its container after the sources. The coordinator fills this.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub inputs: Vec<Input>,
+    /// Where its parent had a cache or a tmpfs, and it has none. The coordinator fills this.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unmounted: Vec<String>,
     /// The names of its secrets. The values come in [`Control::Secrets`](crate::control::Control::Secrets).
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub secrets: Vec<SecretUse>,
@@ -98,6 +101,11 @@ pub struct Shape {
 }
 
 impl Shape {
+    /// Where it has its caches and its directories in memory.
+    pub fn mount_points(&self) -> impl Iterator<Item = &String> {
+        self.caches.iter().map(|cache| &cache.path).chain(self.tmpfs.keys())
+    }
+
     /// Whether the container is a plain one.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, fchown};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, fchown, lchown};
 use std::path::Path;
 
 use longshore_supervisor::wire::{
@@ -26,6 +26,9 @@ impl Provided {
     pub(crate) fn new(start: &StartCommand, owner: Owner) -> Result<Self, CannotStart> {
         let cannot = |exit, fault, reason| CannotStart { id: start.id.clone(), exit, reason, fault };
         let mut provided = Self::default();
+        for path in &start.unmounted {
+            let _ = give_back(Path::new(path)); // a step that can write above it may have removed it
+        }
         for cache in &start.caches {
             match lock(cache, owner) {
                 Ok(Some(lock)) => provided.locks.push(lock),
@@ -71,6 +74,16 @@ impl Drop for Provided {
             let _ = unlinkat(&directory.opened, name, AtFlags::empty()); // the command may have removed it
         }
     }
+}
+
+/// An Engine makes a mount point for root, and nothing in the container can reach it under its mount. So it comes into a
+/// snapshot like that, also in a user's home.
+fn give_back(mount_point: &Path) -> io::Result<()> {
+    let (own, above) = (fs::symlink_metadata(mount_point)?, fs::metadata(mount_point.join(".."))?);
+    if own.is_dir() && own.uid() == 0 && above.uid() != 0 && fs::read_dir(mount_point)?.next().is_none() {
+        lchown(mount_point, Some(above.uid()), Some(above.gid()))?;
+    }
+    Ok(())
 }
 
 pub(crate) fn has_summary() -> bool {

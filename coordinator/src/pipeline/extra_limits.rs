@@ -115,8 +115,7 @@ pub(super) fn shape(shape: &Shape) -> Check {
     shape.shm_bytes.iter().chain(shape.tmpfs.values()).try_for_each(|bytes| memory_dir(*bytes))?;
     shape.tmpfs.keys().try_for_each(|path| mount_point("the tmpfs", path))?;
     shape.ulimits.iter().try_for_each(|(name, limit)| ulimit(name, *limit))?;
-    let paths = shape.caches.iter().map(|cache| &cache.path).chain(shape.tmpfs.keys());
-    unique("two mounts have the path", paths.map(|path| path.trim_end_matches('/')))?;
+    unique("two mounts have the path", shape.mount_points().map(|path| path.trim_end_matches('/')))?;
     // The step would wait for its own lock.
     unique("two caches have the key", shape.caches.iter().map(|cache| &*cache.key))
 }
@@ -180,9 +179,13 @@ pub(super) fn build(build: &Build) -> Check {
 }
 
 pub(super) fn extras(extras: &Extras) -> Check {
-    let Extras { outputs, values: _, summary: _, inputs, secrets, services, build, entrypoint: _, shape } = extras;
+    let Extras { outputs, values: _, summary: _, inputs, unmounted, secrets, services, build, entrypoint: _, shape } =
+        extras;
     if !inputs.is_empty() {
         return Err("`spec.extras.inputs` must be empty: the coordinator fills it from `inputs`".to_owned());
+    }
+    if !unmounted.is_empty() {
+        return Err("`spec.extras.unmounted` must be empty: the coordinator fills it".to_owned());
     }
     count("outputs", outputs.len())?;
     outputs.iter().try_for_each(|pattern| output(pattern))?;

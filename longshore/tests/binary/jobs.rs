@@ -318,3 +318,34 @@ fn peak_memory_is_that_of_all_processes_of_one_step_without_the_page_cache() {
     assert!((115..140).contains(&mib(0, "peak_memory_bytes")) && mib(0, "max_rss_bytes") < 50, "{shown:?}");
     assert!(mib(1, "peak_memory_bytes") < 20, "{shown:?}");
 }
+
+#[test]
+fn sources_and_inputs_are_not_written_into_a_cache() {
+    let key = RunId::new();
+    let sandbox = with_steps(&format!(
+        "\n- {{name: a, outputs: [build], run: 'mkdir build; touch build/input'}}\n\
+         - name: b\n  sources: [{{path: app, target: /app}}]\n  inputs: [{{from: a, target: /app}}]\n  \
+           caches: [{{path: /app/build, key: {key}}}]\n  run: echo $(find /app -type f | sort); touch /app/build/warm"
+    ));
+    sandbox.file("app/main", "");
+    let deleted = sandbox.file("app/build/deleted", "");
+    let first = ends_with(0, sandbox.with_docker(&["run", "p.yaml"]));
+    assert!(first.contains("/app/build/deleted is left out") && first.contains("b | /app/main\n"), "{first}");
+    fs::remove_file(deleted).unwrap();
+    let second = ends_with(0, sandbox.with_docker(&["run", "p.yaml"]));
+    assert!(second.contains("b | /app/build/warm /app/main\n"), "{second}");
+    ends_with(0, sandbox.with_docker(&["gc", "--keep", "0s"]));
+}
+
+#[test]
+fn a_child_can_write_where_its_parent_had_a_cache_or_a_tmpfs() {
+    let key = RunId::new();
+    let sandbox = with_steps(&format!(
+        "\n- name: a\n  user: tester\n  caches: [{{path: /home/tester/.cache/tool/store, key: {key}}}]\n  \
+           resources: {{tmpfs: {{/home/tester/tmp: 1MiB}}}}\n  run: touch ~/.cache/tool/store/warm\n\
+         - {{name: b, from: a, run: 'true'}}\n\
+         - {{name: c, from: b, user: tester, run: 'mkdir ~/.cache/tool/store/warm ~/tmp/new'}}"
+    ));
+    ends_with(0, sandbox.with_docker(&["run", "p.yaml"]));
+    ends_with(0, sandbox.with_docker(&["gc", "--keep", "0s"]));
+}

@@ -151,6 +151,9 @@ pub struct StartCommand {
     /// They are locked while it runs. If one is in use, the answer is [`Fault::Busy`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub caches: Vec<CacheMount>,
+    /// Where the container that its files come from had mounts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unmounted: Vec<String>,
 }
 
 impl StartCommand {

@@ -118,6 +118,9 @@ pub struct Provided {
     pub summary: bool,
     /// The container's caches, which are locked meanwhile. An exclusive one needs a supervisor.
     pub caches: Vec<CacheMount>,
+    /// Supervised: mount points of its parent, which the Engine made for root. Each goes to the owner of the directory
+    /// above it.
+    pub unmounted: Vec<String>,
 }
 
 /// A file to which a command appends, and which the worker reads afterwards.

@@ -1,6 +1,8 @@
 //! The formats of what steps hand to each other: the file of [`values`], and the [`archive`] of outputs, from which an
-//! input is [`select`]ed.
+//! input is [`select`]ed. A cache may [`hide`] some [`entries`] of such a tar.
 
 pub(crate) mod archive;
+mod entries;
+pub(crate) mod hide;
 pub(crate) mod select;
 pub(crate) mod values;

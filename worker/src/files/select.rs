@@ -1,21 +1,13 @@
 //! Turns the tar of a step's outputs into the tar of one input, while it streams.
-//!
-//! It reads only what a [`Packer`](longshore_supervisor::extraction::Packer) writes: GNU headers, and long names.
 
-use std::ffi::OsString;
 use std::io;
-use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Component, Path, PathBuf};
 
 use longshore_protocol::extras::SERVICE_LOGS_DIR;
-use tar::{Builder, EntryType, Header};
+use tar::{Builder, Header};
 use tokio::io::{AsyncBufRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-/// The unit of a tar, and the size of a header.
-const BLOCK: usize = 512;
-
-/// The kernel's longest path, with its NUL.
-const NAME_BYTES_MAX: u64 = 4097;
+use super::entries::{BLOCK, Entry, next_entry};
 
 /// What [`select`] found.
 #[derive(Debug, PartialEq, Eq)]
@@ -38,8 +30,8 @@ pub(crate) async fn select(
 ) -> io::Result<Selected> {
     let path: PathBuf = Path::new(path).components().filter(|part| matches!(part, Component::Normal(_))).collect();
     let mut selected = if path.as_os_str().is_empty() { Selected::Found } else { Selected::Missing };
-    while let Some(Entry { mut header, name, link }) = next_entry(&mut from).await? {
-        let (kind, padded) = (header.entry_type(), padded(header.entry_size()?)?);
+    while let Some(Entry { mut header, name, link, padded, .. }) = next_entry(&mut from).await? {
+        let kind = header.entry_type();
         let mut new_name = rename(&name, &path, kind.is_dir());
         if new_name.is_some() && selected == Selected::Missing {
             selected = Selected::Found;
@@ -69,48 +61,6 @@ fn rename(name: &Path, path: &Path, is_dir: bool) -> Option<PathBuf> {
     }
     let below = name.strip_prefix(path).ok()?;
     if below.as_os_str().is_empty() && !is_dir { name.file_name().map(PathBuf::from) } else { Some(below.to_owned()) }
-}
-
-struct Entry {
-    header: Header,
-    name: PathBuf,
-    link: Option<PathBuf>,
-}
-
-/// Reads up to an entry's content. `None` at the end mark; a tar without one is an error.
-async fn next_entry(from: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Option<Entry>> {
-    let (mut name, mut link) = (None, None);
-    loop {
-        let mut header = Header::new_gnu();
-        from.read_exact(header.as_mut_bytes()).await?;
-        match header.entry_type() {
-            _ if *header.as_bytes() == [0; BLOCK] => return Ok(None),
-            EntryType::GNULongName => name = Some(read_name(from, header.entry_size()?).await?),
-            EntryType::GNULongLink => link = Some(read_name(from, header.entry_size()?).await?),
-            _ => {
-                let name = name.unwrap_or_else(|| path_of(&header.path_bytes()));
-                let link = link.or_else(|| header.link_name_bytes().map(|link| path_of(&link)));
-                return Ok(Some(Entry { header, name, link }));
-            }
-        }
-    }
-}
-
-async fn read_name(from: &mut (impl AsyncBufRead + Unpin), size: u64) -> io::Result<PathBuf> {
-    if size > NAME_BYTES_MAX {
-        return Err(io::ErrorKind::InvalidFilename.into());
-    }
-    let mut name = Vec::new();
-    from.take(padded(size)?).read_to_end(&mut name).await?;
-    Ok(path_of(name.split(|byte| *byte == 0).next().unwrap_or_default()))
-}
-
-fn path_of(bytes: &[u8]) -> PathBuf {
-    OsString::from_vec(bytes.to_vec()).into()
-}
-
-fn padded(size: u64) -> io::Result<u64> {
-    size.checked_next_multiple_of(BLOCK as u64).ok_or_else(|| io::ErrorKind::FileTooLarge.into())
 }
 
 /// The blocks before an entry's content.

@@ -16,5 +16,5 @@ pub mod reporter;
 pub mod retry;
 pub mod secrets;
 pub mod snapshots;
-pub(crate) mod stop;
+pub mod stop;
 pub mod unsettled;

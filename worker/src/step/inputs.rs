@@ -1,85 +1,110 @@
 //! Puts a step's sources, and the outputs of other steps, into a container.
 
+use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use longshore_protocol::extras::Input;
 use longshore_protocol::job::{Source, StepSpec};
-use tokio::io::{BufReader, duplex};
+use tokio::io::{BufReader, DuplexStream, duplex};
 
 use super::task::End;
 use crate::blobs::PIPE_BYTES;
 use crate::clock::now_ms;
 use crate::engine::{ContainerName, Engine, EngineError};
+use crate::files::hide::{caches_below, hide};
 use crate::files::select::{Selected, select};
 use crate::scratch::CHUNK_BYTES;
 use crate::state::context::Context;
 
-/// Streams them from the blob store. After an error some of their files may be there.
+/// Streams them from the blob store. After an error some of their files may be there. Returns a line for the log for
+/// each of them of which a cache hides something.
 pub(crate) async fn inject_all<E: Engine>(
     context: &Context<E>,
     container: &ContainerName,
     spec: &StepSpec,
-) -> Result<(), End> {
+) -> Result<Vec<String>, End> {
+    let (place, mut hidden) = (Place { context, container, spec }, Vec::new());
     for source in &spec.sources {
-        inject_source(context, container, spec.user.as_deref(), source).await?;
+        hidden.extend(Box::pin(place.inject_source(source)).await?);
     }
     for input in &spec.extras.inputs {
-        Box::pin(inject_input(context, container, spec.user.as_deref(), input)).await?;
+        hidden.extend(Box::pin(place.inject_input(input)).await?);
     }
-    Ok(())
+    Ok(hidden
+        .iter()
+        .map(|path| format!("{} is left out, with all else that a cache there hides", path.display()))
+        .collect())
 }
 
-async fn inject_source<E: Engine>(
-    context: &Context<E>,
-    container: &ContainerName,
-    user: Option<&str>,
-    source: &Source,
-) -> Result<(), End> {
-    // The first error wins: a damaged blob is dropped, so later tries only find it missing.
-    let first = OnceLock::new();
-    let call = || async {
-        let (sink, tar) = duplex(PIPE_BYTES);
-        let copied = async {
-            let copied = context.blobs.copy(source, sink).await;
-            copied.map_err(|error| EngineError::Input { reason: first.get_or_init(|| error.to_string()).clone() })
-        };
-        // Both must succeed: a truncated tar may look whole to the Engine.
-        tokio::try_join!(copied, context.engine.inject(container, user, &source.target, tar)).map(|_| ())
-    };
-    context.retrying("inject", call).await.map_err(End::unprepared)
+struct Place<'a, E> {
+    context: &'a Context<E>,
+    container: &'a ContainerName,
+    spec: &'a StepSpec,
 }
 
-async fn inject_input<E: Engine>(
-    context: &Context<E>,
-    container: &ContainerName,
-    user: Option<&str>,
-    input: &Input,
-) -> Result<(), End> {
-    let Input { from, files, path, target, optional } = input;
-    let source = Source { blob: files.blob.clone(), bytes: files.bytes, target: target.clone() };
-    let broken = |reason: String| EngineError::Input { reason: format!("the outputs of `{from}`: {reason}") };
-    let call = || async {
-        let ((whole, to_select), (part, to_inject)) = (duplex(CHUNK_BYTES), duplex(CHUNK_BYTES));
-        let copied = async { context.blobs.copy(&source, whole).await.map_err(|error| broken(error.to_string())) };
-        let selected = async {
-            let selected = select(BufReader::with_capacity(CHUNK_BYTES, to_select), part, path, now_ms() / 1000).await;
-            selected.map_err(|error| broken(error.to_string()))
-        };
-        let injected = context.engine.inject(container, user, target, to_inject);
-        // In this order: if the blob or the Engine fails, the selection between them only sees a closed pipe.
-        tokio::try_join!(biased; copied, injected, selected).map(|((), (), selected)| selected)
-    };
-    match context.retrying("inject", call).await {
-        Ok(Selected::Found) => Ok(()),
-        Ok(Selected::Missing) if *optional => Ok(()),
-        Ok(Selected::Missing) => Err(End::error(format!("the input `{path}` is not among the outputs of `{from}`"))),
-        Ok(Selected::LinkLeadsOut(link)) => Err(End::error(format!(
-            "`{}` among the outputs of `{from}` is a hard link to a file outside the input `{path}`",
-            link.display()
-        ))),
-        Err(EngineError::Refused { status: 400, reason, .. }) => {
-            Err(End::error(format!("the outputs of `{from}` cannot be put into {target}: {reason}")))
+/// Each returns the first file that a cache hides.
+impl<E: Engine> Place<'_, E> {
+    async fn inject(&self, target: &str, tar: DuplexStream) -> Result<Option<PathBuf>, EngineError> {
+        let inject = |tar| self.context.engine.inject(self.container, self.spec.user.as_deref(), target, tar);
+        let hidden = caches_below(target, &self.spec.extras.shape.caches);
+        if hidden.is_empty() {
+            return inject(tar).await.map(|()| None);
         }
-        Err(error) => Err(End::unprepared(error)),
+        let (rest, to_inject) = duplex(CHUNK_BYTES);
+        let filtered = async {
+            let first = hide(BufReader::with_capacity(CHUNK_BYTES, tar), rest, &hidden).await;
+            first.map_err(|error| EngineError::Input { reason: error.to_string() })
+        };
+        let ((), first) = tokio::try_join!(biased; inject(to_inject), filtered)?;
+        Ok(first.map(|name| Path::new(target).join(name)))
+    }
+
+    async fn inject_source(&self, source: &Source) -> Result<Option<PathBuf>, End> {
+        // The first error wins: a damaged blob is dropped, so later tries only find it missing.
+        let first = OnceLock::new();
+        let call = || async {
+            let (sink, tar) = duplex(PIPE_BYTES);
+            let copied = async {
+                let copied = self.context.blobs.copy(source, sink).await;
+                copied.map_err(|error| EngineError::Input { reason: first.get_or_init(|| error.to_string()).clone() })
+            };
+            // Both must succeed: a truncated tar may look whole to the Engine.
+            tokio::try_join!(biased; copied, self.inject(&source.target, tar)).map(|((), hidden)| hidden)
+        };
+        self.context.retrying("inject", call).await.map_err(End::unprepared)
+    }
+
+    async fn inject_input(&self, input: &Input) -> Result<Option<PathBuf>, End> {
+        let Input { from, files, path, target, optional } = input;
+        let source = Source { blob: files.blob.clone(), bytes: files.bytes, target: target.clone() };
+        let broken = |reason: String| EngineError::Input { reason: format!("the outputs of `{from}`: {reason}") };
+        let call = || async {
+            let ((whole, to_select), (part, to_inject)) = (duplex(CHUNK_BYTES), duplex(CHUNK_BYTES));
+            let copied =
+                async { self.context.blobs.copy(&source, whole).await.map_err(|error| broken(error.to_string())) };
+            let selected = async {
+                let selected =
+                    select(BufReader::with_capacity(CHUNK_BYTES, to_select), part, path, now_ms() / 1000).await;
+                selected.map_err(|error| broken(error.to_string()))
+            };
+            let injected = self.inject(target, to_inject);
+            // In this order: if the blob or the Engine fails, the selection between them only sees a closed pipe.
+            tokio::try_join!(biased; copied, injected, selected).map(|((), hidden, selected)| (selected, hidden))
+        };
+        match self.context.retrying("inject", call).await {
+            Ok((Selected::Found, hidden)) => Ok(hidden),
+            Ok((Selected::Missing, _)) if *optional => Ok(None),
+            Ok((Selected::Missing, _)) => {
+                Err(End::error(format!("the input `{path}` is not among the outputs of `{from}`")))
+            }
+            Ok((Selected::LinkLeadsOut(link), _)) => Err(End::error(format!(
+                "`{}` among the outputs of `{from}` is a hard link to a file outside the input `{path}`",
+                link.display()
+            ))),
+            Err(EngineError::Refused { status: 400, reason, .. }) => {
+                Err(End::error(format!("the outputs of `{from}` cannot be put into {target}: {reason}")))
+            }
+            Err(error) => Err(End::unprepared(error)),
+        }
     }
 }

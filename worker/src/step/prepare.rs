@@ -262,14 +262,17 @@ async fn note_excess_cpus<E: Engine>(context: &Context<E>, task: &mut Task) {
 }
 
 /// If this is dropped half-way, the container has only half of the files, and is removed.
-async fn inject_files<E: Engine>(context: &Context<E>, task: &Task) -> Result<(), End> {
-    let Task { container, job, .. } = task;
+async fn inject_files<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
+    let Task { container, job, .. } = &*task;
     if job.spec.sources.is_empty() && job.spec.extras.inputs.is_empty() {
         return Ok(());
     }
     let all = inputs::inject_all(context, container, &job.spec);
     let injected = unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, all).await;
-    injected.and_then(|injected| injected).map_err(|end| End { may_still_run: true, ..end })
+    for note in injected.and_then(|injected| injected).map_err(|end| End { may_still_run: true, ..end })? {
+        task.note(&note).await;
+    }
+    Ok(())
 }
 
 fn check_stop(stop: &Stop) -> Result<(), End> {

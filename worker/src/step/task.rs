@@ -170,7 +170,13 @@ impl Task {
         let paths =
             Paths { values: self.values_path, summary: summary.then(|| StepFile::Summary.path(self.supervised)) };
         CommandSpec {
-            provided: Provided { secrets: self.secrets.clone(), values: self.values_path.is_some(), summary, caches },
+            provided: Provided {
+                secrets: self.secrets.clone(),
+                values: self.values_path.is_some(),
+                summary,
+                caches,
+                unmounted: spec.extras.unmounted.clone(),
+            },
             ..command::of(&self.fence, spec, &self.entrypoint, command::environment(*run, step, *attempt, spec, paths))
         }
     }

@@ -130,6 +130,10 @@ pub(in crate::core) fn spec_of(run: &Run, index: usize) -> Result<StepSpec, Stri
         spec.env.extend(env);
         spec.extras.inputs = evaluated.inputs.to_vec();
     }
+    let of_parent =
+        run.parent(index).into_iter().flat_map(|parent| run.planned(parent).spec.extras.shape.mount_points());
+    let is_unmounted = |path: &&String| planned.spec.extras.shape.mount_points().all(|own| own != *path);
+    spec.extras.unmounted = of_parent.filter(is_unmounted).cloned().collect();
     if run.steps[index].rebuild_of.is_some() {
         // P20: what the step handed out stays.
         spec.extras.outputs.clear();

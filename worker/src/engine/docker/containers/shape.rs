@@ -51,8 +51,7 @@ pub(crate) fn has_cache_at(host: Option<&HostConfig>, path: &str) -> bool {
 
 /// Where a shape has its mounts, without the leading `/`.
 pub(crate) fn mount_points(shape: &Shape) -> impl Iterator<Item = &Path> {
-    let paths = shape.caches.iter().map(|cache| &cache.path).chain(shape.tmpfs.keys());
-    paths.map(|path| Path::new(path.trim_start_matches('/')))
+    shape.mount_points().map(|path| Path::new(path.trim_start_matches('/')))
 }
 
 /// What a container has and its image has not, without the leading `/`; a directory before what is in it.

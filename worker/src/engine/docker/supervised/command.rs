@@ -32,7 +32,7 @@ impl Supervisors {
             return Some(Err(EngineError::CannotStart { reason: "an empty command".to_owned(), exit: None }));
         }
         let run = run_of(&supervised.image, command, &self.proxies);
-        let call = supervised.link.call(|answer| Request::Start(run, answer));
+        let call = supervised.link.call(|answer| Request::Start(Box::new(run), answer));
         let slow = EngineError::Slow { operation: "start", limit: START };
         Some(timeout(START, call).await.unwrap_or(Err(slow)))
     }
@@ -86,6 +86,7 @@ fn run_of(image: &ImageDefaults, command: &CommandSpec, proxies: &ProxyEnvironme
         values: command.provided.values,
         summary: command.provided.summary,
         caches: command.provided.caches.clone(),
+        unmounted: command.provided.unmounted.clone(),
     }
 }
 

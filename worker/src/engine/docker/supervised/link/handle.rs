@@ -19,7 +19,7 @@ pub(super) type Answer<T> = oneshot::Sender<Result<T, EngineError>>;
 
 /// What the task is asked to do. Whatever has an answer gets one, also when the supervisor is lost.
 pub(in super::super) enum Request {
-    Start(StartCommand, Answer<Running>),
+    Start(Box<StartCommand>, Answer<Running>),
     /// Whether a command runs.
     IsRunning(Answer<bool>),
     /// P18: extends the command's lease. It has no answer.

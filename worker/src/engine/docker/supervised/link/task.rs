@@ -197,10 +197,10 @@ impl Task {
                     run.env.push((SUMMARY_VARIABLE.to_owned(), "/dev/null".to_owned()));
                 }
                 let (mut command, running) = Command::new(&run.id, Offsets::default());
-                command.starting = Some(Starting { run: run.clone(), running, answer });
+                command.starting = Some(Starting { run: (*run).clone(), running, answer });
                 self.command = Some(command);
                 self.extended = None;
-                self.send(&ToSupervisor::Start(run));
+                self.send(&ToSupervisor::Start(*run));
             }
             Request::IsRunning(answer) => {
                 let _ = answer.send(Ok(self.command.as_ref().is_some_and(Command::runs)));

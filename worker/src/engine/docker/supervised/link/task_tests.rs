@@ -74,7 +74,7 @@ impl Rig {
     async fn run(&self) -> oneshot::Receiver<Result<Running, EngineError>> {
         let run = StartCommand { id: "a".to_owned(), argv: vec!["x".to_owned()], limit_ms: 1000, ..Default::default() };
         let (answer, running) = oneshot::channel();
-        self.link.send(Request::Start(run, answer)).await.unwrap();
+        self.link.send(Request::Start(Box::new(run), answer)).await.unwrap();
         running
     }
 
@@ -321,7 +321,7 @@ async fn the_connection_closes_with_the_last_link() {
 async fn an_older_supervisor_is_not_asked_for_what_it_would_ignore() {
     let (rig, _supervisor) = Rig::opened().await;
     let run = StartCommand { values: true, ..Default::default() };
-    let started = rig.link.call(|answer| Request::Start(run, answer)).await.map(drop);
+    let started = rig.link.call(|answer| Request::Start(Box::new(run), answer)).await.map(drop);
     let extract = Extract { workdir: None, patterns: Vec::new(), bytes_max: 0 };
     for refused in [started, rig.link.call(|answer| Request::Extract(extract, answer)).await] {
         assert!(refused.unwrap_err().to_string().contains("of a version without"));

@@ -1,0 +1,66 @@
+//! Leaves out of a tar what would be unpacked into a cache, while it streams. It would stay there for later runs.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use longshore_protocol::extras::CacheDir;
+use tokio::io::{AsyncBufRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+
+use super::entries::{BLOCK, Entry, next_entry};
+
+/// The caches below a target, relative to it.
+pub(crate) fn caches_below(target: &str, caches: &[CacheDir]) -> Vec<PathBuf> {
+    let below = caches.iter().filter_map(|cache| Path::new(&cache.path).strip_prefix(target).ok());
+    below.filter(|path| !path.as_os_str().is_empty()).map(Path::to_owned).collect()
+}
+
+/// Copies all that is not at or below one of `hidden`. Returns the first file that it left out.
+pub(crate) async fn hide(
+    mut from: impl AsyncBufRead + Unpin,
+    mut to: impl AsyncWrite + Unpin,
+    hidden: &[PathBuf],
+) -> io::Result<Option<PathBuf>> {
+    let mut first = None;
+    while let Some(Entry { header, name, blocks, padded, .. }) = next_entry(&mut from).await? {
+        let (mut content, name) = ((&mut from).take(padded), name.strip_prefix(".").unwrap_or(&name));
+        if hidden.iter().any(|path| name.starts_with(path)) {
+            tokio::io::copy_buf(&mut content, &mut tokio::io::sink()).await?;
+            first = first.or_else(|| (!header.entry_type().is_dir()).then(|| name.to_owned()));
+        } else {
+            to.write_all(&blocks).await?;
+            tokio::io::copy_buf(&mut content, &mut to).await?;
+        }
+    }
+    to.write_all(&[0; 2 * BLOCK]).await?;
+    tokio::io::copy_buf(&mut from, &mut tokio::io::sink()).await.map(|_| first)
+}
+
+#[cfg(test)]
+mod tests {
+    use tar::{Archive, Builder, Header};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn names_are_hidden_however_the_tar_writes_them() {
+        let (long, mut tar) = (format!("build/{}", "n".repeat(200)), Builder::new(Vec::new()));
+        for name in ["builder", "build/a", &long, "pax", "last"] {
+            if name == "pax" {
+                tar.append_pax_extensions([("path", "./build/é".as_bytes())]).unwrap();
+            }
+            let mut header = Header::new_gnu();
+            header.set_size(name.len() as u64);
+            tar.append_data(&mut header, name, name.as_bytes()).unwrap();
+        }
+        let caches = ["/app", "/app/build/", "/other"].map(|path| CacheDir {
+            path: path.into(),
+            key: path.into(),
+            exclusive: false,
+        });
+        let (tar, mut rest) = (tar.into_inner().unwrap(), Vec::new());
+        assert_eq!(hide(&tar[..], &mut rest, &caches_below("/app/", &caches)).await.unwrap(), Some("build/a".into()));
+        let mut rest = Archive::new(&rest[..]);
+        let contents = rest.entries().unwrap().map(|entry| io::read_to_string(entry.unwrap()).unwrap());
+        assert_eq!(contents.collect::<Vec<_>>(), ["builder", "last"]);
+    }
+}
