@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::ids::AttemptId;
 
-use crate::extras::Outputs;
+use crate::extras::{ImageContents, Outputs};
 use crate::hashes::ImageHash;
 use crate::ids::{EngineId, Incarnation, PoolName, RunId, WorkerId};
 use crate::outcome::Outcome;
@@ -138,6 +138,9 @@ pub struct AttemptResult {
     /// The image that its files started from. Older workers send `None`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<ImageHash>,
+    /// What its [other images](crate::extras::Extras::other_images) were on its Engine. Older workers send none.
+    #[serde(default, skip_serializing_if = "ImageContents::is_empty")]
+    pub other_images: ImageContents,
     /// The files and values that it handed out, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outputs: Option<Box<Outputs>>,
@@ -156,6 +159,7 @@ impl AttemptResult {
             phases: Phases::default(),
             usage: None,
             image: None,
+            other_images: ImageContents::new(),
             outputs: None,
         }
     }

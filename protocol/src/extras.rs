@@ -75,6 +75,19 @@ impl Extras {
         self.build.iter().chain(self.services.iter().flat_map(|service| &service.build)).map(|build| &**build)
     }
 
+    /// The names of the images that decide its result beside the one that it starts from: those of its services, and
+    /// the bases of its builds.
+    pub fn other_images(&self) -> impl Iterator<Item = &String> {
+        let pulled = self.services.iter().filter(|service| service.build.is_none()).map(|service| &service.image);
+        pulled.chain(self.builds().flat_map(|build| &build.bases))
+    }
+
+    /// As [`builds`](Self::builds).
+    pub fn builds_mut(&mut self) -> impl Iterator<Item = &mut Build> {
+        let of_services = self.services.iter_mut().flat_map(|service| &mut service.build);
+        self.build.iter_mut().chain(of_services).map(|build| &mut **build)
+    }
+
     /// Whether the step can run in a container that was made for another one, and the reverse. Services have their
     /// names in the container's `/etc/hosts`.
     pub fn shares_containers(&self) -> bool {
@@ -251,7 +264,16 @@ pub struct Build {
     /// The stage to build. `None`: the last one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
+    /// The images that its Dockerfile names. The submitter fills this; one of 0.2.0 does not.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub bases: Vec<String>,
+    /// Whether each worker builds it again for this run, without `BuildKit`'s cache. The coordinator fills this.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub no_cache: bool,
 }
+
+/// What some names of images stand for.
+pub type ImageContents = BTreeMap<String, ImageHash>;
 
 impl Build {
     /// The repository of built images.
@@ -264,8 +286,18 @@ impl Build {
         ImageHash::of(&serde_json::to_vec(&description).expect("a record of texts is JSON"))
     }
 
-    /// The image's name on every Engine that has built it.
+    /// How the image's name begins on every Engine that has built it.
     pub fn reference(&self, tenant: &str) -> String {
         format!("{}:{}", Self::REPOSITORY, self.hash(tenant))
+    }
+
+    /// The whole name, where its bases are among these images.
+    pub fn reference_on(&self, tenant: &str, images: &ImageContents) -> String {
+        let bases: Vec<_> = self.bases.iter().map(|name| images.get(name)).collect();
+        if bases.is_empty() {
+            return self.reference(tenant);
+        }
+        let bases = ImageHash::of(&serde_json::to_vec(&bases).expect("a list of hashes is JSON"));
+        format!("{}-{bases}", self.reference(tenant))
     }
 }

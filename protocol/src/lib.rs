@@ -12,6 +12,7 @@
 //!
 //! 1. [`ids`], [`hashes`], [`snapshot`]: the names of runs, attempts, workers, images and snapshots. [`outcome`]: how
 //!    an attempt ended. [`extras`]: what a step has beside its command. [`secret`]: how secrets are sealed.
+//!    [`dockerfile`]: the images that a build starts from.
 //! 2. The messages: [`job`], [`output`], [`event`], [`heartbeat`], [`control`], [`transfer`]. Beside them [`cache`],
 //!    the keys of cached snapshots, and [`lease`], how much of a lease an exclusive step may use (P18). [`debug`] is what a debug
 //!    session sends over HTTP.
@@ -28,6 +29,7 @@ pub mod broker;
 pub mod cache;
 pub mod control;
 pub mod debug;
+pub mod dockerfile;
 pub mod encoding;
 pub mod event;
 pub mod extras;

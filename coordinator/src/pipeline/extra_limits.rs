@@ -175,6 +175,8 @@ pub(super) fn build(build: &Build) -> Check {
         return Err(format!("the file `{}` must be in the directory `{}`, and relative to it", build.file, build.path));
     }
     build.target.as_deref().map_or(Ok(()), |target| limits::plain("`target`", target))?;
+    count("bases", build.bases.len())?;
+    build.bases.iter().try_for_each(|image| limits::plain("a base image", image))?;
     limits::env(&build.args)
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use longshore_protocol::extras::{Build, Extras};
+use longshore_protocol::extras::Build;
 use longshore_protocol::job::StepSpec;
 use longshore_protocol::{BlobHash, StepName};
 use schemars::JsonSchema;
@@ -221,10 +221,7 @@ impl Pipeline {
 
     /// The same, to fill in their blobs.
     pub fn builds_mut(&mut self) -> impl Iterator<Item = &mut Build> {
-        self.steps.iter_mut().flat_map(|step| {
-            let Extras { build, services, .. } = &mut step.spec.extras;
-            build.iter_mut().chain(services.iter_mut().flat_map(|service| &mut service.build)).map(|build| &mut **build)
-        })
+        self.steps.iter_mut().flat_map(|step| step.spec.extras.builds_mut())
     }
 }
 

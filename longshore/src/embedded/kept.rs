@@ -73,17 +73,17 @@ impl Unused {
     async fn remove_from_engine(&mut self, docker: Option<&str>) -> Result<BTreeSet<Kept>, Failure> {
         let engine = find_engine(docker).await?.engine;
         // A step that never started has made nothing.
-        let present = engine.kept().await.map_err(|error| engine_failure(&error))?;
-        self.kept.retain(|kept| present.contains(kept));
+        let mut present = engine.kept().await.map_err(|error| engine_failure(&error))?;
+        present.retain(|kept| self.kept.contains(&kept.as_planned()));
         let mut removed = BTreeSet::new();
-        for kept in &self.kept {
+        for kept in &present {
             match engine.remove_kept(kept).await {
                 Ok(true) => drop(removed.insert(kept.clone())),
                 Ok(false) => tracing::warn!(?kept, "a container uses a cache or a built image"),
                 Err(error) => tracing::warn!(?kept, %error, "cannot remove a cache or a built image"),
             }
         }
-        self.kept = &self.kept - &removed;
+        self.kept = present.iter().filter(|kept| !removed.contains(kept)).map(Kept::as_planned).collect();
         Ok(removed)
     }
 

@@ -14,8 +14,9 @@ use std::collections::btree_map::Entry;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use longshore_coordinator::pipeline::{Blob, Pipeline, PlannedStep};
+use longshore_coordinator::pipeline::{Pipeline, PlannedStep};
 use longshore_protocol::BlobHash;
+use longshore_protocol::dockerfile::images_in;
 
 pub(crate) use self::cache_files::hash as hash_files;
 use self::docker_ignore::DockerIgnore;
@@ -38,12 +39,20 @@ impl Sources {
         let mut sources = Self { packed: BTreeMap::new() };
         let is_cached = pipeline.steps.iter().any(PlannedStep::is_cached);
         for source in pipeline.steps.iter_mut().flat_map(|step| &mut step.sources) {
-            let (blob, content) = sources.add(&base.join(&source.path), None, is_cached)?;
-            (source.blob, source.content) = (Some(blob), content);
+            let (packed, content) = sources.add(&base.join(&source.path), None, is_cached)?;
+            (source.blob, source.content) = (Some((packed.hash.clone(), packed.bytes)), content.clone());
         }
+        // The instances of a matrix may have the same build.
+        let mut bases: BTreeMap<_, Vec<String>> = BTreeMap::new();
         for build in pipeline.builds_mut() {
-            let (blob, content) = sources.add(&base.join(&build.path), Some(&build.file), true)?;
-            (build.blob, build.content) = (Some(blob), content);
+            let (packed, content) = sources.add(&base.join(&build.path), Some(&build.file), true)?;
+            (build.blob, build.content) = (Some((packed.hash.clone(), packed.bytes)), content.clone());
+            build.bases = match bases.entry(build.reference("")) {
+                Entry::Occupied(known) => known.get().clone(),
+                Entry::Vacant(new) => {
+                    new.insert(images_in(&packed.file, &build.file, &build.args).map_err(in_temp)?).clone()
+                }
+            };
         }
         // Otherwise the result of new files could be cached under the hash of the old ones.
         cache_files::hash_all(pipeline, base)?;
@@ -56,8 +65,8 @@ impl Sources {
         dir: &Path,
         dockerfile: Option<&str>,
         with_content: bool,
-    ) -> Result<(Blob, Option<BlobHash>), SourceError> {
-        let (packed, content) = match self.packed.entry((real_path(dir)?, dockerfile.map(str::to_owned))) {
+    ) -> Result<&(Packed, Option<BlobHash>), SourceError> {
+        Ok(match self.packed.entry((real_path(dir)?, dockerfile.map(str::to_owned))) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
                 let dir = &new.key().0;
@@ -66,10 +75,9 @@ impl Sources {
                     None => pack::pack(dir)?,
                 };
                 let content = with_content.then(|| content::hash(&packed.file)).transpose();
-                new.insert((packed, content.map_err(|error| SourceError::Write { dir: std::env::temp_dir(), error })?))
+                new.insert((packed, content.map_err(in_temp)?))
             }
-        };
-        Ok(((packed.hash.clone(), packed.bytes), content.clone()))
+        })
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&Path, &Packed)> {
@@ -85,6 +93,10 @@ impl Sources {
         }
         Ok(())
     }
+}
+
+fn in_temp(error: io::Error) -> SourceError {
+    SourceError::Write { dir: std::env::temp_dir(), error }
 }
 
 /// Follows links to the directory itself. Links inside it are never followed.

@@ -1,27 +1,18 @@
 //! Parameters, outputs, secrets and builds, as the command line gives and shows them on this machine.
 
 use std::fs;
-use std::process::{Command, Output};
+use std::process::Command;
 
 use longshore_protocol::RunId;
 use longshore_worker::engine::{Keeps as _, Kept};
 use rustix::process::Signal;
 
-use crate::harness::{BUSYBOX, Process, Sandbox, exit_code, finish, objects, on_engine, stderr, stdout};
+use crate::harness::{BUSYBOX, Process, Sandbox, ends_with, exit_code, finish, objects, on_engine, stderr, stdout};
 
 fn with_steps(steps: &str) -> Sandbox {
     let sandbox = Sandbox::new();
     sandbox.file("p.yaml", &format!("name: p\ndefaults: {{image: '{BUSYBOX}', workdir: /w}}\nsteps:{steps}"));
     sandbox
-}
-
-/// Runs a command that must end with this code, and returns all that it printed.
-#[track_caller]
-fn ends_with(code: i32, command: Command) -> String {
-    let output: Output = finish(command);
-    let printed = stdout(&output) + &stderr(&output);
-    assert_eq!(exit_code(&output), code, "{printed}");
-    printed
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod cli;
 mod docker_settings;
 mod embedded;
 mod fleet;
+mod images;
 mod jobs;
 mod released;
 mod tls;

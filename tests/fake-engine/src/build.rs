@@ -15,25 +15,24 @@ use crate::image::Image;
 impl Keeps for FakeEngine {
     async fn build_image(
         &self,
-        tenant: &str,
+        reference: &str,
         build: &Build,
         mut context: impl AsyncRead + Send + Unpin + 'static,
         progress: mpsc::Sender<String>,
     ) -> Result<engine::Image, EngineError> {
-        let reference = build.reference(tenant);
-        let here = self.enter("build_image").await?.id_of(&reference).is_some();
-        if !here {
+        let here = self.enter("build_image").await?.id_of(reference).is_some();
+        if !here || build.no_cache {
             let (mut tar, mut directory) = (Vec::new(), Files::default());
             context.read_to_end(&mut tar).await.map_err(|error| EngineError::Input { reason: error.to_string() })?;
             directory.inject("/", &tar)?;
             let image = self.interpret(build, &directory, &progress).await?;
             let mut state = self.lock();
-            if state.id_of(&reference).is_none() {
-                state.add_image(reference.clone(), image);
+            if state.id_of(reference).is_none() || build.no_cache {
+                state.add_image(reference.to_owned(), image);
             }
         }
         let state = self.lock();
-        Ok(state.described(state.id_of(&reference).ok_or_else(|| failed("it was removed meanwhile"))?))
+        Ok(state.described(state.id_of(reference).ok_or_else(|| failed("it was removed meanwhile"))?))
     }
 
     async fn kept(&self) -> Result<Vec<Kept>, EngineError> {

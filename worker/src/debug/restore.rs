@@ -75,7 +75,8 @@ async fn find_image<E: Engine>(context: &Context<E>, lineage: &Lineage, user: &U
     let Some(build) = &root.spec.extras.build else {
         return Ok(image::find(context, &lineage.image, lineage.pinned).await?.id.0);
     };
-    if let Some(image) = context.find_image(&build.reference(&lineage.tenant)).await? {
+    let present = build::find(context, &lineage.tenant, build).await?;
+    if let Some(image) = present.image {
         return Ok(image.id.0);
     }
     let (blob, bytes) = build.blob.clone().ok_or_else(|| Failed(format!("`{}` was not uploaded", build.path)))?;
@@ -87,7 +88,7 @@ async fn find_image<E: Engine>(context: &Context<E>, lineage: &Lineage, user: &U
             user.print(Stream::Stderr, (line + "\n").as_bytes()).await;
         }
     };
-    Ok(tokio::join!(build::run(context, &lineage.tenant, build, &source, progress), shown).0?.id.0)
+    Ok(tokio::join!(build::run(context, &present.reference, build, &source, progress), shown).0?.id.0)
 }
 
 /// Why a step does not run again.

@@ -11,12 +11,12 @@ use super::{EngineError, Image};
 
 /// Builds images, and lists and removes them and the caches. A cache is made with the first container that has it.
 pub trait Keeps {
-    /// Builds the image [`Build::reference`] from a tar (uncompressed) of its directory, unless it is here. Calls for one
+    /// Builds an image from a tar (uncompressed) of its directory, unless it is here and may be cached. Calls for one
     /// reference run one after the other. `progress` gets lines without their ends, and may be closed. Dropping the
     /// future ends the build. [`EngineError::BuildFailed`] and [`EngineError::NoImage`] are for the step's author.
     fn build_image(
         &self,
-        tenant: &str,
+        reference: &str,
         build: &Build,
         context: impl AsyncRead + Send + Unpin + 'static,
         progress: mpsc::Sender<String>,
@@ -34,7 +34,7 @@ pub trait Keeps {
 pub enum Kept {
     /// A cache, by the name of its volume.
     Cache(String),
-    /// An image, by its [`Build::reference`].
+    /// An image, by its [`Build::reference_on`].
     Image(String),
 }
 
@@ -49,14 +49,21 @@ impl Kept {
 
     /// Reads the name of a volume or an image. `None`: it is something else, or somebody else's.
     pub fn parse(name: &str) -> Option<Self> {
-        let has_hash = |prefix: &str, digits| {
-            name.strip_prefix(prefix)
-                .is_some_and(|hash| hash.len() == digits && hash.bytes().all(|b| b.is_ascii_hexdigit()))
-        };
-        if has_hash(Self::CACHE_PREFIX, 64) {
+        let is_hash = |text: &str, digits| text.len() == digits && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+        if name.strip_prefix(Self::CACHE_PREFIX).is_some_and(|hash| is_hash(hash, 64)) {
             return Some(Self::Cache(name.to_owned()));
         }
-        has_hash(&format!("{}:", Build::REPOSITORY), 32).then(|| Self::Image(name.to_owned()))
+        let tag = name.strip_prefix(Build::REPOSITORY)?.strip_prefix(':')?;
+        tag.splitn(2, '-').all(|hash| is_hash(hash, 32)).then(|| Self::Image(name.to_owned()))
+    }
+
+    /// How a pipeline names it: an image by its [`Build::reference`], whatever its bases were.
+    #[must_use]
+    pub fn as_planned(&self) -> Self {
+        match self {
+            Self::Image(name) => Self::Image(name.split('-').next().unwrap_or(name).to_owned()),
+            Self::Cache(_) => self.clone(),
+        }
     }
 
     /// Its name on the Engine.

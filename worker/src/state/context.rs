@@ -18,6 +18,7 @@ use super::host_disk::HostDisk;
 use super::kept::KeptUses;
 use super::parked::ParkedContainers;
 use super::rate_limit::RateLimit;
+use super::rebuilt::Rebuilt;
 use super::reporter::{self, EventQueue, Reporter};
 use super::secrets::KeyPair;
 use super::snapshots::Snapshots;
@@ -67,6 +68,7 @@ pub(crate) struct Context<E> {
     pub(crate) snapshots: Snapshots,
     pub(crate) host_disk: Arc<HostDisk>,
     pub(crate) kept: KeptUses,
+    pub(crate) rebuilt: Rebuilt,
     /// The tasks that run attempts and debug sessions.
     pub(crate) attempt_tasks: Tasks,
     /// The tasks that send events and output. They end last, when everything is sent.
@@ -130,6 +132,7 @@ impl<E: Engine> Context<E> {
             snapshots: Snapshots::default(),
             host_disk: Arc::default(),
             kept: KeptUses::default(),
+            rebuilt: Rebuilt::default(),
             attempt_tasks: Tasks::new(),
             sender_tasks: Tasks::new(),
             shutdown: Shutdown::default(),

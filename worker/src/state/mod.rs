@@ -12,6 +12,7 @@ pub mod kept;
 pub mod lease;
 pub mod parked;
 pub mod rate_limit;
+pub mod rebuilt;
 pub mod reporter;
 pub mod retry;
 pub mod secrets;

@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use longshore_protocol::InfraStage;
-use longshore_protocol::extras::Build;
+use longshore_protocol::dockerfile::on_this_platform;
+use longshore_protocol::extras::{Build, ImageContents};
 use longshore_protocol::job::Source;
+use longshore_protocol::{InfraStage, SnapshotId};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::task::{End, Task, unless_stopped};
+use super::{image, snapshot};
 use crate::blobs::PIPE_BYTES;
 use crate::engine::{Engine, EngineError, Image, Kept};
 use crate::state::context::Context;
@@ -19,15 +21,60 @@ pub(crate) const LINES_MAX: usize = 64;
 /// How much of a build's progress the log takes: the worker's own lines do not count against the limits of output.
 const PROGRESS_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// The build may take as long as the step's command. Its progress goes to the step's log.
-pub(super) async fn ensure<E: Engine>(context: &Context<E>, task: &mut Task, build: &Build) -> Result<Image, End> {
-    let tenant = task.job.tenant.clone();
-    let reference = build.reference(&tenant);
-    let kept = Kept::Image(reference.clone());
-    context.kept.note_use(&kept);
-    if let Some(image) = context.find_image(&reference).await.map_err(End::unprepared)? {
-        return Ok(image);
+/// What an Engine has of a build.
+pub(crate) struct Present {
+    /// The image's name with these bases.
+    pub(crate) reference: String,
+    bases: ImageContents,
+    pub(crate) image: Option<Image>,
+}
+
+/// Pulls the bases only if the image is not here.
+pub(crate) async fn find<E: Engine>(context: &Context<E>, tenant: &str, build: &Build) -> Result<Present, EngineError> {
+    let with = async |bases| {
+        let reference = build.reference_on(tenant, &bases);
+        Ok(Present { image: context.find_image(&reference).await?, reference, bases })
+    };
+    let mut bases = ImageContents::new();
+    for name in &build.bases {
+        // The build says what is wrong with one, if it needs it.
+        bases
+            .extend(context.find_image(&on_this_platform(name)).await.ok().flatten().map(|it| (name.clone(), it.hash)));
     }
+    let present = with(bases.clone()).await?;
+    if present.image.is_some() || bases.len() == build.bases.len() {
+        return Ok(present);
+    }
+    for name in &build.bases {
+        bases.extend(image::ensure(context, &on_this_platform(name)).await.ok().map(|it| (name.clone(), it.hash)));
+    }
+    with(bases).await
+}
+
+pub(super) async fn ensure<E: Engine>(context: &Context<E>, task: &mut Task, build: &Build) -> Result<Image, End> {
+    let mut stop = task.attempt.stop.clone();
+    let found = unless_stopped(&mut stop, InfraStage::Prepare, find(context, &task.job.tenant, build)).await?;
+    let Present { reference, bases, mut image } = found.map_err(End::unprepared)?;
+    task.other_images.extend(bases);
+    context.kept.note_use(&Kept::Image(reference.clone()));
+    if build.no_cache {
+        let turn = context.rebuilt.turn(task.job.run, &reference);
+        let mut is_built = unless_stopped(&mut stop, InfraStage::Prepare, turn.lock()).await?;
+        if !*is_built {
+            // Or the old one would stay without a name. The Engine keeps it while a container has it.
+            snapshot::remove(context, &SnapshotId(reference.clone())).await;
+            return make(context, task, build, &reference).await.inspect(|_| *is_built = true);
+        }
+        image = context.find_image(&reference).await.map_err(End::unprepared)?;
+    }
+    match image {
+        Some(image) => Ok(image),
+        None => make(context, task, build, &reference).await,
+    }
+}
+
+/// The build may take as long as the step's command. Its progress goes to the step's log.
+async fn make<E: Engine>(context: &Context<E>, task: &mut Task, build: &Build, reference: &str) -> Result<Image, End> {
     let Some((blob, bytes)) = build.blob.clone() else {
         return Err(End::error(format!("the directory `{}` of the image was not uploaded", build.path)));
     };
@@ -35,9 +82,9 @@ pub(super) async fn ensure<E: Engine>(context: &Context<E>, task: &mut Task, bui
     let (mut stop, limit) = (task.attempt.stop.clone(), Duration::from_millis(task.job.spec.timeout_ms));
     task.note(&format!("building the image of `{}`", build.path)).await;
     let (progress, lines) = mpsc::channel(LINES_MAX);
-    let building = timeout(limit, run(context, &tenant, build, &source, progress));
+    let building = timeout(limit, run(context, reference, build, &source, progress));
     let (built, ()) = tokio::join!(unless_stopped(&mut stop, InfraStage::Prepare, building), show(task, lines));
-    context.kept.note_use(&kept);
+    context.kept.note_use(&Kept::Image(reference.to_owned()));
     let failed = |reason| End::error(format!("the image of `{}` cannot be built: {reason}", build.path));
     match built? {
         Ok(Ok(image)) => Ok(image),
@@ -51,7 +98,7 @@ pub(super) async fn ensure<E: Engine>(context: &Context<E>, task: &mut Task, bui
 /// Builds it from its packed directory.
 pub(crate) async fn run<E: Engine>(
     context: &Context<E>,
-    tenant: &str,
+    reference: &str,
     build: &Build,
     source: &Source,
     progress: mpsc::Sender<String>,
@@ -62,7 +109,7 @@ pub(crate) async fn run<E: Engine>(
             context.blobs.copy(source, sink).await.map_err(|error| EngineError::Input { reason: error.to_string() })
         };
         // A damaged blob ends the build.
-        tokio::try_join!(biased; copied, context.engine.build_image(tenant, build, tar, progress.clone()))
+        tokio::try_join!(biased; copied, context.engine.build_image(reference, build, tar, progress.clone()))
             .map(|((), image)| image)
     };
     context.retrying("build_image", call).await

@@ -122,8 +122,19 @@ fn parked_container(task: &Task, committed: Option<SnapshotId>) -> ParkedContain
 fn finished(task: &Task, end: End, output: Offsets) -> Finished {
     let End { outcome, cached, snapshot, snapshot_bytes, park: parked, usage, .. } = end;
     let (image, phases, outputs) = (task.image, task.phases, task.outputs.clone());
-    let result =
-        AttemptResult { outcome, cached, output, snapshot, snapshot_bytes, parked, phases, usage, image, outputs };
+    let result = AttemptResult {
+        outcome,
+        cached,
+        output,
+        snapshot,
+        snapshot_bytes,
+        parked,
+        phases,
+        usage,
+        image,
+        other_images: task.other_images.clone(),
+        outputs,
+    };
     Finished { claim: task.attempt.claim.clone(), result }
 }
 

@@ -42,6 +42,6 @@ async fn find_pinned<E: Engine>(context: &Context<E>, reference: &str, hash: Ima
     Ok(image)
 }
 
-async fn ensure<E: Engine>(context: &Context<E>, reference: &str) -> Result<Image, EngineError> {
+pub(super) async fn ensure<E: Engine>(context: &Context<E>, reference: &str) -> Result<Image, EngineError> {
     context.retrying("ensure_image", || context.engine.ensure_image(reference)).await
 }

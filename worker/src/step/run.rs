@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use longshore_protocol::event::{AttemptResult, Finished, Phases};
+use longshore_protocol::extras::ImageContents;
 use longshore_protocol::job::Job;
 use longshore_protocol::{InfraStage, Outcome};
 use tokio::sync::OwnedSemaphorePermit;
@@ -41,6 +42,7 @@ pub(crate) async fn run<E: Engine>(
         Ok(spool) => {
             let mut task = Task {
                 image: job.base.image().or(image),
+                other_images: ImageContents::new(),
                 job,
                 attempt,
                 fence,

@@ -7,8 +7,8 @@ use longshore_protocol::InfraStage;
 use longshore_protocol::extras::Service;
 use tokio::time::{Instant, sleep};
 
-use super::build;
 use super::task::{End, Task, unless_stopped};
+use super::{build, image};
 use crate::clock::since_ms;
 use crate::engine::{ContainerName, Engine, EngineError, Probed, ServiceExit};
 use crate::state::context::Context;
@@ -44,11 +44,13 @@ pub(super) async fn find_images<E: Engine>(context: &Context<E>, task: &mut Task
         build::ensure(context, task, build).await?;
     }
     let pull = async |service: &Service| {
-        let pulled = context.retrying("ensure_image", || context.engine.ensure_image(&service.image)).await;
-        pulled.map_err(|error| not_started(service, error))
+        let pulled = image::ensure(context, &service.image).await;
+        pulled.map(|image| (service.image.clone(), image.hash)).map_err(|error| not_started(service, error))
     };
     let pulls: Vec<_> = services.iter().filter(|service| service.build.is_none()).map(pull).collect();
-    unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, try_join_all(pulls)).await?.map(drop)
+    let pulled = unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, try_join_all(pulls)).await??;
+    task.other_images.extend(pulled);
+    Ok(())
 }
 
 /// Starts all services, and waits until they are ready. The log of one that is not goes into the step's.
@@ -83,7 +85,10 @@ pub(super) async fn start<E: Engine>(context: &Context<E>, task: &mut Task) -> R
 }
 
 async fn start_one<E: Engine>(context: &Context<E>, task: &Task, service: &Service) -> Result<(), End> {
-    let image = service.build.as_ref().map_or_else(|| service.image.clone(), |build| build.reference(&task.job.tenant));
+    let image = service
+        .build
+        .as_ref()
+        .map_or_else(|| service.image.clone(), |build| build.reference_on(&task.job.tenant, &task.other_images));
     let service = Service { image, ..service.clone() };
     let call = || async {
         let _permit = context.call_limits.start.acquire().await;

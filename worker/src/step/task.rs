@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use longshore_protocol::event::{Phases, Usage};
-use longshore_protocol::extras::Outputs;
+use longshore_protocol::extras::{ImageContents, Outputs};
 use longshore_protocol::job::{Job, Keep};
 use longshore_protocol::outcome::{InfraCause, InfraReason};
 use longshore_protocol::{Fence, ImageHash, InfraStage, Outcome, SnapshotId};
@@ -35,6 +35,8 @@ pub(crate) struct Task {
     pub(crate) container: ContainerName,
     /// The image that its files come from. `None` while that is not known, and if no worker knows it any more.
     pub(crate) image: Option<ImageHash>,
+    /// The images of its services and the bases of its builds, as far as this incarnation has found them.
+    pub(crate) other_images: ImageContents,
     /// The work in that container that no commit holds.
     pub(crate) chain: Chain,
     /// Whether a supervisor runs its command.

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use longshore_protocol::dockerfile::on_this_platform;
 use longshore_protocol::event::Event;
 use longshore_protocol::process::Tasks;
 use longshore_protocol::transfer::{Fetch, Push, Transfer, TransferEnd, TransferFault};
@@ -94,7 +95,7 @@ impl<E: Engine> Orders<E> {
             Order::Push(push) => (&push.snapshot, &self.pushes, "push"),
             Order::Fetch(fetch) => (&fetch.snapshot, &self.fetches, "fetch"),
             Order::Resolve { run, reference, pull } => {
-                let image = resolve(&self.shared.context, reference, *pull).await;
+                let image = resolve(&self.shared.context, &on_this_platform(reference), *pull).await;
                 return Event::Resolved { run: *run, reference: reference.clone(), image };
             }
         };

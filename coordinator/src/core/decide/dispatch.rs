@@ -130,6 +130,7 @@ pub(in crate::core) fn spec_of(run: &Run, index: usize) -> Result<StepSpec, Stri
         spec.env.extend(env);
         spec.extras.inputs = evaluated.inputs.to_vec();
     }
+    spec.extras.builds_mut().for_each(|build| build.no_cache = run.pipeline.no_cache);
     let of_parent =
         run.parent(index).into_iter().flat_map(|parent| run.planned(parent).spec.extras.shape.mount_points());
     let is_unmounted = |path: &&String| planned.spec.extras.shape.mount_points().all(|own| own != *path);

@@ -21,7 +21,7 @@ impl Core {
         self.demands.remove((id, index));
         // P26: an earlier attempt may be detached: its step was cancelled, but it still runs for its followers. The
         // step waits until that attempt has ended.
-        if self.waits_for_image(id, index, out)
+        if self.waits_for_images(id, index, out)
             || self.tries_cache(id, index, now, out)
             || self.state.step(id, index).runs_detached()
         {

@@ -70,7 +70,10 @@ impl Core {
         let run = &self.state.runs[&key.run];
         // A worker of 0.1.0 takes whatever its Engine has under the image's name.
         let on_image = run.build(key.step).is_some() || result.image == Some(run.resolved_image(key.step)?.image);
-        (on_image && matches!(result.outcome, Outcome::Passed | Outcome::Failed { .. })).then(|| SharedResult {
+        (on_image
+            && run.had_other_images(key.step, result)
+            && matches!(result.outcome, Outcome::Passed | Outcome::Failed { .. }))
+        .then(|| SharedResult {
             result: AttemptResult {
                 cached: result.outcome.is_passed(),
                 parked: false,

@@ -29,20 +29,31 @@ pub(super) struct Resolving {
 }
 
 impl Core {
-    /// Whether a step must wait until its image is resolved. Asks a worker, if none was asked yet.
-    pub(super) fn waits_for_image(&mut self, id: RunId, index: usize, out: &mut Decision) -> bool {
+    /// Whether a step must wait until its images are resolved. Asks a worker, if none was asked yet.
+    pub(super) fn waits_for_images(&mut self, id: RunId, index: usize, out: &mut Decision) -> bool {
         let run = &self.state.runs[&id];
-        if run.parent(index).is_some() || run.image(index).is_none_or(|image| image.resolved) {
+        if run.images.is_empty() {
             return false;
         }
-        let question = (id, run.image_name(index));
-        if let Some(resolving) = self.resolving.get_mut(&question) {
+        let names =
+            run.parent(index).is_none().then(|| run.image_name(index)).into_iter().chain(run.other_images(index));
+        let open: Vec<_> = names.filter(|name| run.images.get(name).is_some_and(|image| !image.resolved)).collect();
+        // All at once, because each may be pulled.
+        let mut waits = false;
+        for name in open {
+            waits |= self.waits_for_answer(&(id, name), index, out);
+        }
+        waits
+    }
+
+    fn waits_for_answer(&mut self, question: &(RunId, ImageName), index: usize, out: &mut Decision) -> bool {
+        if let Some(resolving) = self.resolving.get_mut(question) {
             resolving.steps.insert(index);
             return true;
         }
         let pool = &question.1.pool;
         if self.slots.of_pool(pool).workers == 0 {
-            self.stranded.insert((id, index));
+            self.stranded.insert((question.0, index));
             return true;
         }
         let open = self.slots.transferring(pool).find(|(_, slots)| slots.slots > 0);
@@ -52,7 +63,7 @@ impl Core {
         let resolving =
             Resolving { steps: [index].into(), silent: [first.clone()].into(), first, since, asked_others: false };
         self.resolving.insert(question.clone(), resolving);
-        self.ask(&question, out);
+        self.ask(question, out);
         true
     }
 

@@ -19,7 +19,7 @@ pub(crate) struct Evaluated {
     pub(crate) hash: BlobHash,
 }
 
-fn hash_of(value: &impl Serialize) -> BlobHash {
+pub(super) fn hash_of(value: &impl Serialize) -> BlobHash {
     BlobHash::of(&serde_json::to_vec(value).expect("a record of texts is JSON"))
 }
 

@@ -1,6 +1,7 @@
 //! What the names of a run's images stand for (P24).
 
-use longshore_protocol::extras::Build;
+use longshore_protocol::event::AttemptResult;
+use longshore_protocol::extras::{Build, ImageContents};
 use longshore_protocol::{ImageHash, RunId};
 
 use super::check::{Checked, ensure};
@@ -47,6 +48,46 @@ impl Run {
         if self.build(step).is_none() {
             self.must_resolve(step);
         }
+        if self.pipeline.is_extended {
+            let names: Vec<_> = self.in_key(step).flat_map(|step| self.other_images(step)).collect();
+            for name in names {
+                self.images.entry(name).or_default();
+            }
+        }
+    }
+
+    /// The images of a step's services, and the bases of its builds.
+    pub(crate) fn other_images(&self, step: usize) -> impl Iterator<Item = ImageName> {
+        let spec = &self.planned(step).spec;
+        spec.extras.other_images().map(|reference| ImageName { reference: reference.clone(), pool: spec.pool.clone() })
+    }
+
+    /// What those are in this run; `None` until all are resolved. One that no host has is left out: a stage of a
+    /// Dockerfile that is not built may name it.
+    pub(crate) fn other_contents(&self, step: usize) -> Option<ImageContents> {
+        let mut contents = ImageContents::new();
+        for name in self.other_images(step) {
+            let image = self.images.get(&name).filter(|image| image.resolved)?;
+            contents.extend(image.found.as_ref().map(|found| (name.reference, found.image)));
+        }
+        Some(contents)
+    }
+
+    /// Whether a result of a step was made with the other images that its key says, also by the ancestors in that key.
+    pub(crate) fn had_other_images(&self, step: usize, result: &AttemptResult) -> bool {
+        let had = |ancestor: usize| {
+            let result = self.steps[ancestor].attempts.last().and_then(|attempt| attempt.result());
+            let found = result.map(|result| result.other_images.clone()).unwrap_or_default();
+            self.other_contents(ancestor) == Some(found)
+        };
+        !self.pipeline.is_extended
+            || (self.other_contents(step).as_ref() == Some(&result.other_images) && self.in_key(step).skip(1).all(had))
+    }
+
+    /// A step, and its ancestors below the nearest cached one. For that one, its execution stands in a key.
+    fn in_key(&self, step: usize) -> impl Iterator<Item = usize> {
+        let uncached_parent = |step: &usize| self.parent(*step).filter(|parent| self.planned(*parent).cached.is_none());
+        std::iter::successors(Some(step), uncached_parent)
     }
 
     pub(super) fn must_resolve(&mut self, step: usize) -> &mut RunImage {

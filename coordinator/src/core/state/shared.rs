@@ -7,6 +7,7 @@ use longshore_protocol::event::AttemptId;
 use longshore_protocol::{Attempt, ExecutionId, RunId, SnapshotId};
 
 use super::check::{Checked, ensure};
+use super::evaluated::hash_of;
 use super::{AttemptState, Run, Stage, State, Step};
 use crate::core::journal::{CacheKey, End, Millis, Origin, SharedResult};
 use crate::pipeline::SnapshotRule;
@@ -24,7 +25,8 @@ impl Run {
     /// A cached ancestor that ran again, after its `ttl` for example, has other files under the same recipe. So the key
     /// says which execution of the nearest one it continues.
     ///
-    /// What the step and its ancestors up to that one took from other steps counts too. Files of a failure have no key.
+    /// What the step and its ancestors up to that one took from other steps counts too, and so do their other images.
+    /// Files of a failure have no key.
     pub(crate) fn cache_key(&self, step: usize) -> Option<CacheKey> {
         let (recipe, image) = (self.planned(step).cached.as_deref()?, self.image_in_key(step)?);
         let mut recipe = self.with_evaluation(recipe.clone(), self.original(step))?;
@@ -46,7 +48,11 @@ impl Run {
         Some(CacheKey::new(&recipe.of_attempt(ran, Attempt(0)), image))
     }
 
-    fn with_evaluation(&self, recipe: RecipeHash, step: usize) -> Option<RecipeHash> {
+    /// Adds what was not known at submission.
+    fn with_evaluation(&self, mut recipe: RecipeHash, step: usize) -> Option<RecipeHash> {
+        if self.other_images(step).next().is_some() {
+            recipe = recipe.with(&hash_of(&self.other_contents(step)?));
+        }
         match &self.steps[step].evaluated {
             Some(evaluated) => Some(recipe.with(&evaluated.hash)),
             None => (!self.planned(step).uses_results()).then_some(recipe),
@@ -109,7 +115,8 @@ impl State {
         at: Millis,
     ) -> Checked {
         let (of, step) = self.of(run, execution)?;
-        ensure(of.cache_key(step).is_some(), "the step has no cache key")?;
+        // Not its key: up to format 4, a step with services had one before their images were resolved.
+        ensure(of.planned(step).cached.is_some(), "the step has no cache key")?;
         let new = AttemptState { follows: Some(Box::new(follows)), ..AttemptState::new(None, None, at) };
         self.dispatched(run, execution, attempt, new)?;
         self.run(run)?.logs_open += 1;

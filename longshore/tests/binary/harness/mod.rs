@@ -119,6 +119,15 @@ pub fn finish(mut command: Command) -> Output {
     command.output().unwrap()
 }
 
+/// Runs a command that must end with this code, and returns all that it printed.
+#[track_caller]
+pub fn ends_with(code: i32, command: Command) -> String {
+    let output: Output = finish(command);
+    let printed = stdout(&output) + &stderr(&output);
+    assert_eq!(exit_code(&output), code, "{printed}");
+    printed
+}
+
 pub fn exit_code(output: &Output) -> i32 {
     output.status.code().unwrap_or_else(|| panic!("{}: {output:?}", output.status))
 }

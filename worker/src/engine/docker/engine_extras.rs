@@ -40,13 +40,13 @@ impl Services for DockerEngine {
 impl Keeps for DockerEngine {
     async fn build_image(
         &self,
-        tenant: &str,
+        reference: &str,
         build: &Build,
         context: impl AsyncRead + Send + Unpin + 'static,
         progress: mpsc::Sender<String>,
     ) -> Result<Image, EngineError> {
         let scratch = self.parts.supervisors.duty().map_or_else(std::env::temp_dir, |duty| duty.dir.clone());
-        Box::pin(self.parts.builds.build(&build.reference(tenant), build, context, scratch, &progress)).await
+        Box::pin(self.parts.builds.build(reference, build, context, scratch, &progress)).await
     }
 
     async fn kept(&self) -> Result<Vec<Kept>, EngineError> {

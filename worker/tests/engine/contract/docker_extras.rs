@@ -188,8 +188,9 @@ async fn a_build_that_is_dropped_leaves_no_process() {
         while !lines.recv().await.unwrap().contains("42 is up") {}
         assert!(is_running(), "this test must see the Engine's processes");
     };
+    let reference = description.reference(tenant);
     tokio::select! {
-        ended = bench.begun().await.build_image(tenant, &description, context, progress) => panic!("{ended:?}"),
+        ended = bench.begun().await.build_image(&reference, &description, context, progress) => panic!("{ended:?}"),
         begun = timeout(4 * PATIENCE, begun) => begun.expect("the build's command starts"),
     }
     // No event of the Engine tells of it.

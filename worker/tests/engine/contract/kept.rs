@@ -65,7 +65,16 @@ pub async fn an_exclusive_cache_has_one_command_at_a_time<E: Engine>(bench: Benc
 /// With the argument `WORD`, and a Dockerfile that does not have the usual name.
 pub fn description() -> Build {
     let args = [("WORD".to_owned(), "a&b c".to_owned())].into();
-    Build { path: ".".to_owned(), blob: None, content: None, file: "d/File".to_owned(), args, target: None }
+    Build {
+        path: ".".to_owned(),
+        blob: None,
+        content: None,
+        file: "d/File".to_owned(),
+        args,
+        target: None,
+        bases: Vec::new(),
+        no_cache: false,
+    }
 }
 
 /// Builds a Dockerfile beside the file `copied`. Returns the progress too.
@@ -83,7 +92,8 @@ pub async fn build<E: Engine>(
         }
         text
     };
-    tokio::join!(bench.begun().await.build_image(bench.duty.worker.as_str(), build, context, progress), reading)
+    let reference = build.reference(bench.duty.worker.as_str());
+    tokio::join!(bench.begun().await.build_image(&reference, build, context, progress), reading)
 }
 
 pub async fn an_image_is_built_once_and_removed<E: Engine>(bench: Bench<E>) {

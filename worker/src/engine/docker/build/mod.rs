@@ -5,16 +5,16 @@
 //! 2. [`request`] sends the directory, and reads the answer;
 //! 3. [`progress`] turns `BuildKit`'s reports into lines.
 
-mod dockerfile;
 mod progress;
 mod request;
 
 use std::collections::HashMap;
 use std::fs::File;
-use std::io::{self, Seek as _};
+use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
+use longshore_protocol::dockerfile;
 use longshore_protocol::extras::Build;
 use longshore_protocol::process::blocking;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
@@ -52,20 +52,17 @@ impl Builds {
         let _turn = self.turn(reference).lock_owned().await;
         match self.images.ensure(reference).await {
             Err(EngineError::NoImage { .. }) => {}
+            Ok(_) if build.no_cache => {}
             found => return found,
         }
-        let (mut tar, file) = (spool(context, scratch).await?, build.file.clone());
-        let read = blocking(move || {
-            tar.rewind()?;
-            let text = dockerfile::read(&mut tar, &file)?;
-            tar.rewind().map(|()| (tar, text))
-        });
-        let (tar, text) = read.await.map_err(|error| disk(&error))?;
+        let (tar, Build { file, args, .. }) = (spool(context, scratch).await?, build.clone());
+        let read = blocking(move || dockerfile::images_in(&tar, &file, &args).map(|bases| (tar, bases)));
+        let (tar, bases) = read.await.map_err(|error| disk(&error))?;
 
         // A stage that is not built may name an image that cannot be pulled.
         let mut pull_failed = None;
-        for base in dockerfile::images(&text, &build.args) {
-            if let Err(error) = self.images.ensure(&base).await {
+        for base in bases {
+            if let Err(error) = self.images.ensure(&dockerfile::on_this_platform(&base)).await {
                 let _ = progress.send(error.to_string()).await; // nobody need listen
                 pull_failed = pull_failed.or(Some(error).filter(|error| error.class() != ErrorClass::Request));
             }

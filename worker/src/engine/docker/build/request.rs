@@ -29,6 +29,7 @@ pub(super) fn path(reference: &str, build: &Build, args: &BTreeMap<String, Strin
     let mut url = Url::parse("engine:/build").expect("it is an address");
     url.query_pairs_mut()
         .extend_pairs([("version", "2"), ("t", reference), ("dockerfile", &build.file), ("buildargs", &args)])
+        .extend_pairs(build.no_cache.then_some(("nocache", "1")))
         .extend_pairs(build.target.iter().map(|target| ("target", target)));
     format!("{}?{}", url.path(), url.query().unwrap_or_default())
 }
