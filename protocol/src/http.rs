@@ -19,6 +19,11 @@ pub fn with_tls(pem: &[u8]) -> io::Result<ClientBuilder> {
     Ok(ClientBuilder::new().tls_backend_preconfigured(tls::trusting_also(pem)?))
 }
 
+/// Whichever of the two an address needs.
+pub fn for_address(address: &str) -> io::Result<ClientBuilder> {
+    if Url::parse(address).is_ok_and(|url| url.scheme() == "https") { with_tls(&[]) } else { Ok(plain()) }
+}
+
 /// Whether a URL leads to this machine's loopback, which no proxy can reach.
 pub fn is_loopback(url: &Url) -> bool {
     let host = url.host_str().unwrap_or_default();

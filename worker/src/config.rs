@@ -172,7 +172,7 @@ impl Config {
 /// The API of a coordinator.
 #[derive(Clone, Debug)]
 pub struct Relay {
-    /// The base URL, `http://host:port`.
+    /// The base URL, `http://host:port` or that of a proxy with TLS.
     pub url: String,
     /// Sent as a bearer token.
     pub token: Option<SecretValue>,

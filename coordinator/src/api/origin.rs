@@ -55,6 +55,8 @@ pub(crate) async fn protect(mut response: Response) -> Response {
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (REFERRER_POLICY, "same-origin"),
         (HeaderName::from_static("cross-origin-resource-policy"), "same-origin"),
+        // Or nginx keeps lines and events back until its buffer is full.
+        (HeaderName::from_static("x-accel-buffering"), "no"),
     ];
     for (name, value) in headers {
         response.headers_mut().insert(name, HeaderValue::from_static(value));

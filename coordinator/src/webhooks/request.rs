@@ -74,7 +74,7 @@ impl<'a> Receiver<'a> {
 /// Follows no redirects: only an admin says where requests go.
 fn client(url: &str) -> Result<Client, Box<dyn Error>> {
     let url = Url::parse(url)?;
-    let mut builder = if url.scheme() == "https" { http::with_tls(&[])? } else { http::plain() };
+    let mut builder = http::for_address(url.as_str())?;
     if http::is_loopback(&url) {
         builder = builder.no_proxy();
     }

@@ -59,6 +59,9 @@ impl ClientError {
     /// What to do about it.
     pub(crate) fn hint(&self) -> Option<String> {
         match self {
+            Self::Transport(TransportError::Unreachable { reason, .. }) if reason.contains("UnknownIssuer") => {
+                Some("name the certificate of its authority in SSL_CERT_FILE".to_owned())
+            }
             Self::Transport(TransportError::Unreachable { .. }) => {
                 Some("start one with `longshore coordinator`, or give another address with --coordinator".to_owned())
             }
@@ -82,6 +85,11 @@ pub(super) async fn expect_success(response: Response) -> Result<Response, Clien
     let body = response.bytes().await.unwrap_or_default();
     Err(match serde_json::from_slice::<ErrorBody>(&body) {
         Ok(ErrorBody { error }) => ClientError::Refused { status, message: error.message, hint: error.hint },
+        Err(_) if status == StatusCode::PAYLOAD_TOO_LARGE => ClientError::Refused {
+            status,
+            message: "a proxy before the coordinator takes no upload of this size".to_owned(),
+            hint: Some("raise its limit; in nginx: `client_max_body_size 0;`".to_owned()),
+        },
         // From a proxy, or the response to HEAD, which has no body.
         Err(_) => ClientError::Refused { status, message: format!("the coordinator answers {status}"), hint: None },
     })

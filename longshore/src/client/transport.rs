@@ -102,11 +102,12 @@ impl Transport {
             // Messages repeat the address, and a coordinator wants a token, not a password.
             return Err(wrong("it has a user or a password; give a token with --token or LONGSHORE_TOKEN".to_owned()));
         }
-        if base.scheme() != "http" {
-            return Err(wrong("it must begin with http:// (for TLS, put a proxy in front)".to_owned()));
+        if !matches!(base.scheme(), "http" | "https") {
+            return Err(wrong("it must begin with http:// or https://".to_owned()));
         }
         let token = token.map(bearer).transpose()?;
-        let mut builder = longshore_protocol::http::plain().connect_timeout(CONNECT_TIMEOUT);
+        let builder = longshore_protocol::http::for_address(address).map_err(|error| wrong(error.to_string()))?;
+        let mut builder = builder.connect_timeout(CONNECT_TIMEOUT);
         if is_loopback(&base) {
             builder = builder.no_proxy();
         }

@@ -200,7 +200,7 @@ fn errors_come_with_a_hint() {
         (&["show", "018f2a3b-4c5d-7000-8000-000000000001"], 2, "`longshore ls` lists them"),
         (&["workers"], 2, "--coordinator"),
         (&["workers", "--coordinator", "http://127.0.0.1:1"], 3, "start one with `longshore coordinator`"),
-        (&["workers", "--coordinator", "https://localhost"], 2, "http://"),
+        (&["workers", "--coordinator", "ftp://localhost"], 2, "http:// or https://"),
         (&["watch", "last"], 2, "LONGSHORE_COORDINATOR"),
     ];
     for (args, expected, words) in cases {

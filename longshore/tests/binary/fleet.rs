@@ -1,6 +1,7 @@
 //! Client commands with a coordinator and a worker over RabbitMQ.
 
 use std::io::{BufRead, BufReader};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use longshore_protocol::RunId;
@@ -8,7 +9,7 @@ use longshore_protocol::metric::{MetricDoc, MetricKind};
 use longshore_test_kit::services;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::harness::{BUSYBOX, Process, Sandbox, exit_code, finish, objects, stderr, stdout};
+use crate::harness::{BUSYBOX, Process, Sandbox, ends_with, exit_code, finish, objects, stderr, stdout};
 
 const TOKEN: &str = "s3cret";
 
@@ -59,6 +60,11 @@ struct Fleet {
 
 impl Fleet {
     fn new() -> Self {
+        Self::behind(|_, address| (address, None))
+    }
+
+    /// `proxy` gets the coordinator's address, and returns the one that all use, with a certificate to trust.
+    fn behind(proxy: impl FnOnce(&Sandbox, String) -> (String, Option<PathBuf>)) -> Self {
         let sandbox = Sandbox::new();
         // Other tests use the same broker.
         let prefix = format!("cli-{}", RunId::new());
@@ -71,9 +77,10 @@ impl Fleet {
         };
         sandbox.file("key", &RunId::new().to_string());
         let coordinator = Daemon::start(daemon("coordinator", &["--listen", "127.0.0.1:0", "--secrets-key", "key"]));
-        let address = coordinator.ready.split_whitespace().last().unwrap().to_owned();
-        let worker =
-            Daemon::start(daemon("worker", &["--coordinator", &address, "--slots", "2", "--metrics", "127.0.0.1:0"]));
+        let (address, trusted) = proxy(&sandbox, coordinator.ready.split_whitespace().last().unwrap().to_owned());
+        let mut worker = daemon("worker", &["--coordinator", &address, "--slots", "2", "--metrics", "127.0.0.1:0"]);
+        worker.envs(trusted.map(|file| ("SSL_CERT_FILE", file)));
+        let worker = Daemon::start(worker);
         assert!(worker.ready.contains("slots 2"), "{}", worker.ready);
         Self { sandbox, address, worker, _coordinator: coordinator }
     }
@@ -228,4 +235,24 @@ fn a_secret_is_set_used_and_removed_and_outputs_come_back() {
     assert!(stdout(&finish(fleet.client(&["secret", "list"]))).starts_with("no secrets yet"));
     let failed = submit();
     assert!(exit_code(&failed) == 1 && stdout(&failed).contains("✗ a  error: "), "{failed:?}");
+}
+
+#[test]
+fn client_and_worker_reach_the_coordinator_through_a_proxy_with_tls() {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let fleet = Fleet::behind(|sandbox, address| {
+        let (address, certificate) = crate::tls::behind_tls(&runtime, sandbox, &address);
+        (address, Some(certificate))
+    });
+    fleet.sandbox.file("src/words", "there and back\n");
+    let step =
+        format!("name: a, image: '{BUSYBOX}', sources: [{{path: src, target: /in}}], outputs: [/in], run: 'true'");
+    fleet.sandbox.file("p.yaml", &format!("{{name: p, steps: [{{{step}}}]}}"));
+    assert!(ends_with(3, fleet.client(&["workers"])).contains("SSL_CERT_FILE"));
+    for args in [&["submit", "p.yaml", "--watch"], &["get", "last", "a"]] {
+        let mut trusting = fleet.client(args);
+        trusting.env("SSL_CERT_FILE", "certificate.pem");
+        ends_with(0, trusting);
+    }
+    assert_eq!(std::fs::read_to_string(fleet.sandbox.path("in/words")).unwrap(), "there and back\n");
 }

@@ -1,6 +1,6 @@
-//! RabbitMQ behind TLS, as at most providers.
+//! RabbitMQ behind TLS, as at most providers; the coordinator behind a proxy with TLS.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 
@@ -41,6 +41,16 @@ fn a_broker_is_reached_by_tls_if_its_certificate_is_trusted() {
     assert!(other_name.contains("certificate not valid for name \"127.0.0.1\""), "{other_name}");
     let not_encrypted = finish(sandbox.longshore(&["doctor", "--amqp", &format!("amqps://{user}@{plain}")]));
     assert!(stdout(&not_encrypted).contains("this port does not speak TLS"), "{}", stdout(&not_encrypted));
+}
+
+/// Returns an `https://` address that leads to a coordinator, and the certificate to trust.
+pub fn behind_tls(runtime: &tokio::runtime::Runtime, sandbox: &Sandbox, coordinator: &str) -> (String, PathBuf) {
+    let (certificate, key) = (sandbox.path("certificate.pem"), sandbox.path("key.pem"));
+    make_certificate(&certificate, &key);
+    let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
+    let address = format!("https://localhost:{}", listener.local_addr().unwrap().port());
+    runtime.spawn(decrypt(listener, acceptor(&certificate, &key), coordinator.replace("http://", "")));
+    (address, certificate)
 }
 
 /// Signs a certificate for `localhost` with its own key.

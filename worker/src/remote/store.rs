@@ -42,10 +42,12 @@ pub(crate) enum Stored {
 
 impl BlobStore {
     pub(crate) fn new(source: BlobSource) -> Result<Self, WorkerError> {
+        let address = if let BlobSource::Http { coordinator, .. } = &source { coordinator.as_str() } else { "" };
+        let unusable = |reason: String| WorkerError::Blobs { reason };
+        let client = longshore_protocol::http::for_address(address).map_err(|error| unusable(error.to_string()))?;
         // The coordinator never redirects. Following one would send the token to another server.
-        let client = longshore_protocol::http::plain().redirect(reqwest::redirect::Policy::none());
-        let client = client.connect_timeout(http::CONNECT_MAX).build();
-        Ok(Self { source, client: client.map_err(|error| WorkerError::Blobs { reason: error.to_string() })? })
+        let client = client.redirect(reqwest::redirect::Policy::none()).connect_timeout(http::CONNECT_MAX).build();
+        Ok(Self { source, client: client.map_err(|error| unusable(error.to_string()))? })
     }
 
     /// Whether the store has a blob. If so, this renews it.

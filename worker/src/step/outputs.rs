@@ -178,9 +178,9 @@ async fn store_files<E: Engine>(
     let bytes = archive.tar().len();
     problems.push(match in_time(&mut stop, upload(context, task, &archive)).await? {
         Ok(Stored::Whole) => return Ok(Some(OutputFiles { blob: archive.hash(), bytes, files })),
-        Ok(Stored::TooLarge) => {
-            Problem::Own(format!("the outputs have {bytes} bytes, more than the coordinator takes in one blob"))
-        }
+        Ok(Stored::TooLarge) => Problem::Own(format!(
+            "the outputs have {bytes} bytes, more than the coordinator takes in one blob, or a proxy before it"
+        )),
         Err(error) => Problem::infra(error),
     });
     Ok(None)
