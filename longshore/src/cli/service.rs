@@ -82,6 +82,10 @@ pub(crate) struct DrainArgs {
     #[arg(long)]
     pub(crate) undo: bool,
 
+    /// Return only when its steps have ended
+    #[arg(long, conflicts_with = "undo")]
+    pub(crate) wait: bool,
+
     #[command(flatten)]
     pub(crate) remote: Remote,
 }

@@ -1,22 +1,55 @@
 //! `longshore drain WORKER`: lets a worker finish its steps and take no more (P30).
 
+use std::time::Duration;
+
+use longshore_coordinator::core::view::WorkerView;
+
 use crate::cli::{DrainArgs, Output};
+use crate::client::{Client, ClientError};
 use crate::failure::Failure;
 use crate::render::{json, screen};
 use crate::runs;
 
+/// The list of workers changes no faster.
+const ASK_EVERY: Duration = Duration::from_secs(1);
+
 pub(super) async fn run(args: &DrainArgs, output: Output) -> Result<u8, Failure> {
     let (id, draining) = (&args.worker, !args.undo);
-    let worker = runs::fleet(&args.remote)?.drain(id, draining).await?;
+    let client = runs::fleet(&args.remote)?;
+    let mut worker = client.drain(id, draining).await?;
     if worker.draining != draining {
         return Err(Failure::infra(format!("worker {id} was told, but has not answered yet"))
             .hint("look at `longshore workers`, and try again"));
     }
+    if args.wait {
+        worker = until_drained(&client, worker).await?;
+    }
     let text = match output {
         Output::Json => json::line("worker", &worker),
+        Output::Text if args.wait => format!("worker {id} is drained\n"),
         Output::Text if draining => format!("worker {id} finishes its steps and takes no more\n"),
         Output::Text => format!("worker {id} takes steps again\n"),
     };
     screen::print(text.as_bytes())?;
     Ok(0)
+}
+
+async fn until_drained(client: &Client, mut worker: WorkerView) -> Result<WorkerView, Failure> {
+    let id = worker.worker.clone();
+    loop {
+        match worker.running {
+            None => return Err(ClientError::TooOld { what: "how many steps a worker runs" }.into()),
+            Some(_) if !worker.alive => {
+                return Err(Failure::infra(format!("worker {id} was lost, and its commands may still run")));
+            }
+            Some(0) if worker.draining => return Ok(worker),
+            // Also after a change of leader, until the worker's next heartbeat.
+            Some(_) => tokio::time::sleep(ASK_EVERY).await,
+        }
+        match client.workers().await {
+            Ok(all) => worker = all.into_iter().find(|other| other.worker == id).unwrap_or(worker),
+            Err(error) if error.is_transient() => tracing::warn!(%error, "cannot list the workers, and asks again"),
+            Err(error) => return Err(error.into()),
+        }
+    }
 }

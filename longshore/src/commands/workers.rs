@@ -4,7 +4,7 @@ use longshore_coordinator::core::view::WorkerView;
 
 use crate::cli::{Output, WorkersArgs};
 use crate::failure::Failure;
-use crate::render::format::bytes;
+use crate::render::format::{bytes, counted};
 use crate::render::style::{Colour, Style};
 use crate::render::table::{Align, Table};
 use crate::render::{json, screen};
@@ -37,7 +37,12 @@ fn table(workers: &[WorkerView], style: Style) -> String {
         let state = if worker.alive && worker.disk_full {
             style.paint(Colour::Yellow, "disk nearly full")
         } else if worker.alive && worker.draining {
-            style.paint(Colour::Yellow, "drained")
+            let state = match worker.running {
+                Some(0) => "drained".to_owned(),
+                Some(steps) => format!("draining, {} left", counted(steps.into(), "step")),
+                None => "draining".to_owned(),
+            };
+            style.paint(Colour::Yellow, &state)
         } else if worker.alive {
             style.paint(Colour::Green, "alive")
         } else {

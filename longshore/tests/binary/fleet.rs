@@ -256,3 +256,24 @@ fn client_and_worker_reach_the_coordinator_through_a_proxy_with_tls() {
     }
     assert_eq!(std::fs::read_to_string(fleet.sandbox.path("in/words")).unwrap(), "there and back\n");
 }
+
+#[test]
+fn a_worker_is_draining_until_its_last_step_has_ended() {
+    let fleet = Fleet::new();
+    fleet.sandbox.file(
+        "p.yaml",
+        &format!("{{name: p, steps: [{{name: a, image: '{BUSYBOX}', run: 'echo up; exec sleep 600'}}]}}"),
+    );
+    let mut watched = Process::start(fleet.client(&["submit", "p.yaml", "--watch"]));
+    watched.wait_for("| up");
+    let listed = objects(&ends_with(0, fleet.client(&["--output", "json", "workers"])));
+    let id = listed[0]["worker"].as_str().unwrap();
+    let mut waiting = Process::start(fleet.client(&["drain", id, "--wait"]));
+    ends_with(0, fleet.client(&["drain", id]));
+    assert!(ends_with(0, fleet.client(&["workers"])).contains("draining, 1 step left"));
+    assert!(waiting.child.try_wait().unwrap().is_none());
+    ends_with(0, fleet.client(&["cancel", "last"]));
+    assert_eq!(waiting.end().1, format!("worker {id} is drained\n"));
+    assert!(ends_with(0, fleet.client(&["workers"])).contains("drained"));
+    watched.end();
+}

@@ -194,6 +194,9 @@ pub struct WorkerView {
     pub slots: u32,
     /// How many of them are free, as last reported.
     pub slots_free: u32,
+    /// How many attempts it has claimed and not finished. `None` from older coordinators.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub running: Option<u32>,
     /// Whether its lease holds.
     pub alive: bool,
     /// Seconds since its last heartbeat (P8).
