@@ -91,6 +91,7 @@ impl Coordinator {
             broker,
             topology,
             store,
+            blobs: blobs.clone(),
             chunks,
             local_cache,
             secrets,

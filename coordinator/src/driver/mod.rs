@@ -36,6 +36,7 @@ use longshore_protocol::broker::Broker;
 use longshore_protocol::process::watch;
 use longshore_protocol::topology::Topology;
 
+use crate::blobs::Blobs;
 use crate::core::CoreConfig;
 use crate::core::view::WorkerView;
 use crate::logs::chunks::ChunkFiles;
@@ -56,6 +57,7 @@ pub(crate) struct Shared {
     pub(crate) broker: Arc<dyn Broker>,
     pub(crate) topology: Topology,
     pub(crate) store: Arc<dyn Store>,
+    pub(crate) blobs: Blobs,
     pub(crate) chunks: ChunkFiles,
     pub(crate) local_cache: Option<LocalCache>,
     pub(crate) secrets: Arc<SecretSource>,

@@ -132,3 +132,23 @@ fn the_state_directory_cleans_itself() {
     }
     assert_eq!(objects(&text(&sandbox, &["--output", "json", "ls"])).len(), 1);
 }
+
+#[test]
+fn a_record_whose_outputs_are_gone_is_a_miss() {
+    let sandbox = Sandbox::new();
+    let steps = "[{name: a, cache: true, outputs: [/id], run: 'cat /proc/sys/kernel/random/uuid > /id'}, \
+                 {name: b, inputs: [{from: a, target: /in}], run: cat /in/id}]";
+    sandbox.file("p.yaml", &format!("{{name: p, defaults: {{image: '{BUSYBOX}'}}, steps: {steps}}}"));
+    let seen = || {
+        text(&sandbox, &["run", "p.yaml"]);
+        text(&sandbox, &["logs", "last", "b"])
+    };
+    let first = seen();
+    assert_eq!(seen(), first);
+    let shown = objects(&text(&sandbox, &["--output", "json", "show"]));
+    let blob = shown[0]["steps"][0]["outputs"]["files"]["blob"].as_str().unwrap();
+    std::fs::remove_file(sandbox.state().join("blobs").join(&blob[..2]).join(blob)).unwrap();
+    let second = seen();
+    assert_ne!(second, first);
+    assert_eq!(seen(), second);
+}
