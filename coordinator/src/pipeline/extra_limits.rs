@@ -49,6 +49,20 @@ pub(super) fn output(pattern: &str) -> Check {
     Pattern::parse(pattern).map(drop)
 }
 
+/// Also refuses what other tools expand, and here would match nothing once the command has run.
+pub(super) fn written_output(pattern: &str) -> Check {
+    output(pattern)?;
+    let has_choice = pattern.split('{').skip(1).any(|rest| rest.split_once('}').is_some_and(|(it, _)| it.contains(',')));
+    let instead = match pattern.chars().next() {
+        Some('!') => "`!` excludes nothing: name what is wanted",
+        Some('~') if pattern == "~" || pattern.starts_with("~/") => "`~` is not expanded: write the directory",
+        Some('$') => "variables are not expanded: write the directory",
+        _ if has_choice => "`{…}` is not expanded: write a pattern for each",
+        _ => return Ok(()),
+    };
+    Err(format!("in the output `{pattern}`, {instead}. For the character itself, write `?`"))
+}
+
 pub(super) fn input_path(path: &str) -> Check {
     limits::plain("the path", path)?;
     if path.split('/').any(|part| part == "..") || path.contains('*') {

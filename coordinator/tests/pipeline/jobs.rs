@@ -350,3 +350,14 @@ fn a_secrets_file_is_not_in_a_cache() {
     pipeline.steps[0].spec.extras.secrets[0].file = Some("/c/a".to_owned());
     assert!(pipeline::validate(&pipeline).unwrap_err().contains("must not be in the cache"));
 }
+
+#[test]
+fn an_output_that_only_a_shell_would_expand_is_refused_before_the_command_runs() {
+    let file = |pattern| format!("- {{name: a, run: x, outputs: ['{pattern}']}}");
+    for pattern in ["dist/*.{js,css}", "!dist/*.map", "~/report", "$HOME/report"] {
+        assert!(refusal(&file(pattern)).contains(&format!("in the output `{pattern}`")), "{pattern}");
+    }
+    for pattern in ["a!b", "~backup", "Outer$Inner.class", "{id}/a,b"] {
+        steps(&file(pattern));
+    }
+}

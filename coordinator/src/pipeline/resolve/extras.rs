@@ -27,7 +27,7 @@ impl Resolver<'_> {
 
     fn outputs(&mut self, step: &RawStep, node: &Node, values: &Values) -> Option<Vec<String>> {
         let written = step.outputs.iter().zip(self.list("outputs", node.get("outputs"))?);
-        all(written.map(|(pattern, place)| self.checked(pattern, Some(place), values, extra_limits::output)))
+        all(written.map(|(pattern, place)| self.checked(pattern, Some(place), values, extra_limits::written_output)))
     }
 
     fn secrets(&mut self, step: &RawStep, node: &Node, values: &Values) -> Option<Vec<SecretUse>> {
