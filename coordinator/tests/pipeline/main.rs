@@ -400,8 +400,8 @@ fn the_docs_name_exactly_the_keys_of_the_schema() {
 
 #[test]
 fn every_example_in_the_docs_is_a_valid_pipeline() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/pipeline.md");
-    let text = fs::read_to_string(path).unwrap();
+    let read = |page| fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(page)).unwrap();
+    let text = ["../README.md", "../docs/pipeline.md"].map(read).concat();
     let examples: Vec<_> = text.split("```yaml\n").skip(1).map(|rest| rest.split("```").next().unwrap()).collect();
     assert!(!examples.is_empty());
     for example in examples {

@@ -137,7 +137,7 @@ pub(in crate::pipeline) struct RawReady {
     pub(in crate::pipeline) timeout: Option<DurationText>,
 }
 
-/// Limits of a container; the worker's own by default.
+/// Limits of a container; none by default.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(in crate::pipeline) struct RawResources {
