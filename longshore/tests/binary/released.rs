@@ -69,3 +69,13 @@ fn format_4_has_the_run_of_longshore_up_with_its_label() {
     assert_eq!(printed(&sandbox, &["logs", "last", "test"]), "built\n");
     assert!(printed(&sandbox, &["replay", "last"]).contains("format-4  same"));
 }
+
+#[test]
+fn a_hit_of_a_step_with_a_service_is_replayed_with_and_without_that_image_in_its_key() {
+    for fixture in ["format-4/services", "format-5"] {
+        let sandbox = opened(fixture);
+        assert!(printed(&sandbox, &["show"]).contains("✓ cached"), "{fixture}");
+        assert_eq!(printed(&sandbox, &["logs", "last", "test"]), "tested\n");
+        assert!(printed(&sandbox, &["replay", "last"]).contains("services  same"), "{fixture}");
+    }
+}
