@@ -52,7 +52,8 @@ pub(super) fn output(pattern: &str) -> Check {
 /// Also refuses what other tools expand, and here would match nothing once the command has run.
 pub(super) fn written_output(pattern: &str) -> Check {
     output(pattern)?;
-    let has_choice = pattern.split('{').skip(1).any(|rest| rest.split_once('}').is_some_and(|(it, _)| it.contains(',')));
+    let has_choice =
+        pattern.split('{').skip(1).any(|rest| rest.split_once('}').is_some_and(|(it, _)| it.contains(',')));
     let instead = match pattern.chars().next() {
         Some('!') => "`!` excludes nothing: name what is wanted",
         Some('~') if pattern == "~" || pattern.starts_with("~/") => "`~` is not expanded: write the directory",

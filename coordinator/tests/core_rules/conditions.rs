@@ -6,7 +6,9 @@ use longshore_protocol::Outcome;
 use longshore_protocol::job::Base;
 use longshore_protocol::outcome::CancelledBy;
 
-use crate::harness::{FAILED, NOTHING, ReadDecision, TestCore, cancel, cancel_at_once, claim_of, names, orders, outputs};
+use crate::harness::{
+    FAILED, NOTHING, ReadDecision, TestCore, cancel, cancel_at_once, claim_of, names, orders, outputs,
+};
 
 const BY_USER: Outcome = Outcome::Cancelled { by: CancelledBy::User };
 

@@ -10,8 +10,8 @@ use longshore_protocol::outcome::{CancelledBy, InfraCause, InfraStage};
 use longshore_protocol::{Outcome, RunId};
 
 use crate::harness::{
-    ReadDecision, TestCore, abandon, cancel, cancel_at_once, child, claim, files_of, finished, finished_record, preparing, rebuild,
-    running, snapshot, step, to,
+    ReadDecision, TestCore, abandon, cancel, cancel_at_once, child, claim, files_of, finished, finished_record,
+    preparing, rebuild, running, snapshot, step, to,
 };
 
 fn exclusive(step: PlannedStep) -> PlannedStep {

@@ -6,7 +6,9 @@ use longshore_protocol::event::{AttemptId, Event};
 use longshore_protocol::output::{Offsets, STORED_EVERY_BYTES};
 use longshore_protocol::{Outcome, RunId};
 
-use crate::harness::{ReadDecision, TestCore, cancel_at_once, claim, finished_record, finished_with_output, running, step, to};
+use crate::harness::{
+    ReadDecision, TestCore, cancel_at_once, claim, finished_record, finished_with_output, running, step, to,
+};
 
 fn stdout(bytes: u64) -> Offsets {
     Offsets { stdout: bytes, stderr: 0 }
