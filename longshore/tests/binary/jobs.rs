@@ -311,7 +311,7 @@ fn peak_memory_is_that_of_all_processes_of_one_step_without_the_page_cache() {
 }
 
 #[test]
-fn sources_and_inputs_are_not_written_into_a_cache() {
+fn inputs_are_written_into_a_cache_and_sources_are_not() {
     let key = RunId::new();
     let sandbox = with_steps(&format!(
         "\n- {{name: a, outputs: [build], run: 'mkdir build; touch build/input'}}\n\
@@ -321,10 +321,13 @@ fn sources_and_inputs_are_not_written_into_a_cache() {
     sandbox.file("app/main", "");
     let deleted = sandbox.file("app/build/deleted", "");
     let first = ends_with(0, sandbox.with_docker(&["run", "p.yaml"]));
-    assert!(first.contains("/app/build/deleted is left out") && first.contains("b | /app/main\n"), "{first}");
+    assert!(
+        first.contains("/app/build/deleted is left out") && first.contains("b | /app/build/input /app/main\n"),
+        "{first}"
+    );
     fs::remove_file(deleted).unwrap();
     let second = ends_with(0, sandbox.with_docker(&["run", "p.yaml"]));
-    assert!(second.contains("b | /app/build/warm /app/main\n"), "{second}");
+    assert!(second.contains("b | /app/build/input /app/build/warm /app/main\n"), "{second}");
     ends_with(0, sandbox.with_docker(&["gc", "--keep", "0s"]));
 }
 

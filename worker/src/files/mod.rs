@@ -1,5 +1,5 @@
 //! The formats of what steps hand to each other: the file of [`values`], and the [`archive`] of outputs, from which an
-//! input is [`select`]ed. A cache may [`hide`] some [`entries`] of such a tar.
+//! input is [`select`]ed. A cache may [`hide`] some [`entries`] of a source.
 
 pub(crate) mod archive;
 mod entries;

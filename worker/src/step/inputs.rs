@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 
 use longshore_protocol::extras::Input;
 use longshore_protocol::job::{Source, StepSpec};
-use tokio::io::{BufReader, DuplexStream, duplex};
+use tokio::io::{BufReader, duplex};
 
 use super::task::End;
 use crate::blobs::PIPE_BYTES;
@@ -17,94 +17,89 @@ use crate::scratch::CHUNK_BYTES;
 use crate::state::context::Context;
 
 /// Streams them from the blob store. After an error some of their files may be there. Returns a line for the log for
-/// each of them of which a cache hides something.
+/// each source of which a cache hides something.
 pub(crate) async fn inject_all<E: Engine>(
     context: &Context<E>,
     container: &ContainerName,
     spec: &StepSpec,
 ) -> Result<Vec<String>, End> {
-    let (place, mut hidden) = (Place { context, container, spec }, Vec::new());
+    let mut notes = Vec::new();
     for source in &spec.sources {
-        hidden.extend(Box::pin(place.inject_source(source)).await?);
+        let hidden = Box::pin(inject_source(context, container, spec, source)).await?;
+        let hidden = hidden.map(|name| Path::new(&source.target).join(name));
+        notes.extend(
+            hidden.map(|path| format!("{} is left out, with all else that a cache there hides", path.display())),
+        );
     }
     for input in &spec.extras.inputs {
-        hidden.extend(Box::pin(place.inject_input(input)).await?);
+        Box::pin(inject_input(context, container, spec.user.as_deref(), input)).await?;
     }
-    Ok(hidden
-        .iter()
-        .map(|path| format!("{} is left out, with all else that a cache there hides", path.display()))
-        .collect())
+    Ok(notes)
 }
 
-struct Place<'a, E> {
-    context: &'a Context<E>,
-    container: &'a ContainerName,
-    spec: &'a StepSpec,
+/// Returns the first file that a cache hides.
+async fn inject_source<E: Engine>(
+    context: &Context<E>,
+    container: &ContainerName,
+    spec: &StepSpec,
+    source: &Source,
+) -> Result<Option<PathBuf>, End> {
+    let hidden = caches_below(&source.target, &spec.extras.shape.caches);
+    let inject = |tar| context.engine.inject(container, spec.user.as_deref(), &source.target, tar);
+    // The first error wins: a damaged blob is dropped, so later tries only find it missing.
+    let first = OnceLock::new();
+    let call = || async {
+        let (sink, tar) = duplex(PIPE_BYTES);
+        let copied = async {
+            let copied = context.blobs.copy(source, sink).await;
+            copied.map_err(|error| EngineError::Input { reason: first.get_or_init(|| error.to_string()).clone() })
+        };
+        let injected = async {
+            if hidden.is_empty() {
+                return inject(tar).await.map(|()| None);
+            }
+            let (rest, to_inject) = duplex(CHUNK_BYTES);
+            let filtered = hide(BufReader::with_capacity(CHUNK_BYTES, tar), rest, &hidden);
+            let filtered = async { filtered.await.map_err(|error| EngineError::Input { reason: error.to_string() }) };
+            tokio::try_join!(biased; inject(to_inject), filtered).map(|((), first)| first)
+        };
+        // Both must succeed: a truncated tar may look whole to the Engine.
+        tokio::try_join!(biased; copied, injected).map(|((), first)| first)
+    };
+    context.retrying("inject", call).await.map_err(End::unprepared)
 }
 
-/// Each returns the first file that a cache hides.
-impl<E: Engine> Place<'_, E> {
-    async fn inject(&self, target: &str, tar: DuplexStream) -> Result<Option<PathBuf>, EngineError> {
-        let inject = |tar| self.context.engine.inject(self.container, self.spec.user.as_deref(), target, tar);
-        let hidden = caches_below(target, &self.spec.extras.shape.caches);
-        if hidden.is_empty() {
-            return inject(tar).await.map(|()| None);
+async fn inject_input<E: Engine>(
+    context: &Context<E>,
+    container: &ContainerName,
+    user: Option<&str>,
+    input: &Input,
+) -> Result<(), End> {
+    let Input { from, files, path, target, optional } = input;
+    let source = Source { blob: files.blob.clone(), bytes: files.bytes, target: target.clone() };
+    let broken = |reason: String| EngineError::Input { reason: format!("the outputs of `{from}`: {reason}") };
+    let call = || async {
+        let ((whole, to_select), (part, to_inject)) = (duplex(CHUNK_BYTES), duplex(CHUNK_BYTES));
+        let copied = async { context.blobs.copy(&source, whole).await.map_err(|error| broken(error.to_string())) };
+        let selected = async {
+            let selected = select(BufReader::with_capacity(CHUNK_BYTES, to_select), part, path, now_ms() / 1000).await;
+            selected.map_err(|error| broken(error.to_string()))
+        };
+        let injected = context.engine.inject(container, user, target, to_inject);
+        // In this order: if the blob or the Engine fails, the selection between them only sees a closed pipe.
+        tokio::try_join!(biased; copied, injected, selected).map(|((), (), selected)| selected)
+    };
+    match context.retrying("inject", call).await {
+        Ok(Selected::Found) => Ok(()),
+        Ok(Selected::Missing) if *optional => Ok(()),
+        Ok(Selected::Missing) => Err(End::error(format!("the input `{path}` is not among the outputs of `{from}`"))),
+        Ok(Selected::LinkLeadsOut(link)) => Err(End::error(format!(
+            "`{}` among the outputs of `{from}` is a hard link to a file outside the input `{path}`",
+            link.display()
+        ))),
+        Err(EngineError::Refused { status: 400, reason, .. }) => {
+            Err(End::error(format!("the outputs of `{from}` cannot be put into {target}: {reason}")))
         }
-        let (rest, to_inject) = duplex(CHUNK_BYTES);
-        let filtered = async {
-            let first = hide(BufReader::with_capacity(CHUNK_BYTES, tar), rest, &hidden).await;
-            first.map_err(|error| EngineError::Input { reason: error.to_string() })
-        };
-        let ((), first) = tokio::try_join!(biased; inject(to_inject), filtered)?;
-        Ok(first.map(|name| Path::new(target).join(name)))
-    }
-
-    async fn inject_source(&self, source: &Source) -> Result<Option<PathBuf>, End> {
-        // The first error wins: a damaged blob is dropped, so later tries only find it missing.
-        let first = OnceLock::new();
-        let call = || async {
-            let (sink, tar) = duplex(PIPE_BYTES);
-            let copied = async {
-                let copied = self.context.blobs.copy(source, sink).await;
-                copied.map_err(|error| EngineError::Input { reason: first.get_or_init(|| error.to_string()).clone() })
-            };
-            // Both must succeed: a truncated tar may look whole to the Engine.
-            tokio::try_join!(biased; copied, self.inject(&source.target, tar)).map(|((), hidden)| hidden)
-        };
-        self.context.retrying("inject", call).await.map_err(End::unprepared)
-    }
-
-    async fn inject_input(&self, input: &Input) -> Result<Option<PathBuf>, End> {
-        let Input { from, files, path, target, optional } = input;
-        let source = Source { blob: files.blob.clone(), bytes: files.bytes, target: target.clone() };
-        let broken = |reason: String| EngineError::Input { reason: format!("the outputs of `{from}`: {reason}") };
-        let call = || async {
-            let ((whole, to_select), (part, to_inject)) = (duplex(CHUNK_BYTES), duplex(CHUNK_BYTES));
-            let copied =
-                async { self.context.blobs.copy(&source, whole).await.map_err(|error| broken(error.to_string())) };
-            let selected = async {
-                let selected =
-                    select(BufReader::with_capacity(CHUNK_BYTES, to_select), part, path, now_ms() / 1000).await;
-                selected.map_err(|error| broken(error.to_string()))
-            };
-            let injected = self.inject(target, to_inject);
-            // In this order: if the blob or the Engine fails, the selection between them only sees a closed pipe.
-            tokio::try_join!(biased; copied, injected, selected).map(|((), hidden, selected)| (selected, hidden))
-        };
-        match self.context.retrying("inject", call).await {
-            Ok((Selected::Found, hidden)) => Ok(hidden),
-            Ok((Selected::Missing, _)) if *optional => Ok(None),
-            Ok((Selected::Missing, _)) => {
-                Err(End::error(format!("the input `{path}` is not among the outputs of `{from}`")))
-            }
-            Ok((Selected::LinkLeadsOut(link), _)) => Err(End::error(format!(
-                "`{}` among the outputs of `{from}` is a hard link to a file outside the input `{path}`",
-                link.display()
-            ))),
-            Err(EngineError::Refused { status: 400, reason, .. }) => {
-                Err(End::error(format!("the outputs of `{from}` cannot be put into {target}: {reason}")))
-            }
-            Err(error) => Err(End::unprepared(error)),
-        }
+        Err(error) => Err(End::unprepared(error)),
     }
 }
