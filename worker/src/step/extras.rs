@@ -3,6 +3,7 @@
 use longshore_protocol::InfraStage;
 use longshore_protocol::extras::{Extras, SecretUse};
 
+use super::outputs::in_time;
 use super::task::{End, Task, unless_stopped};
 use crate::engine::{Engine, ExecMode, Secret, StepFile};
 use crate::state::context::Context;
@@ -51,7 +52,13 @@ pub(super) async fn receive_secrets(task: &mut Task, stage: InfraStage) -> Resul
     }
     let mut secrets = task.attempt.secrets.subscribe();
     let answered = async { secrets.wait_for(|secrets| !secrets.is_wanted()).await.map(|secrets| secrets.clone()) };
-    let values = match unless_stopped(&mut task.attempt.stop.clone(), stage, answered).await? {
+    let mut stop = task.attempt.stop.clone();
+    // After its command, an adopted attempt needs them to hand out anything, also if it is cancelled.
+    let answered = match stage {
+        InfraStage::Snapshot => in_time(&mut stop, answered).await,
+        _ => unless_stopped(&mut stop, stage, answered).await,
+    };
+    let values = match answered? {
         Ok(Secrets::Answered(answer)) => answer.map_err(End::error)?,
         // Neither happens while the task runs: it holds a sender, and its attempt has not finished.
         Ok(Secrets::Unneeded | Secrets::Wanted) | Err(_) => {

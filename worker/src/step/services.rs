@@ -99,6 +99,8 @@ async fn start_one<E: Engine>(context: &Context<E>, task: &Task, service: &Servi
 
 fn not_started(service: &Service, error: EngineError) -> End {
     match error {
+        // A run with `--no-cache` is building it again.
+        EngineError::NoImage { .. } if service.build.is_some() => End::unprepared(error),
         EngineError::NoImage { .. } | EngineError::CannotStart { .. } => {
             End::error(format!("the service `{}`: {error}", service.name))
         }
