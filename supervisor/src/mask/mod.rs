@@ -225,6 +225,11 @@ mod tests {
         assert!(masker.finds(b"user=ci") && masker.finds(b"https://ci@host") && !masker.finds(b"decision=pushed"));
     }
 
+    #[test]
+    fn a_secret_is_masked_in_xml() {
+        assert_eq!(masked(&["pa'ss\"word"], "pa&apos;ss&quot;word pa&#39;ss&#34;word"), "*** ***");
+    }
+
     /// With the programs themselves.
     #[test]
     fn a_secret_is_masked_as_programs_quote_it() {

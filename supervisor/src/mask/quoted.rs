@@ -3,7 +3,7 @@
 /// How one format writes a character, unless it leaves it as it is.
 type Escape = fn(char) -> Option<String>;
 
-const ESCAPES: [Escape; 20] = [
+const ESCAPES: [Escape; 23] = [
     // Shells: `set -x`, `export -p`, `declare -p`, `printf %q`.
     |c| (c == '\'').then(|| r"'\''".to_owned()),
     |c| (c == '\'').then(|| r#"'"'"'"#.to_owned()),
@@ -26,9 +26,12 @@ const ESCAPES: [Escape; 20] = [
     |c| (c == '\'').then(|| "''".to_owned()),
     |c| (c == '"').then(|| "\"\"".to_owned()),
     // XML, as in test reports: a text, an attribute; HTML.
-    |c| entity(c, "&<>"),
-    |c| entity(c, "&<>\""),
-    |c| entity(c, "&<>\"'"),
+    |c| entity(c, None, None),
+    |c| entity(c, Some("quot"), None),
+    |c| entity(c, Some("quot"), Some("apos")),
+    |c| entity(c, Some("quot"), Some("#x27")),
+    |c| entity(c, Some("quot"), Some("#39")),
+    |c| entity(c, Some("#34"), Some("#39")),
 ];
 
 /// Those that differ from the text itself.
@@ -71,7 +74,15 @@ fn utf16(c: char) -> String {
     c.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")).collect::<Vec<_>>().concat()
 }
 
-fn entity(c: char, special: &str) -> Option<String> {
-    let names = [('&', "amp"), ('<', "lt"), ('>', "gt"), ('"', "quot"), ('\'', "#x27")];
-    names.iter().find(|(known, _)| *known == c && special.contains(c)).map(|(_, name)| format!("&{name};"))
+/// Writers differ in their names for the two quotes.
+fn entity(c: char, double: Option<&str>, single: Option<&str>) -> Option<String> {
+    let name = match c {
+        '&' => "amp",
+        '<' => "lt",
+        '>' => "gt",
+        '"' => double?,
+        '\'' => single?,
+        _ => return None,
+    };
+    Some(format!("&{name};"))
 }
