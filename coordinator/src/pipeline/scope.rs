@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use indexmap::IndexMap;
 use longshore_protocol::StepName;
@@ -50,10 +50,26 @@ fn environment(budget: &Arc<Budget>) -> Environment<'static> {
     for (name, filter) in operators::FILTERS {
         add(name, Value::from_function(filter));
     }
+    environment.add_filter(operators::LISTED, listed_once(Arc::clone(budget)));
     environment.add_test("defined", tests::is_defined);
     environment.add_test("startingwith", tests::is_startingwith);
     environment.add_test("endingwith", tests::is_endingwith);
     environment
+}
+
+/// Reads and pays for a list once, although each instance of a matrix may look into it.
+fn listed_once(budget: Arc<Budget>) -> impl Fn(Value) -> Result<Value, minijinja::Error> {
+    let last = Mutex::new((Value::from(""), Value::from("")));
+    move |value| {
+        let Some(text) = value.as_str().filter(|text| text.trim_start().starts_with('[')) else { return Ok(value) };
+        let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
+        if last.0 != value {
+            let paid = budget.spend(text.len() * PER_ITEM);
+            paid.map_err(|why| minijinja::Error::new(ErrorKind::InvalidOperation, why))?;
+            *last = (value.clone(), operators::listed(value));
+        }
+        Ok(last.1.clone())
+    }
 }
 
 fn replace(text: &str, from: &str, to: &str) -> Result<String, minijinja::Error> {

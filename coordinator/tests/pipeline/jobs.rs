@@ -319,10 +319,12 @@ fn the_work_of_one_evaluation_is_bounded() {
         let pipeline = steps(&format!(
             "- {{name: a, run: x}}\n- {{name: b, run: x, matrix: {{n: '${{{{ steps.a.list }}}}'}}, env: {{{env}}}}}"
         ));
-        let values = [("list", &*list), ("tag", "v1.2.3"), ("big", &"x".repeat(200_000))];
+        let values =
+            [("list", &*list), ("tag", "v1.2.3"), ("few", &format!("{:?}", [1; 100])), ("big", &"x".repeat(200_000))];
         computed(step(&pipeline, "b"), &values).map(|names| names.len())
     };
     assert_eq!(count("steps.a.tag | upper ~ matrix.n"), Ok(10_000));
+    assert_eq!(count("matrix.n in steps.a.few"), Ok(10_000));
     for code in ["steps.a.big | upper | length", "matrix.n in steps.a.big", "steps.a.big | trim(steps.a.big)"] {
         assert!(count(code).unwrap_err().contains("too much work"), "{code}");
     }

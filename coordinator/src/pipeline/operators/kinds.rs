@@ -11,6 +11,7 @@ use super::rewrite::shown;
 const AS_NUMBER: &str = "make the text a number with `| int` or `| float`";
 const QUOTE_OR_NUMBER: &str = "put the other side in quotes, or make the value a number with `| int` or `| float`";
 const ORDER: &str = "compare numbers with `| int` or `| float`; for the order of the alphabet, add `| string`";
+const ONE_KIND: &str = "put its default in quotes, as in `default(\"false\")`, or add `| int` or `| float`";
 const JOIN: &str = "add numbers with `| int` or `| float`; join texts with `~`";
 
 /// What a part of an expression may be.
@@ -166,7 +167,7 @@ impl Checker<'_> {
         Ok(match (filter.name, &filter.expr) {
             ("int" | "float" | "length" | "count", _) => Kinds::of(Number),
             ("abs" | "round", Some(of)) => number((of, &input))?,
-            ("min" | "max" | "sum" | "sort", Some(of)) if input.entries.contains(&Text) => {
+            ("min" | "max" | "sum", Some(of)) if input.entries.contains(&Text) => {
                 return Err(Refusal { message: format!("the entries of `{}` are texts", shown(of)), hint: AS_NUMBER });
             }
             ("bool", _) => Kinds::of(Bool),
@@ -205,9 +206,9 @@ fn binary(operator: BinOpKind, left: Side<'_>, right: Side<'_>) -> Checked {
         Eq | Ne => comparable(left, right).map(|()| Kinds::of(Bool)),
         Lt | Lte | Gt | Gte => ordered(left, right).map(|()| Kinds::of(Bool)),
         In => comparable(left, (right.0, &right.1.entry())).map(|()| Kinds::of(Bool)),
-        // The left side is the result only if it is false.
-        ScAnd => Ok(right.1.clone()),
-        ScOr => Ok(both()),
+        // As in `CONDITION and "a" or "b"`.
+        ScAnd if !left.1.may_be_text() => Ok(right.1.clone()),
+        ScAnd | ScOr => Ok(both()),
         Concat => Ok(Kinds::of(if has_word { Word } else { Text })),
         Add | Mul if has_word => Ok(Kinds::of(Word)),
         Add if left.1.may_be_text() && right.1.may_be_text() => Err(is_text(left.0, JOIN)),
@@ -232,6 +233,10 @@ fn number((expression, kinds): Side<'_>) -> Checked {
 fn comparable(left: Side<'_>, right: Side<'_>) -> Checked<()> {
     let differ = |(text, other): &(Side<'_>, Side<'_>)| text.1.may_be_text() && other.1.may_be_no_text();
     let Some((text, other)) = [(left, right), (right, left)].into_iter().find(differ) else { return Ok(()) };
+    if let Some((mixed, _)) = [left, right].into_iter().find(|(_, kinds)| kinds.may_be_text() && kinds.may_be_no_text())
+    {
+        return Err(Refusal { message: format!("`{}` is only sometimes a text", shown(mixed)), hint: ONE_KIND });
+    }
     let hint = if matches!(text.0, Expr::Const(_)) { "write it without quotes" } else { QUOTE_OR_NUMBER };
     Err(Refusal { message: format!("`{}` is a text, and `{}` is not", shown(text.0), shown(other.0)), hint })
 }

@@ -18,15 +18,19 @@ type Filter = fn(Value) -> Value;
 /// The filters that rewritten expressions use.
 pub(super) const FILTERS: [(&str, Filter); 4] = [
     (TRUTH, |value| if value.is_undefined() { value } else { Value::from(is_true(&value)) }),
-    (UNLESS_OFF, |value| if value.as_str().is_some_and(is_off) { Value::from(false) } else { value }),
+    (UNLESS_OFF, |value| if value.as_str().is_some_and(is_off) { Value::from(()) } else { value }),
     (UNLESS_FALSE, |value| if value.as_str().is_some_and(is_false) { Value::from(false) } else { value }),
-    (LISTED, listed),
+    (OR_FALSE, |value| if value.is_none() { Value::from("false") } else { value }),
 ];
 
 const TRUTH: &str = "_truth";
 const UNLESS_OFF: &str = "_unless_off";
 const UNLESS_FALSE: &str = "_unless_false";
-const LISTED: &str = "_listed";
+/// Makes a text again of what [`UNLESS_OFF`] left.
+const OR_FALSE: &str = "_or_false";
+
+/// The name of the filter [`listed`], which alone takes time.
+pub(super) const LISTED: &str = "_listed";
 
 /// Why an expression could give another result than its reader expects.
 #[derive(Debug)]
@@ -58,7 +62,8 @@ fn is_off(text: &str) -> bool {
     is_zero || ["false", "no", "off", "[]"].iter().any(|word| text.eq_ignore_ascii_case(word))
 }
 
-fn listed(value: Value) -> Value {
+/// A text that is a list in JSON, as that list.
+pub(super) fn listed(value: Value) -> Value {
     let is_list = value.as_str().is_some_and(|text| text.trim_start().starts_with('['));
     is_list.then(|| list_of(&value).ok()).flatten().map_or(value, Value::from)
 }

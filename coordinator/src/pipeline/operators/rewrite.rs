@@ -2,7 +2,7 @@
 
 use minijinja::machinery::ast::{BinOp, BinOpKind, CallArg, CompareOpKind, Expr, UnaryOpKind};
 
-use super::{LISTED, TRUTH, UNLESS_FALSE, UNLESS_OFF};
+use super::{LISTED, OR_FALSE, TRUTH, UNLESS_FALSE, UNLESS_OFF};
 
 /// What a part of an expression is used for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -99,7 +99,9 @@ impl Writer {
             }
             _ => (self.operand(left, Use::Value), self.operand(right, Use::Value)),
         };
-        format!("{left} {} {right}", symbol(*op))
+        let both = format!("{left} {} {right}", symbol(*op));
+        let may_be_off = self.has_filters && used == Use::Value && matches!(op, BinOpKind::ScAnd);
+        if may_be_off { format!("({both}) | {OR_FALSE}") } else { both }
     }
 
     /// Without brackets within `a ~ b ~ c`: the parser limits their depth.
@@ -110,7 +112,8 @@ impl Writer {
 
     fn filtered(self, expression: &Expr<'_>, used: Use, filter: &str) -> String {
         let operand = self.operand(expression, used);
-        if self.has_filters { format!("{operand} | {filter}") } else { operand }
+        let stays_text = filter == LISTED && matches!(expression, Expr::Filter(last) if last.name == "string");
+        if self.has_filters && !stays_text { format!("{operand} | {filter}") } else { operand }
     }
 
     /// What may stand beside any operator, or before a filter.

@@ -58,6 +58,7 @@ impl Templates {
         for (name, filter) in operators::FILTERS {
             environment.add_filter(name, filter);
         }
+        environment.add_filter(operators::LISTED, operators::listed);
         environment.add_filter("bool", |value: &Value| operators::is_true(value));
         let (checkout, hashes) = (submission.checkout.clone(), Mutex::default());
         environment.add_function("hash", move |patterns: Rest<String>| {
