@@ -3,8 +3,7 @@
 use longshore_protocol::InfraStage;
 use longshore_protocol::extras::{Extras, SecretUse};
 
-use super::outputs::in_time;
-use super::task::{End, Task, unless_stopped};
+use super::task::{End, Task, in_time, unless_stopped};
 use crate::engine::{Engine, ExecMode, Secret, StepFile};
 use crate::state::context::Context;
 use crate::state::secrets::Secrets;

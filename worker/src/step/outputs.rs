@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::extras::receive_secrets;
 use super::services::{self, Log};
-use super::task::{End, Task};
+use super::task::{End, Task, in_time};
 use crate::clock::since_ms;
 use crate::engine::{Engine, EngineError, Extract, Extracted, StepFile};
 use crate::files::archive::Archive;
@@ -22,7 +22,6 @@ use crate::remote::store::Stored;
 use crate::remote::{Content, RemoteError};
 use crate::scratch::CHUNK_BYTES;
 use crate::state::context::Context;
-use crate::state::stop::Stop;
 
 /// How long an upload is tried again. Longer than a change of leader or a restart of the coordinator takes: giving up
 /// runs the command again.
@@ -184,15 +183,6 @@ async fn store_files<E: Engine>(
         Err(error) => Problem::infra(error),
     });
     Ok(None)
-}
-
-/// Drops `work` if a stop leaves no time for it.
-pub(super) async fn in_time<T>(stop: &mut Stop, work: impl Future<Output = T>) -> Result<T, End> {
-    tokio::select! {
-        biased;
-        reason = stop.out_of_time() => Err(End::stopped(reason, InfraStage::Snapshot)),
-        done = work => Ok(done),
-    }
 }
 
 /// The tar, and how many files it has. `None` if there is nothing to hand out.

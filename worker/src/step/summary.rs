@@ -8,8 +8,7 @@ use longshore_protocol::{BlobHash, InfraStage};
 use tokio::time::timeout;
 
 use super::extras::receive_secrets;
-use super::outputs::in_time;
-use super::task::{End, Task};
+use super::task::{End, Task, in_time};
 use crate::engine::{Engine, StepFile};
 use crate::remote::store::Stored;
 use crate::remote::{Content, RemoteError};

@@ -254,6 +254,15 @@ pub(super) async fn unless_stopped<T>(
     }
 }
 
+/// Drops `work` if a stop leaves no time for it.
+pub(super) async fn in_time<T>(stop: &mut Stop, work: impl Future<Output = T>) -> Result<T, End> {
+    tokio::select! {
+        biased;
+        reason = stop.out_of_time() => Err(End::stopped(reason, InfraStage::Snapshot)),
+        done = work => Ok(done),
+    }
+}
+
 /// Records the duration of a phase in its histogram, and returns it in ms.
 pub(crate) fn record_phase(began: Instant, phase: &'static str) -> u64 {
     metrics::histogram!(PHASE_SECONDS, "phase" => phase).record(began.elapsed());
