@@ -41,6 +41,8 @@ x-worker: &worker
 # mounts of all containers that ran when it started.
 x-engine-socket: &engine-socket /var/run:/run/engine:ro,rslave
 x-engine-data: &engine-data ${DOCKER_DATA_ROOT:-/var/lib/docker}:${DOCKER_DATA_ROOT:-/var/lib/docker}:ro,rslave
+# The containerd image store has its layers here, unless the Engine starts a containerd of its own.
+x-containerd-data: &containerd-data ${CONTAINERD_ROOT:-/var/lib/containerd}:${CONTAINERD_ROOT:-/var/lib/containerd}:ro,rslave
 
 x-probe: &probe
   interval: 5s
@@ -64,6 +66,8 @@ services:
     volumes:
       - coordinator:/var/lib/longshore
       - secrets-key:/etc/longshore:ro
+    # The image's check, with time for a new version to change the tables. Workers do not start after a failed one.
+    healthcheck: {start_period: 10m}
     restart: unless-stopped
     depends_on:
       rabbitmq: {condition: service_healthy}
@@ -78,6 +82,7 @@ services:
     volumes:
       - *engine-socket
       - *engine-data
+      - *containerd-data
       - worker-1:${DOCKER_DATA_ROOT:-/var/lib/docker}/volumes/${COMPOSE_PROJECT_NAME}_worker-1/_data
 
   worker-2:
@@ -87,6 +92,7 @@ services:
     volumes:
       - *engine-socket
       - *engine-data
+      - *containerd-data
       - worker-2:${DOCKER_DATA_ROOT:-/var/lib/docker}/volumes/${COMPOSE_PROJECT_NAME}_worker-2/_data
 
   # `docker compose run --rm cli ls`. The profile keeps `up` from starting it.
