@@ -9,7 +9,7 @@
 #   setup.sh bench   what web needs, an image registry, and perf
 #   setup.sh web     what demo needs, Chromium, and the Python packages of tests/web
 #   setup.sh charts, setup.sh dashboards
-#                    what demo needs, postgres, prometheus, the Python packages of that suite, and helm for charts
+#                    what demo needs, postgres, prometheus, the Python packages of that suite, and helm and moto for charts
 #   setup.sh compose what demo needs, an image registry, postgres, prometheus, and Docker's plugins compose and buildx
 #   setup.sh package cargo-deb
 #   setup.sh packages
@@ -299,7 +299,7 @@ case ${1:-} in
         # shellcheck disable=SC2046  # a list of package names
         install_packages $(needs "$1" | missing_packages)
         if [ "$1" = test ]; then install_nextest; fi
-        if [ "$1" = charts ]; then install_helm; fi
+        if [ "$1" = charts ]; then install_helm; install_moto; fi
         if [ "$1" = fleet ]; then install_moto; install_crane; download_ci_packages; fi
         if [[ $1 =~ ^(bench|web)$ ]]; then install_python_packages web; fi
         if [[ $1 =~ ^(charts|dashboards)$ ]]; then install_python_packages "$1"; fi

@@ -1,4 +1,5 @@
 # README.md is generated from this file: the comment above a key describes it.
+# `helm upgrade --reuse-values` does not read it, so a template needs its own default for each key that 0.2.0 lacks.
 
 image:
   # The image with the `longshore` binary in its `PATH`. Required. There is no public one: build it.
@@ -53,6 +54,9 @@ secrets:
 # After this many seconds without a message from a worker, the coordinator considers it lost. All processes use this
 # value.
 leaseSeconds: 30
+# How long a coordinator or worker may take to open its store before Kubernetes restarts it. A new version may first
+# have to change the tables.
+startupSeconds: 600
 
 coordinator:
   # One coordinator leads; the others are standbys and forward requests to it. Use 2 for failover. More than one
@@ -64,12 +68,22 @@ coordinator:
   keep: ""
   # Deletes the oldest runs beyond this size, such as `15GiB`. Empty: never.
   keepBytes: ""
+  # Keeps sources, outputs, layers and logs in `s3://BUCKET/PREFIX`. `extraEnv` gives the `AWS_*` variables. With this
+  # and `database`, coordinators need no volume. Empty: they are on the volume.
+  blobs: ""
+  # `Parallel` lets an update replace a coordinator that is not ready; `OrderedReady` does not. Kubernetes cannot change
+  # it later. Empty: `Parallel`, but without `database` an existing StatefulSet keeps its policy, and `helm template`
+  # and Argo CD, which cannot see one, get `OrderedReady`.
+  podManagementPolicy: ""
   persistence:
-    # The volume for uploaded sources and logs, and for the journal without `database`.
+    # The volume for uploaded sources and logs, and for the journal without `database`. It stays after `helm uninstall`.
+    # To change it later, see `docs/kubernetes.md`.
     size: 20Gi
-    # Empty: the cluster's default. With `database`, all coordinators share one volume, which needs a class with
-    # ReadWriteMany, such as NFS or CephFS.
+    # Empty: the cluster's default.
     storageClass: ""
+    # Of the volume that all coordinators of a `database` share. `ReadWriteMany` needs a class such as NFS or CephFS.
+    # `ReadWriteOnce` is enough if there will never be more than one coordinator.
+    accessMode: ReadWriteMany
   # Of the coordinator's container.
   resources:
     requests: {cpu: 250m, memory: 128Mi}
@@ -78,7 +92,7 @@ coordinator:
   nodeSelector: {}
   # The taints that they tolerate.
   tolerations: []
-  # Further variables, as in a container's `env`. Each flag has one: `--blobs` is `LONGSHORE_BLOBS`.
+  # Further variables, as in a container's `env`. Each flag has one: `--keep-uploads` is `LONGSHORE_KEEP_UPLOADS`.
   extraEnv: []
   service:
     # The type of the coordinator's Service.
@@ -118,6 +132,9 @@ worker:
     # The Engine's data directory, mounted read-only. Empty: workers do not see how full the disk is, and pack layers
     # with `docker save`.
     dataRoot: /var/lib/docker
+    # The `root` of the Engine's containerd, where the containerd image store has its layers. Mounted read-only, and
+    # only with `dataRoot`. Empty: on that store workers reuse no container for a sibling, and miss a deleted layer.
+    containerdRoot: /var/lib/containerd
   registry:
     # Snapshots move between nodes through this repository, such as `registry.example.com/ci/snapshots`. Empty: through
     # the coordinator.
@@ -134,6 +151,9 @@ worker:
   # as much. Workers identify supervisors by their process ids. Without this they use none: no container is parked, no
   # step survives a restart of its worker, and `exclusive` steps are refused.
   hostPID: true
+  # Gives the worker `CAP_SYS_ADMIN`, with which it sees what a step has changed. Siblings can then use one container
+  # after each other, which saves 100 to 200 ms each. Needs `hostPID` and `docker.dataRoot`.
+  reuseContainers: false
   # A directory on the node for the worker's id, records and spool. A restarted worker adopts its steps from there.
   stateHostPath: /var/lib/longshore
   # Seconds from SIGTERM, when the worker stops taking jobs, to SIGKILL. Running steps get all but 25 of them to finish.

@@ -1,5 +1,6 @@
 """Renders the chart with a real helm."""
 
+import base64
 import difflib
 import json
 import os
@@ -75,6 +76,10 @@ def pod_of(workload: dict) -> dict:
 def container_of(workload: dict) -> dict:
     [container] = pod_of(workload)["spec"]["containers"]
     return container
+
+
+def texts_of(secret: dict) -> dict[str, str]:
+    return {key: base64.b64decode(value).decode() for key, value in secret.get("data", {}).items()}
 
 
 def named(items: list[dict], name: str) -> dict:

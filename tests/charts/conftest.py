@@ -9,6 +9,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
+import requests
 
 pytest.register_assert_rewrite("node")
 
@@ -19,6 +20,9 @@ os.environ["no_proxy"] = "*"
 
 BUSYBOX = "longshore-test/busybox:latest"
 TOKEN = "the-token"
+
+# A suite of its own: scripts/test-cluster.sh.
+collect_ignore = ["cluster"]
 
 
 class Client:
@@ -69,7 +73,7 @@ def site(tmp_path) -> dict:
         "coordinator": {"port": free_port()},
         "worker": {
             "metricsPort": free_port(),
-            "docker": {"socket": str(tmp_path / "var-run" / engine.name), "dataRoot": data_root},
+            "docker": {"socket": str(tmp_path / "var-run" / engine.name), "dataRoot": data_root, "containerdRoot": ""},
             "stateHostPath": str(tmp_path / "node/state"),
         },
         "tests": {"stepImage": BUSYBOX},
@@ -89,6 +93,16 @@ def install(tmp_path):
     yield install
     for node in nodes:
         node.close()
+
+
+@pytest.fixture
+def bucket() -> dict:
+    """The values that put the blobs into an empty one."""
+    server, name = os.environ["LONGSHORE_TEST_S3"], f"charts-{uuid.uuid4().hex}"
+    requests.put(f"{server}/{name}", timeout=TIMEOUT_S).raise_for_status()
+    variables = {"ENDPOINT": server, "REGION": "us-east-1", "ACCESS_KEY_ID": "tester", "SECRET_ACCESS_KEY": "secret"}
+    env = [{"name": f"AWS_{name}", "value": value} for name, value in variables.items()]
+    return {"coordinator": {"blobs": f"s3://{name}/fleet", "extraEnv": env}}
 
 
 @pytest.fixture

@@ -16,7 +16,7 @@ import uuid
 from pathlib import Path
 
 import requests
-from chart import Rendering, container_of, named, pod_of, selects
+from chart import Rendering, container_of, named, pod_of, selects, texts_of
 
 TIMEOUT_S = 60  # far longer than anything here takes
 AS_ROOT = [] if os.geteuid() == 0 else ["sudo"]
@@ -54,7 +54,7 @@ def bind(source: Path | str, destination: str, *options: str) -> dict:
 class Node:
     def __init__(self, home: Path, rendering: Rendering, namespace: str, existing_secrets: dict[str, dict]) -> None:
         self.home, self.rendering, self.namespace = home, rendering, namespace
-        self.secrets = existing_secrets | {it["metadata"]["name"]: it["stringData"] for it in rendering.all("Secret")}
+        self.secrets = existing_secrets | {it["metadata"]["name"]: texts_of(it) for it in rendering.all("Secret")}
         self.pods: list[Pod] = []
         self.network = f"127.{1 + secrets.randbelow(254)}.{secrets.randbelow(256)}"
         self.coordinators = rendering.one("StatefulSet")
@@ -124,6 +124,7 @@ class Pod:
             return False
 
     def ready(self) -> "Pod":
+        until(lambda: self.probe("startup"))
         until(lambda: self.probe("readiness"))
         assert self.probe("liveness")
         return self

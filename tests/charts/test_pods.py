@@ -7,7 +7,7 @@ import sys
 import guide
 import pytest
 import requests
-from chart import HERE, ROOT, render, value_set
+from chart import HERE, ROOT, render, texts_of, value_set
 from conftest import TOKEN, Client, docker
 from node import AS_ROOT, until
 
@@ -109,18 +109,22 @@ def test_a_worker_pulls_with_the_login_that_the_secret_has_now(install, site, re
     client.run("cancel", refused)
 
     secret = render(MINIMAL, site, values('quote"and:colon')).one("Secret", "-registry")
-    node.secrets[secret["metadata"]["name"]] = secret["stringData"]
+    node.secrets[secret["metadata"]["name"]] = texts_of(secret)
     worker.volume("registry")
     assert "pulled" in client.passes(step)
 
 
-def test_the_fleet_of_the_guide_survives_its_leader(database, install, site):
+@pytest.mark.parametrize("storage", ["volume", "bucket"])
+def test_the_fleet_of_the_guide_survives_its_leader(database, bucket, install, site, storage, tmp_path):
     """With all that the page adds: two coordinators, a key for secrets, logins, a scaled pool."""
     contents = {"amqp": os.environ["LONGSHORE_TEST_AMQP"], "token": TOKEN, "database": database}
-    contents |= {"secrets-key": "k" * 32, ".dockerconfigjson": '{"auths": {}}'}
+    contents |= {"secrets-key": "k" * 32, ".dockerconfigjson": '{"auths": {}}', "id": "tester", "key": "secret"}
     secrets = {name: {key: contents[key] for key in keys} for name, keys in guide.secret_keys().items()}
-    # The page's registry does not exist.
-    rendering = guide.install(*guide.VALUES, site, {"worker": {"registry": {"repository": ""}}})
+    # The page's registry and bucket do not exist.
+    no_registry = {"worker": {"registry": {"repository": ""}}}
+    no_bucket = {"coordinator": {"blobs": "", "extraEnv": []}}
+    rendering = guide.install(*guide.VALUES, site, no_registry, bucket if storage == "bucket" else no_bucket)
+    assert len(rendering.all("PersistentVolumeClaim")) == (storage == "volume")
     node = install(rendering=rendering, namespace="longshore", secrets=secrets)
     coordinators, worker = node.start_coordinators(), node.start_worker()
     for pod in [*coordinators, worker]:
@@ -131,8 +135,13 @@ def test_the_fleet_of_the_guide_survives_its_leader(database, install, site):
     client = Client(standby)
     client.run("secret", "set", "WORD", stdin="open sesame")
     client.passes({"secrets": ["WORD"], "run": 'test "$WORD" = "open sesame"'})
+    run = Client(leader).submit({"run": "echo a line; echo a file > /tmp/file", "outputs": ["/tmp/file"]})
+    client.run("watch", run)
 
     leader.terminate()
     assert leader.exit_code() == 0
     until(lambda: requests.get(standby.url("http") + "/readyz").json()["leading"])
+    assert "a line" in client.run("logs", run)
+    client.run("get", run, "step", "--dir", str(tmp_path / "got"))
+    assert [path.read_text() for path in (tmp_path / "got").rglob("*") if path.is_file()] == ["a file\n"]
     assert node.helm_test().exit_code() == 0

@@ -8,6 +8,7 @@ knows the rules in an API server's code or in an admission webhook.
 import json
 import os
 import re
+import shutil
 import subprocess
 from functools import cache
 
@@ -92,6 +93,21 @@ def test_the_binary_knows_every_flag_and_variable(rendering):
 def words_in_help(command: str) -> set[str]:
     text = subprocess.check_output([os.environ["LONGSHORE_BINARY"], command, "--help"], text=True)
     return set(re.findall(r"[\w-]+", text))
+
+
+def test_names_that_yaml_reads_as_numbers_or_booleans_stay_texts():
+    secret = {"existingSecret": "2024", "existingSecretKey": "1"}
+    values = dict.fromkeys(["broker", "database", "auth", "secrets"], secret) | {"worker": {"registry": secret}}
+    values["coordinator"] = {"persistence": {"storageClass": "100"}}
+    for found in render(value_set("minimal"), values, release="on").objects:
+        validate(json.dumps(found))
+
+
+def test_a_version_with_build_metadata_makes_a_valid_label(tmp_path):
+    chart = shutil.copytree(CHART, tmp_path / "longshore")
+    (chart / "Chart.yaml").write_text("{apiVersion: v2, name: longshore, version: 1.0.0+1a2b3c4, appVersion: 1.0.0}")
+    labels = render(value_set("minimal"), chart=chart).one("Service")["metadata"]["labels"]
+    assert labels["helm.sh/chart"] == "longshore-1.0.0_1a2b3c4"
 
 
 def test_long_names_stay_within_what_keda_accepts():

@@ -5,11 +5,12 @@ import json
 
 import pytest
 import yaml
-from chart import CHART, Refused, container_of, named, pod_of, render, rendered, selects, value_set
+from chart import CHART, Refused, container_of, named, pod_of, render, rendered, selects, texts_of, value_set
 
 MINIMAL = value_set("minimal")
 KEY = value_set("failover")["secrets"]["key"]
 SCALED = {"name": "default", "slots": 1, "autoscaling": {"enabled": True}}
+ONE_NODE = {"accessMode": "ReadWriteOnce"}
 PROMETHEUS = {"url": "http://prometheus:9090"}
 
 
@@ -44,8 +45,8 @@ def test_each_dashboard_is_in_the_config_map():
     [("monitoring", "user:pass"), ("monitoring", "the-token"), ("failover", "s3cret"), ("failover", KEY)],
 )
 def test_a_password_is_in_the_secret_and_nowhere_else(name, password):
-    assert rendered(name).text.count(password) == 1
-    assert password in json.dumps(rendered(name).one("Secret"))
+    assert password not in rendered(name).text
+    assert password in json.dumps(texts_of(rendered(name).one("Secret")))
 
 
 def test_with_existing_secrets_the_chart_makes_none():
@@ -70,6 +71,37 @@ def test_two_coordinators_share_a_database_and_a_volume():
     assert rendering.one("PodDisruptionBudget")["spec"]["minAvailable"] == 1
 
 
+def test_the_shared_claim_outlives_the_release():
+    annotations = rendered("failover").one("PersistentVolumeClaim")["metadata"].get("annotations", {})
+    assert annotations.get("helm.sh/resource-policy") == "keep"
+    assert set(annotations["argocd.argoproj.io/sync-options"].split(",")) == {"Prune=false", "Delete=false"}
+
+
+def test_a_bucket_replaces_the_shared_volume_but_not_that_of_sqlite():
+    assert "ReadWrite" not in rendered("s3").text and "persistentVolumeClaim" not in rendered("s3").text
+    alone = render(MINIMAL, {"coordinator": {"blobs": "s3://ci/fleet"}}).one("StatefulSet")
+    assert [claim["spec"]["accessModes"] for claim in alone["spec"]["volumeClaimTemplates"]] == [["ReadWriteOnce"]]
+
+
+def test_one_coordinator_with_a_database_can_do_without_read_write_many():
+    rendering = render(value_set("failover"), {"coordinator": {"replicas": 1, "persistence": ONE_NODE}})
+    assert rendering.one("PersistentVolumeClaim")["spec"]["accessModes"] == ["ReadWriteOnce"]
+
+
+@pytest.mark.parametrize("kind", ["StatefulSet", "DaemonSet"])
+@pytest.mark.parametrize(("values", "seconds"), [({}, 600), ({"startupSeconds": 3601}, 3605)])
+def test_a_slow_process_is_not_restarted(kind, values, seconds):
+    container = container_of(render(MINIMAL, values).one(kind))
+    startup = container["startupProbe"]
+    assert startup["periodSeconds"] * startup["failureThreshold"] == seconds
+    assert startup["httpGet"] == container["livenessProbe"]["httpGet"]
+    assert [container[f"{probe}Probe"]["timeoutSeconds"] for probe in ["startup", "liveness", "readiness"]] == [5] * 3
+
+
+def test_a_start_does_not_wait_for_the_owner_of_every_blob_to_be_set():
+    assert pod_of(rendered("minimal").one("StatefulSet"))["spec"]["securityContext"]["fsGroupChangePolicy"] != "Always"
+
+
 def test_a_worker_sees_the_processes_of_its_node_unless_disabled():
     assert pod_of(rendered("minimal").one("DaemonSet"))["spec"]["hostPID"]
     assert [rendered(name).text.count("hostPID: true") for name in ["minimal", "other-node"]] == [1, 0]
@@ -85,7 +117,7 @@ def test_a_worker_sees_the_processes_of_its_node_unless_disabled():
 def test_only_coordinators_get_the_key_for_secrets_and_as_a_file(existing, secret, key, copies):
     assert "secrets-key" not in rendered("minimal").text
     rendering = render(MINIMAL, {"secrets": {"key": KEY} | existing})
-    assert rendering.text.count(KEY) == copies
+    assert list(texts_of(rendering.one("Secret")).values()).count(KEY) == copies
     assert "secrets-key" not in json.dumps(rendering.all("DaemonSet", "Pod"))
     coordinator = rendering.one("StatefulSet")
     volume = named(pod_of(coordinator)["spec"]["volumes"], "secrets-key")["secret"]
@@ -116,7 +148,7 @@ def test_only_workers_get_the_logins_and_new_ones_restart_nothing():
     login = {"registry": "docker.io", "username": "new", "password": "word"}
     changed = render(value_set("registry"), {"worker": {"registry": {"credentials": [login]}}})
     assert changed.with_pods() == rendering.with_pods()
-    config = json.loads(changed.one("Secret", "-registry")["stringData"][".dockerconfigjson"])
+    config = json.loads(texts_of(changed.one("Secret", "-registry"))[".dockerconfigjson"])
     assert config == {"auths": {"https://index.docker.io/v1/": {"auth": base64.b64encode(b"new:word").decode()}}}
 
 
@@ -159,6 +191,12 @@ def test_a_selector_of_ones_own_replaces_that_of_the_release():
         ("pools", {"pools": None}),
         ("pools", {"pools": [{"name": "twice", "slots": 1}] * 2}),
         ("database.url", {"coordinator": {"replicas": 2}}),
+        ("coordinator.blobs", {"coordinator": {"blobs": "bucket/prefix"}}),
+        (
+            "not both",
+            {"coordinator": {"blobs": "s3://a", "extraEnv": [{"name": "LONGSHORE_BLOBS", "value": "s3://b"}]}},
+        ),
+        ("accessMode", value_set("failover") | {"coordinator": {"replicas": 2, "persistence": ONE_NODE}}),
         ("secrets.key", {"secrets": {"key": "short"}}),
         ("autoscaling.prometheus.url", {"pools": [SCALED]}),
         ("minReplicas", {"pools": [SCALED], "autoscaling": {"prometheus": PROMETHEUS, "minReplicas": 11}}),

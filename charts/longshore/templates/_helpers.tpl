@@ -4,16 +4,17 @@
 {{- end }}
 
 {{- define "longshore.labels" -}}
-helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
+{{- /* A version may have a `+`, as Flux adds it. A label may not. */ -}}
+helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | trunc 63 | trimAll "-_." }}
 app.kubernetes.io/name: {{ .Chart.Name }}
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ quote .Release.Name }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 
 {{- define "longshore.selector" -}}
 app.kubernetes.io/name: {{ .Chart.Name }}
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ quote .Release.Name }}
 {{- end }}
 
 {{- define "longshore.image" -}}
@@ -33,8 +34,8 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 
 {{- define "longshore.tokenKey" -}}
-name: {{ include "longshore.tokenSecret" . }}
-key: {{ if .Values.auth.existingSecret }}{{ .Values.auth.existingSecretKey }}{{ else }}token{{ end }}
+name: {{ include "longshore.tokenSecret" . | quote }}
+key: {{ if .Values.auth.existingSecret }}{{ quote .Values.auth.existingSecretKey }}{{ else }}token{{ end }}
 {{- end }}
 
 {{- /* Empty without a database. */ -}}
@@ -67,8 +68,8 @@ http://{{ include "longshore.fullname" . }}-coordinator:{{ .Values.coordinator.p
 - name: LONGSHORE_AMQP
   valueFrom:
     secretKeyRef:
-      name: {{ include "longshore.brokerSecret" . }}
-      key: {{ if .Values.broker.existingSecret }}{{ .Values.broker.existingSecretKey }}{{ else }}url{{ end }}
+      name: {{ include "longshore.brokerSecret" . | quote }}
+      key: {{ if .Values.broker.existingSecret }}{{ quote .Values.broker.existingSecretKey }}{{ else }}url{{ end }}
 - name: LONGSHORE_TOKEN
   valueFrom:
     secretKeyRef: {{- include "longshore.tokenKey" . | nindent 6 }}
@@ -78,6 +79,24 @@ http://{{ include "longshore.fullname" . }}-coordinator:{{ .Values.coordinator.p
   value: {{ .Values.leaseSeconds | quote }}
 - name: LONGSHORE_LOG_FORMAT
   value: json
+{{- end }}
+
+{{- /* Of both processes. Takes a dict of `root` and `port`. */ -}}
+{{- define "longshore.probes" -}}
+# Nothing answers until the store is open. Not /readyz: a restart does not bring back a broker or an Engine.
+startupProbe:
+  httpGet: {path: /healthz, port: {{ .port }}}
+  periodSeconds: 5
+  timeoutSeconds: 5
+  failureThreshold: {{ div (add (int (.root.Values.startupSeconds | default 600)) 4) 5 }}
+# A busy process may need more than the default second. A standby replays the journal long after its start.
+livenessProbe:
+  httpGet: {path: /healthz, port: {{ .port }}}
+  timeoutSeconds: 5
+  failureThreshold: 6
+readinessProbe:
+  httpGet: {path: /readyz, port: {{ .port }}}
+  timeoutSeconds: 5
 {{- end }}
 
 {{- define "longshore.annotations" -}}

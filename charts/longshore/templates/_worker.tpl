@@ -25,6 +25,8 @@ longshore/pool: {{ quote .pool.name }}
 {{- $root := .root }}
 {{- $pool := .pool }}
 {{- $worker := $root.Values.worker }}
+{{- $containerdRoot := dig "containerdRoot" "/var/lib/containerd" $worker.docker }}
+{{- if or (not $worker.docker.dataRoot) (eq $containerdRoot (toString $worker.docker.dataRoot)) }}{{ $containerdRoot = "" }}{{ end }}
 {{- $logins := include "longshore.registrySecret" $root -}}
 metadata:
   labels: {{- include "longshore.pool.labels" . | nindent 4 }}
@@ -71,19 +73,16 @@ spec:
       ports:
         - name: metrics
           containerPort: {{ $worker.metricsPort }}
-      livenessProbe:
-        httpGet: {path: /healthz, port: metrics}
-      readinessProbe:
-        httpGet: {path: /readyz, port: metrics}
+      {{- include "longshore.probes" (dict "root" $root "port" "metrics") | nindent 6 }}
       {{- with $pool.resources }}
       resources: {{- toYaml . | nindent 8 }}
       {{- end }}
       securityContext:
-        # The Engine's socket belongs to root. The container needs no other rights of root.
+        # The Engine's socket belongs to root. SYS_ADMIN shows what a step has changed in its container.
         runAsUser: 0
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true
-        capabilities: {drop: [ALL], add: [DAC_OVERRIDE]}
+        capabilities: {drop: [ALL], add: [DAC_OVERRIDE{{ if $worker.reuseContainers }}, SYS_ADMIN{{ end }}]}
       volumeMounts:
         # The socket's directory, since a restarted Engine makes a new socket. Not at its path on the node: /var/run is
         # a link to /run, and would cover what Kubernetes mounts there. A socket works on a read-only mount.
@@ -99,6 +98,13 @@ spec:
           mountPath: /tmp
         {{- with $worker.docker.dataRoot }}
         - name: data-root
+          mountPath: {{ . }}
+          readOnly: true
+          mountPropagation: HostToContainer
+        {{- end }}
+        {{- with $containerdRoot }}
+        # The worker follows the paths in a container's mount options to its layers.
+        - name: containerd-root
           mountPath: {{ . }}
           readOnly: true
           mountPropagation: HostToContainer
@@ -120,13 +126,17 @@ spec:
     - name: data-root
       hostPath: {path: {{ . }}, type: DirectoryOrCreate}
     {{- end }}
+    {{- with $containerdRoot }}
+    - name: containerd-root
+      hostPath: {path: {{ . }}, type: DirectoryOrCreate}
+    {{- end }}
     {{- if $logins }}
     - name: registry
       secret:
-        secretName: {{ $logins }}
+        secretName: {{ quote $logins }}
         defaultMode: 0400
         items:
-          - key: {{ if $worker.registry.existingSecret }}{{ $worker.registry.existingSecretKey }}{{ else }}.dockerconfigjson{{ end }}
+          - key: {{ if $worker.registry.existingSecret }}{{ quote $worker.registry.existingSecretKey }}{{ else }}.dockerconfigjson{{ end }}
             path: config.json
     {{- end }}
   {{- if include "longshore.pool.scaled" . }}

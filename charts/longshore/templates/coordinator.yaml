@@ -1,5 +1,6 @@
 {{- $database := include "longshore.databaseSecret" . }}
 {{- $key := include "longshore.keySecret" . }}
+{{- $state := include "longshore.stateVolume" . }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -48,10 +49,7 @@ metadata:
 spec:
   serviceName: {{ include "longshore.fullname" . }}-coordinator{{ if $database }}s{{ end }}
   replicas: {{ .Values.coordinator.replicas }}
-  {{- if $database }}
-  # Each must be able to start without the other.
-  podManagementPolicy: Parallel
-  {{- end }}
+  podManagementPolicy: {{ include "longshore.podManagementPolicy" . }}
   selector:
     matchLabels:
       {{- include "longshore.selector" . | nindent 6 }}
@@ -73,6 +71,8 @@ spec:
         runAsNonRoot: true
         runAsUser: 10001
         fsGroup: 10001
+        # Otherwise the kubelet visits every blob and log before each start.
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: coordinator
@@ -94,12 +94,16 @@ spec:
             - name: LONGSHORE_KEEP_BYTES
               value: {{ quote . }}
             {{- end }}
+            {{- with .Values.coordinator.blobs }}
+            - name: LONGSHORE_BLOBS
+              value: {{ quote . }}
+            {{- end }}
             {{- if $database }}
             - name: LONGSHORE_DATABASE
               valueFrom:
                 secretKeyRef:
-                  name: {{ $database }}
-                  key: {{ if .Values.database.existingSecret }}{{ .Values.database.existingSecretKey }}{{ else }}database{{ end }}
+                  name: {{ quote $database }}
+                  key: {{ if .Values.database.existingSecret }}{{ quote .Values.database.existingSecretKey }}{{ else }}database{{ end }}
             - name: POD_NAME
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
@@ -112,10 +116,7 @@ spec:
           ports:
             - name: http
               containerPort: {{ .Values.coordinator.port }}
-          livenessProbe:
-            httpGet: {path: /healthz, port: http}
-          readinessProbe:
-            httpGet: {path: /readyz, port: http}
+          {{- include "longshore.probes" (dict "root" . "port" "http") | nindent 10 }}
           resources: {{- toYaml .Values.coordinator.resources | nindent 12 }}
           securityContext:
             allowPrivilegeEscalation: false
@@ -135,18 +136,22 @@ spec:
         {{- if $key }}
         - name: secrets-key
           secret:
-            secretName: {{ $key }}
+            secretName: {{ quote $key }}
             defaultMode: 0440
             items:
-              - key: {{ if .Values.secrets.existingSecret }}{{ .Values.secrets.existingSecretKey }}{{ else }}secrets-key{{ end }}
+              - key: {{ if .Values.secrets.existingSecret }}{{ quote .Values.secrets.existingSecretKey }}{{ else }}secrets-key{{ end }}
                 path: secrets-key
         {{- end }}
         - name: tmp
           emptyDir: {}
-        {{- if $database }}
+        {{- if eq $state "shared" }}
         - name: state
           persistentVolumeClaim:
-            claimName: {{ include "longshore.fullname" . }}-coordinators
+            claimName: {{ include "longshore.sharedClaim" . }}
+        {{- else if eq $state "scratch" }}
+        # Only uploads on their way to the bucket.
+        - name: state
+          emptyDir: {}
         {{- end }}
       {{- if gt (int .Values.coordinator.replicas) 1 }}
       affinity:
@@ -166,36 +171,18 @@ spec:
       {{- with .Values.coordinator.tolerations }}
       tolerations: {{- toYaml . | nindent 8 }}
       {{- end }}
-  {{- if not $database }}
+  {{- if eq $state "own" }}
   volumeClaimTemplates:
     - metadata:
         name: state
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.coordinator.persistence.storageClass }}
-        storageClassName: {{ . }}
+        storageClassName: {{ quote . }}
         {{- end }}
         resources:
           requests:
             storage: {{ .Values.coordinator.persistence.size }}
-  {{- else }}
----
-# Uploaded sources and sealed logs. A new leader needs those of the old one.
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata:
-  name: {{ include "longshore.fullname" . }}-coordinators
-  labels:
-    {{- include "longshore.labels" . | nindent 4 }}
-    app.kubernetes.io/component: coordinator
-spec:
-  accessModes: [ReadWriteMany]
-  {{- with .Values.coordinator.persistence.storageClass }}
-  storageClassName: {{ . }}
-  {{- end }}
-  resources:
-    requests:
-      storage: {{ .Values.coordinator.persistence.size }}
   {{- end }}
 {{- if gt (int .Values.coordinator.replicas) 1 }}
 ---

@@ -12,6 +12,6 @@ metadata:
   name: {{ include "longshore.registrySecret" . }}
   labels: {{- include "longshore.labels" . | nindent 4 }}
 type: kubernetes.io/dockerconfigjson
-stringData:
-  .dockerconfigjson: {{ dict "auths" $auths | toJson | quote }}
+data:
+  .dockerconfigjson: {{ dict "auths" $auths | toJson | b64enc | quote }}
 {{- end }}

@@ -7,17 +7,18 @@ metadata:
   name: {{ include "longshore.fullname" . }}
   labels: {{- include "longshore.labels" . | nindent 4 }}
 type: Opaque
-stringData:
+# Not stringData: an upgrade cannot remove its keys, so a password would stay after its value is gone.
+data:
   {{- if not .Values.broker.existingSecret }}
-  url: {{ .Values.broker.url | quote }}
+  url: {{ .Values.broker.url | b64enc | quote }}
   {{- end }}
   {{- if $database }}
-  database: {{ .Values.database.url | quote }}
+  database: {{ .Values.database.url | b64enc | quote }}
   {{- end }}
   {{- if $key }}
-  secrets-key: {{ .Values.secrets.key | quote }}
+  secrets-key: {{ .Values.secrets.key | b64enc | quote }}
   {{- end }}
   {{- if not .Values.auth.existingSecret }}
-  token: {{ .Values.auth.token | quote }}
+  token: {{ .Values.auth.token | b64enc | quote }}
   {{- end }}
 {{- end }}

@@ -80,14 +80,24 @@ spec:
         ports:
         - name: metrics
           containerPort: 9464
+        startupProbe:
+          httpGet:
+            path: /healthz
+            port: metrics
+          periodSeconds: 5
+          timeoutSeconds: 5
+          failureThreshold: 120
         livenessProbe:
           httpGet:
             path: /healthz
             port: metrics
+          timeoutSeconds: 5
+          failureThreshold: 6
         readinessProbe:
           httpGet:
             path: /readyz
             port: metrics
+          timeoutSeconds: 5
         resources:
           limits:
             memory: 512Mi
@@ -116,6 +126,10 @@ spec:
           mountPath: /var/lib/docker
           readOnly: true
           mountPropagation: HostToContainer
+        - name: containerd-root
+          mountPath: /var/lib/containerd
+          readOnly: true
+          mountPropagation: HostToContainer
         - name: registry
           mountPath: /etc/longshore/docker
           readOnly: true
@@ -133,6 +147,10 @@ spec:
       - name: data-root
         hostPath:
           path: /var/lib/docker
+          type: DirectoryOrCreate
+      - name: containerd-root
+        hostPath:
+          path: /var/lib/containerd
           type: DirectoryOrCreate
       - name: registry
         secret:
@@ -153,6 +171,9 @@ metadata:
     app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: coordinator
+  annotations:
+    helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
   accessModes:
   - ReadWriteMany
@@ -352,6 +373,7 @@ spec:
         runAsNonRoot: true
         runAsUser: 10001
         fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
       containers:
@@ -396,14 +418,24 @@ spec:
         ports:
         - name: http
           containerPort: 8080
+        startupProbe:
+          httpGet:
+            path: /healthz
+            port: http
+          periodSeconds: 5
+          timeoutSeconds: 5
+          failureThreshold: 120
         livenessProbe:
           httpGet:
             path: /healthz
             port: http
+          timeoutSeconds: 5
+          failureThreshold: 6
         readinessProbe:
           httpGet:
             path: /readyz
             port: http
+          timeoutSeconds: 5
         resources:
           limits:
             memory: 1Gi

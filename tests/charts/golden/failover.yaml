@@ -34,7 +34,7 @@ spec:
         app.kubernetes.io/component: worker
         longshore/pool: default
       annotations:
-        checksum/secret: f403ada1bb79a8c2e3fd4962fd2c9c28ccd578dff889e973b56daf7c26f5496a
+        checksum/secret: d9a1d751f0308a1f50cceeaaa843d7dc42538b0ca8ac43fc31d62ebbdf6af741
         prometheus.io/scrape: 'true'
         prometheus.io/path: /metrics
         prometheus.io/port: '9464'
@@ -78,14 +78,24 @@ spec:
         ports:
         - name: metrics
           containerPort: 9464
+        startupProbe:
+          httpGet:
+            path: /healthz
+            port: metrics
+          periodSeconds: 5
+          timeoutSeconds: 5
+          failureThreshold: 120
         livenessProbe:
           httpGet:
             path: /healthz
             port: metrics
+          timeoutSeconds: 5
+          failureThreshold: 6
         readinessProbe:
           httpGet:
             path: /readyz
             port: metrics
+          timeoutSeconds: 5
         resources:
           limits:
             memory: 512Mi
@@ -114,6 +124,10 @@ spec:
           mountPath: /var/lib/docker
           readOnly: true
           mountPropagation: HostToContainer
+        - name: containerd-root
+          mountPath: /var/lib/containerd
+          readOnly: true
+          mountPropagation: HostToContainer
       volumes:
       - name: docker
         hostPath:
@@ -129,6 +143,10 @@ spec:
         hostPath:
           path: /var/lib/docker
           type: DirectoryOrCreate
+      - name: containerd-root
+        hostPath:
+          path: /var/lib/containerd
+          type: DirectoryOrCreate
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -141,6 +159,9 @@ metadata:
     app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: coordinator
+  annotations:
+    helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
   accessModes:
   - ReadWriteMany
@@ -251,11 +272,11 @@ metadata:
     app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
 type: Opaque
-stringData:
-  url: amqp://user:pass@rabbitmq:5672
-  database: postgres://longshore:s3cret@postgres:5432/longshore
-  secrets-key: a-key-of-at-least-thirty-two-characters
-  token: the-token
+data:
+  url: YW1xcDovL3VzZXI6cGFzc0ByYWJiaXRtcTo1Njcy
+  database: cG9zdGdyZXM6Ly9sb25nc2hvcmU6czNjcmV0QHBvc3RncmVzOjU0MzIvbG9uZ3Nob3Jl
+  secrets-key: YS1rZXktb2YtYXQtbGVhc3QtdGhpcnR5LXR3by1jaGFyYWN0ZXJz
+  token: dGhlLXRva2Vu
 ---
 apiVersion: v1
 kind: Service
@@ -344,7 +365,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: coordinator
       annotations:
-        checksum/secret: f403ada1bb79a8c2e3fd4962fd2c9c28ccd578dff889e973b56daf7c26f5496a
+        checksum/secret: d9a1d751f0308a1f50cceeaaa843d7dc42538b0ca8ac43fc31d62ebbdf6af741
     spec:
       serviceAccountName: fleet-longshore
       automountServiceAccountToken: false
@@ -352,6 +373,7 @@ spec:
         runAsNonRoot: true
         runAsUser: 10001
         fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
       containers:
@@ -400,14 +422,24 @@ spec:
         ports:
         - name: http
           containerPort: 8080
+        startupProbe:
+          httpGet:
+            path: /healthz
+            port: http
+          periodSeconds: 5
+          timeoutSeconds: 5
+          failureThreshold: 120
         livenessProbe:
           httpGet:
             path: /healthz
             port: http
+          timeoutSeconds: 5
+          failureThreshold: 6
         readinessProbe:
           httpGet:
             path: /readyz
             port: http
+          timeoutSeconds: 5
         resources:
           limits:
             memory: 1Gi

@@ -49,7 +49,7 @@ spec:
         app.kubernetes.io/component: worker
         longshore/pool: default
       annotations:
-        checksum/secret: 73a2854d157878d55054be9cb15f2282060a8c4a88e75ed0fca3d7ab2e5d81ea
+        checksum/secret: 99592a02381167a0d164ba39418e82a209f6b2791c60cf28f05d4f2d242a63c8
     spec:
       serviceAccountName: fleet-longshore
       automountServiceAccountToken: false
@@ -90,14 +90,24 @@ spec:
         ports:
         - name: metrics
           containerPort: 9464
+        startupProbe:
+          httpGet:
+            path: /healthz
+            port: metrics
+          periodSeconds: 5
+          timeoutSeconds: 5
+          failureThreshold: 120
         livenessProbe:
           httpGet:
             path: /healthz
             port: metrics
+          timeoutSeconds: 5
+          failureThreshold: 6
         readinessProbe:
           httpGet:
             path: /readyz
             port: metrics
+          timeoutSeconds: 5
         resources:
           limits:
             memory: 512Mi
@@ -126,6 +136,10 @@ spec:
           mountPath: /var/lib/docker
           readOnly: true
           mountPropagation: HostToContainer
+        - name: containerd-root
+          mountPath: /var/lib/containerd
+          readOnly: true
+          mountPropagation: HostToContainer
       volumes:
       - name: docker
         hostPath:
@@ -140,6 +154,10 @@ spec:
       - name: data-root
         hostPath:
           path: /var/lib/docker
+          type: DirectoryOrCreate
+      - name: containerd-root
+        hostPath:
+          path: /var/lib/containerd
           type: DirectoryOrCreate
 ---
 apiVersion: v1
@@ -265,9 +283,9 @@ metadata:
     app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
 type: Opaque
-stringData:
-  url: amqp://user:pass@rabbitmq:5672
-  token: the-token
+data:
+  url: YW1xcDovL3VzZXI6cGFzc0ByYWJiaXRtcTo1Njcy
+  token: dGhlLXRva2Vu
 ---
 apiVersion: v1
 kind: Service
@@ -317,6 +335,7 @@ metadata:
 spec:
   serviceName: fleet-longshore-coordinator
   replicas: 1
+  podManagementPolicy: OrderedReady
   selector:
     matchLabels:
       app.kubernetes.io/name: longshore
@@ -332,7 +351,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: coordinator
       annotations:
-        checksum/secret: 73a2854d157878d55054be9cb15f2282060a8c4a88e75ed0fca3d7ab2e5d81ea
+        checksum/secret: 99592a02381167a0d164ba39418e82a209f6b2791c60cf28f05d4f2d242a63c8
     spec:
       serviceAccountName: fleet-longshore
       automountServiceAccountToken: false
@@ -340,6 +359,7 @@ spec:
         runAsNonRoot: true
         runAsUser: 10001
         fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
       containers:
@@ -372,14 +392,24 @@ spec:
         ports:
         - name: http
           containerPort: 8080
+        startupProbe:
+          httpGet:
+            path: /healthz
+            port: http
+          periodSeconds: 5
+          timeoutSeconds: 5
+          failureThreshold: 120
         livenessProbe:
           httpGet:
             path: /healthz
             port: http
+          timeoutSeconds: 5
+          failureThreshold: 6
         readinessProbe:
           httpGet:
             path: /readyz
             port: http
+          timeoutSeconds: 5
         resources:
           limits:
             memory: 1Gi

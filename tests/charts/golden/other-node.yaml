@@ -34,7 +34,7 @@ spec:
         app.kubernetes.io/component: worker
         longshore/pool: default
       annotations:
-        checksum/secret: 73a2854d157878d55054be9cb15f2282060a8c4a88e75ed0fca3d7ab2e5d81ea
+        checksum/secret: 99592a02381167a0d164ba39418e82a209f6b2791c60cf28f05d4f2d242a63c8
         prometheus.io/scrape: 'true'
         prometheus.io/path: /metrics
         prometheus.io/port: '9000'
@@ -79,14 +79,24 @@ spec:
         ports:
         - name: metrics
           containerPort: 9000
+        startupProbe:
+          httpGet:
+            path: /healthz
+            port: metrics
+          periodSeconds: 5
+          timeoutSeconds: 5
+          failureThreshold: 720
         livenessProbe:
           httpGet:
             path: /healthz
             port: metrics
+          timeoutSeconds: 5
+          failureThreshold: 6
         readinessProbe:
           httpGet:
             path: /readyz
             port: metrics
+          timeoutSeconds: 5
         resources:
           limits:
             memory: 512Mi
@@ -134,9 +144,9 @@ metadata:
     app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
 type: Opaque
-stringData:
-  url: amqp://user:pass@rabbitmq:5672
-  token: the-token
+data:
+  url: YW1xcDovL3VzZXI6cGFzc0ByYWJiaXRtcTo1Njcy
+  token: dGhlLXRva2Vu
 ---
 apiVersion: v1
 kind: Service
@@ -188,6 +198,7 @@ metadata:
 spec:
   serviceName: fleet-longshore-coordinator
   replicas: 1
+  podManagementPolicy: Parallel
   selector:
     matchLabels:
       app.kubernetes.io/name: longshore
@@ -203,7 +214,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: coordinator
       annotations:
-        checksum/secret: 73a2854d157878d55054be9cb15f2282060a8c4a88e75ed0fca3d7ab2e5d81ea
+        checksum/secret: 99592a02381167a0d164ba39418e82a209f6b2791c60cf28f05d4f2d242a63c8
     spec:
       serviceAccountName: fleet-longshore
       automountServiceAccountToken: false
@@ -211,6 +222,7 @@ spec:
         runAsNonRoot: true
         runAsUser: 10001
         fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
       containers:
@@ -245,14 +257,24 @@ spec:
         ports:
         - name: http
           containerPort: 7420
+        startupProbe:
+          httpGet:
+            path: /healthz
+            port: http
+          periodSeconds: 5
+          timeoutSeconds: 5
+          failureThreshold: 720
         livenessProbe:
           httpGet:
             path: /healthz
             port: http
+          timeoutSeconds: 5
+          failureThreshold: 6
         readinessProbe:
           httpGet:
             path: /readyz
             port: http
+          timeoutSeconds: 5
         resources:
           limits:
             memory: 1Gi

@@ -34,7 +34,7 @@ spec:
         app.kubernetes.io/component: worker
         longshore/pool: '2024'
       annotations:
-        checksum/secret: 73a2854d157878d55054be9cb15f2282060a8c4a88e75ed0fca3d7ab2e5d81ea
+        checksum/secret: 99592a02381167a0d164ba39418e82a209f6b2791c60cf28f05d4f2d242a63c8
         prometheus.io/scrape: 'true'
         prometheus.io/path: /metrics
         prometheus.io/port: '9464'
@@ -78,14 +78,24 @@ spec:
         ports:
         - name: metrics
           containerPort: 9464
+        startupProbe:
+          httpGet:
+            path: /healthz
+            port: metrics
+          periodSeconds: 5
+          timeoutSeconds: 5
+          failureThreshold: 120
         livenessProbe:
           httpGet:
             path: /healthz
             port: metrics
+          timeoutSeconds: 5
+          failureThreshold: 6
         readinessProbe:
           httpGet:
             path: /readyz
             port: metrics
+          timeoutSeconds: 5
         securityContext:
           runAsUser: 0
           allowPrivilegeEscalation: false
@@ -108,6 +118,10 @@ spec:
           mountPath: /var/lib/docker
           readOnly: true
           mountPropagation: HostToContainer
+        - name: containerd-root
+          mountPath: /var/lib/containerd
+          readOnly: true
+          mountPropagation: HostToContainer
       volumes:
       - name: docker
         hostPath:
@@ -122,6 +136,10 @@ spec:
       - name: data-root
         hostPath:
           path: /var/lib/docker
+          type: DirectoryOrCreate
+      - name: containerd-root
+        hostPath:
+          path: /var/lib/containerd
           type: DirectoryOrCreate
 ---
 apiVersion: apps/v1
@@ -160,7 +178,7 @@ spec:
         app.kubernetes.io/component: worker
         longshore/pool: default
       annotations:
-        checksum/secret: 73a2854d157878d55054be9cb15f2282060a8c4a88e75ed0fca3d7ab2e5d81ea
+        checksum/secret: 99592a02381167a0d164ba39418e82a209f6b2791c60cf28f05d4f2d242a63c8
         prometheus.io/scrape: 'true'
         prometheus.io/path: /metrics
         prometheus.io/port: '9464'
@@ -204,14 +222,24 @@ spec:
         ports:
         - name: metrics
           containerPort: 9464
+        startupProbe:
+          httpGet:
+            path: /healthz
+            port: metrics
+          periodSeconds: 5
+          timeoutSeconds: 5
+          failureThreshold: 120
         livenessProbe:
           httpGet:
             path: /healthz
             port: metrics
+          timeoutSeconds: 5
+          failureThreshold: 6
         readinessProbe:
           httpGet:
             path: /readyz
             port: metrics
+          timeoutSeconds: 5
         resources:
           limits:
             memory: 1Gi
@@ -237,6 +265,10 @@ spec:
           mountPath: /var/lib/docker
           readOnly: true
           mountPropagation: HostToContainer
+        - name: containerd-root
+          mountPath: /var/lib/containerd
+          readOnly: true
+          mountPropagation: HostToContainer
       volumes:
       - name: docker
         hostPath:
@@ -251,6 +283,10 @@ spec:
       - name: data-root
         hostPath:
           path: /var/lib/docker
+          type: DirectoryOrCreate
+      - name: containerd-root
+        hostPath:
+          path: /var/lib/containerd
           type: DirectoryOrCreate
       nodeSelector:
         example.com/pool: default
@@ -291,7 +327,7 @@ spec:
         app.kubernetes.io/component: worker
         longshore/pool: docker
       annotations:
-        checksum/secret: 73a2854d157878d55054be9cb15f2282060a8c4a88e75ed0fca3d7ab2e5d81ea
+        checksum/secret: 99592a02381167a0d164ba39418e82a209f6b2791c60cf28f05d4f2d242a63c8
         prometheus.io/scrape: 'true'
         prometheus.io/path: /metrics
         prometheus.io/port: '9464'
@@ -336,14 +372,24 @@ spec:
         ports:
         - name: metrics
           containerPort: 9464
+        startupProbe:
+          httpGet:
+            path: /healthz
+            port: metrics
+          periodSeconds: 5
+          timeoutSeconds: 5
+          failureThreshold: 120
         livenessProbe:
           httpGet:
             path: /healthz
             port: metrics
+          timeoutSeconds: 5
+          failureThreshold: 6
         readinessProbe:
           httpGet:
             path: /readyz
             port: metrics
+          timeoutSeconds: 5
         securityContext:
           runAsUser: 0
           allowPrivilegeEscalation: false
@@ -366,6 +412,10 @@ spec:
           mountPath: /var/lib/docker
           readOnly: true
           mountPropagation: HostToContainer
+        - name: containerd-root
+          mountPath: /var/lib/containerd
+          readOnly: true
+          mountPropagation: HostToContainer
       volumes:
       - name: docker
         hostPath:
@@ -380,6 +430,10 @@ spec:
       - name: data-root
         hostPath:
           path: /var/lib/docker
+          type: DirectoryOrCreate
+      - name: containerd-root
+        hostPath:
+          path: /var/lib/containerd
           type: DirectoryOrCreate
       nodeSelector:
         example.com/pool: docker
@@ -479,9 +533,9 @@ metadata:
     app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
 type: Opaque
-stringData:
-  url: amqp://user:pass@rabbitmq:5672
-  token: the-token
+data:
+  url: YW1xcDovL3VzZXI6cGFzc0ByYWJiaXRtcTo1Njcy
+  token: dGhlLXRva2Vu
 ---
 apiVersion: v1
 kind: Service
@@ -531,6 +585,7 @@ metadata:
 spec:
   serviceName: fleet-longshore-coordinator
   replicas: 1
+  podManagementPolicy: OrderedReady
   selector:
     matchLabels:
       app.kubernetes.io/name: longshore
@@ -546,7 +601,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: coordinator
       annotations:
-        checksum/secret: 73a2854d157878d55054be9cb15f2282060a8c4a88e75ed0fca3d7ab2e5d81ea
+        checksum/secret: 99592a02381167a0d164ba39418e82a209f6b2791c60cf28f05d4f2d242a63c8
     spec:
       serviceAccountName: fleet-longshore
       automountServiceAccountToken: false
@@ -554,6 +609,7 @@ spec:
         runAsNonRoot: true
         runAsUser: 10001
         fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
       containers:
@@ -586,14 +642,24 @@ spec:
         ports:
         - name: http
           containerPort: 8080
+        startupProbe:
+          httpGet:
+            path: /healthz
+            port: http
+          periodSeconds: 5
+          timeoutSeconds: 5
+          failureThreshold: 120
         livenessProbe:
           httpGet:
             path: /healthz
             port: http
+          timeoutSeconds: 5
+          failureThreshold: 6
         readinessProbe:
           httpGet:
             path: /readyz
             port: http
+          timeoutSeconds: 5
         resources:
           limits:
             memory: 1Gi

@@ -34,7 +34,7 @@ spec:
         app.kubernetes.io/component: worker
         longshore/pool: default
       annotations:
-        checksum/secret: 73a2854d157878d55054be9cb15f2282060a8c4a88e75ed0fca3d7ab2e5d81ea
+        checksum/secret: 99592a02381167a0d164ba39418e82a209f6b2791c60cf28f05d4f2d242a63c8
         prometheus.io/scrape: 'true'
         prometheus.io/path: /metrics
         prometheus.io/port: '9464'
@@ -83,14 +83,24 @@ spec:
         ports:
         - name: metrics
           containerPort: 9464
+        startupProbe:
+          httpGet:
+            path: /healthz
+            port: metrics
+          periodSeconds: 5
+          timeoutSeconds: 5
+          failureThreshold: 120
         livenessProbe:
           httpGet:
             path: /healthz
             port: metrics
+          timeoutSeconds: 5
+          failureThreshold: 6
         readinessProbe:
           httpGet:
             path: /readyz
             port: metrics
+          timeoutSeconds: 5
         resources:
           limits:
             memory: 512Mi
@@ -119,6 +129,10 @@ spec:
           mountPath: /var/lib/docker
           readOnly: true
           mountPropagation: HostToContainer
+        - name: containerd-root
+          mountPath: /var/lib/containerd
+          readOnly: true
+          mountPropagation: HostToContainer
         - name: registry
           mountPath: /etc/longshore/docker
           readOnly: true
@@ -136,6 +150,10 @@ spec:
       - name: data-root
         hostPath:
           path: /var/lib/docker
+          type: DirectoryOrCreate
+      - name: containerd-root
+        hostPath:
+          path: /var/lib/containerd
           type: DirectoryOrCreate
       - name: registry
         secret:
@@ -230,9 +248,9 @@ metadata:
     app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
 type: Opaque
-stringData:
-  url: amqp://user:pass@rabbitmq:5672
-  token: the-token
+data:
+  url: YW1xcDovL3VzZXI6cGFzc0ByYWJiaXRtcTo1Njcy
+  token: dGhlLXRva2Vu
 ---
 apiVersion: v1
 kind: Secret
@@ -245,8 +263,8 @@ metadata:
     app.kubernetes.io/version: 0.3.0
     app.kubernetes.io/managed-by: Helm
 type: kubernetes.io/dockerconfigjson
-stringData:
-  .dockerconfigjson: '{"auths":{"mirror.example.org:5000":{"auth":"cmVhZGVyOm90aGVy"},"registry.example.com":{"auth":"Y2k6cXVvdGUiYW5kOmNvbG9u"}}}'
+data:
+  .dockerconfigjson: eyJhdXRocyI6eyJtaXJyb3IuZXhhbXBsZS5vcmc6NTAwMCI6eyJhdXRoIjoiY21WaFpHVnlPbTkwYUdWeSJ9LCJyZWdpc3RyeS5leGFtcGxlLmNvbSI6eyJhdXRoIjoiWTJrNmNYVnZkR1VpWVc1a09tTnZiRzl1In19fQ==
 ---
 apiVersion: v1
 kind: Service
@@ -296,6 +314,7 @@ metadata:
 spec:
   serviceName: fleet-longshore-coordinator
   replicas: 1
+  podManagementPolicy: OrderedReady
   selector:
     matchLabels:
       app.kubernetes.io/name: longshore
@@ -311,7 +330,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: coordinator
       annotations:
-        checksum/secret: 73a2854d157878d55054be9cb15f2282060a8c4a88e75ed0fca3d7ab2e5d81ea
+        checksum/secret: 99592a02381167a0d164ba39418e82a209f6b2791c60cf28f05d4f2d242a63c8
     spec:
       serviceAccountName: fleet-longshore
       automountServiceAccountToken: false
@@ -321,6 +340,7 @@ spec:
         runAsNonRoot: true
         runAsUser: 10001
         fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
       containers:
@@ -353,14 +373,24 @@ spec:
         ports:
         - name: http
           containerPort: 8080
+        startupProbe:
+          httpGet:
+            path: /healthz
+            port: http
+          periodSeconds: 5
+          timeoutSeconds: 5
+          failureThreshold: 120
         livenessProbe:
           httpGet:
             path: /healthz
             port: http
+          timeoutSeconds: 5
+          failureThreshold: 6
         readinessProbe:
           httpGet:
             path: /readyz
             port: http
+          timeoutSeconds: 5
         resources:
           limits:
             memory: 1Gi

@@ -3,8 +3,10 @@ image: {repository: registry.example.com/longshore}
 broker: {url: "amqp://user:pass@rabbitmq:5672"}
 auth: {token: the-token}
 leaseSeconds: 60
+startupSeconds: 3600
 coordinator:
   port: 7420
+  podManagementPolicy: Parallel
   service: {type: LoadBalancer}
   nodeSelector: {example.com/role: control}
   tolerations: [{key: example.com/control, operator: Exists}]

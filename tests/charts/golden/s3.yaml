@@ -1,0 +1,451 @@
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: fleet-longshore-worker-default
+  labels:
+    helm.sh/chart: longshore-0.3.0
+    app.kubernetes.io/name: longshore
+    app.kubernetes.io/instance: fleet
+    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/component: worker
+    longshore/pool: default
+spec:
+  minReadySeconds: 10
+  updateStrategy:
+    type: RollingUpdate
+    rollingUpdate:
+      maxSurge: 0
+      maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: longshore
+      app.kubernetes.io/instance: fleet
+      app.kubernetes.io/component: worker
+      longshore/pool: default
+  template:
+    metadata:
+      labels:
+        helm.sh/chart: longshore-0.3.0
+        app.kubernetes.io/name: longshore
+        app.kubernetes.io/instance: fleet
+        app.kubernetes.io/version: 0.3.0
+        app.kubernetes.io/managed-by: Helm
+        app.kubernetes.io/component: worker
+        longshore/pool: default
+      annotations:
+        checksum/secret: b51b88debeb8b97166f1692ffd294dfd2b508a2355c33f34bba27f834df5875f
+        prometheus.io/scrape: 'true'
+        prometheus.io/path: /metrics
+        prometheus.io/port: '9464'
+    spec:
+      serviceAccountName: fleet-longshore
+      automountServiceAccountToken: false
+      hostPID: true
+      terminationGracePeriodSeconds: 60
+      containers:
+      - name: worker
+        image: registry.example.com/longshore:0.3.0
+        imagePullPolicy: IfNotPresent
+        command:
+        - longshore
+        - worker
+        args:
+        - --coordinator=http://fleet-longshore-coordinator:8080
+        - --docker=unix:///run/engine/docker.sock
+        - --state=/var/lib/longshore/fleet-default
+        - --pool=default
+        - --slots=4
+        - --drain=35
+        - --metrics=0.0.0.0:9464
+        env:
+        - name: LONGSHORE_AMQP
+          valueFrom:
+            secretKeyRef:
+              name: fleet-longshore
+              key: url
+        - name: LONGSHORE_TOKEN
+          valueFrom:
+            secretKeyRef:
+              name: fleet-longshore
+              key: token
+        - name: LONGSHORE_PREFIX
+          value: longshore
+        - name: LONGSHORE_LEASE
+          value: '30'
+        - name: LONGSHORE_LOG_FORMAT
+          value: json
+        ports:
+        - name: metrics
+          containerPort: 9464
+        startupProbe:
+          httpGet:
+            path: /healthz
+            port: metrics
+          periodSeconds: 5
+          timeoutSeconds: 5
+          failureThreshold: 120
+        livenessProbe:
+          httpGet:
+            path: /healthz
+            port: metrics
+          timeoutSeconds: 5
+          failureThreshold: 6
+        readinessProbe:
+          httpGet:
+            path: /readyz
+            port: metrics
+          timeoutSeconds: 5
+        resources:
+          limits:
+            memory: 512Mi
+          requests:
+            cpu: 100m
+            memory: 64Mi
+        securityContext:
+          runAsUser: 0
+          allowPrivilegeEscalation: false
+          readOnlyRootFilesystem: true
+          capabilities:
+            drop:
+            - ALL
+            add:
+            - DAC_OVERRIDE
+        volumeMounts:
+        - name: docker
+          mountPath: /run/engine
+          readOnly: true
+          mountPropagation: HostToContainer
+        - name: state
+          mountPath: /var/lib/longshore
+        - name: tmp
+          mountPath: /tmp
+        - name: data-root
+          mountPath: /var/lib/docker
+          readOnly: true
+          mountPropagation: HostToContainer
+        - name: containerd-root
+          mountPath: /var/lib/containerd
+          readOnly: true
+          mountPropagation: HostToContainer
+      volumes:
+      - name: docker
+        hostPath:
+          path: /var/run
+          type: Directory
+      - name: state
+        hostPath:
+          path: /var/lib/longshore
+          type: DirectoryOrCreate
+      - name: tmp
+        emptyDir: {}
+      - name: data-root
+        hostPath:
+          path: /var/lib/docker
+          type: DirectoryOrCreate
+      - name: containerd-root
+        hostPath:
+          path: /var/lib/containerd
+          type: DirectoryOrCreate
+---
+apiVersion: v1
+kind: Pod
+metadata:
+  name: fleet-longshore-test
+  labels:
+    helm.sh/chart: longshore-0.3.0
+    app.kubernetes.io/name: longshore
+    app.kubernetes.io/instance: fleet
+    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/component: test
+  annotations:
+    helm.sh/hook: test
+    helm.sh/hook-delete-policy: before-hook-creation
+    longshore/pipeline: |
+      name: helm-test
+      timeout: 240s
+      steps:
+        - name: pool-default
+          pool: "default"
+          image: "busybox:1.37"
+          run: echo the pool default runs steps
+spec:
+  restartPolicy: Never
+  serviceAccountName: fleet-longshore
+  automountServiceAccountToken: false
+  securityContext:
+    runAsNonRoot: true
+    runAsUser: 10001
+    seccompProfile:
+      type: RuntimeDefault
+  containers:
+  - name: test
+    image: registry.example.com/longshore:0.3.0
+    imagePullPolicy: IfNotPresent
+    command:
+    - longshore
+    - submit
+    args:
+    - --coordinator=http://fleet-longshore-coordinator:8080
+    - --watch
+    - /etc/longshore/pipeline.yaml
+    env:
+    - name: LONGSHORE_TOKEN
+      valueFrom:
+        secretKeyRef:
+          name: fleet-longshore
+          key: token
+    resources:
+      requests:
+        cpu: 10m
+        memory: 32Mi
+      limits:
+        memory: 128Mi
+    securityContext:
+      allowPrivilegeEscalation: false
+      readOnlyRootFilesystem: true
+      capabilities:
+        drop:
+        - ALL
+    volumeMounts:
+    - name: pipeline
+      mountPath: /etc/longshore
+      readOnly: true
+  volumes:
+  - name: pipeline
+    downwardAPI:
+      items:
+      - path: pipeline.yaml
+        fieldRef:
+          fieldPath: metadata.annotations['longshore/pipeline']
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: fleet-longshore-coordinator
+  labels:
+    helm.sh/chart: longshore-0.3.0
+    app.kubernetes.io/name: longshore
+    app.kubernetes.io/instance: fleet
+    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/component: coordinator
+spec:
+  minAvailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: longshore
+      app.kubernetes.io/instance: fleet
+      app.kubernetes.io/component: coordinator
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: fleet-longshore
+  labels:
+    helm.sh/chart: longshore-0.3.0
+    app.kubernetes.io/name: longshore
+    app.kubernetes.io/instance: fleet
+    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/managed-by: Helm
+type: Opaque
+data:
+  url: YW1xcDovL3VzZXI6cGFzc0ByYWJiaXRtcTo1Njcy
+  database: cG9zdGdyZXM6Ly9sb25nc2hvcmU6czNjcmV0QHBvc3RncmVzOjU0MzIvbG9uZ3Nob3Jl
+  token: dGhlLXRva2Vu
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: fleet-longshore-coordinator
+  labels:
+    helm.sh/chart: longshore-0.3.0
+    app.kubernetes.io/name: longshore
+    app.kubernetes.io/instance: fleet
+    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/component: coordinator
+spec:
+  type: ClusterIP
+  selector:
+    app.kubernetes.io/name: longshore
+    app.kubernetes.io/instance: fleet
+    app.kubernetes.io/component: coordinator
+  ports:
+  - name: http
+    port: 8080
+    targetPort: http
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: fleet-longshore-coordinators
+  labels:
+    helm.sh/chart: longshore-0.3.0
+    app.kubernetes.io/name: longshore
+    app.kubernetes.io/instance: fleet
+    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/component: coordinator
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: longshore
+    app.kubernetes.io/instance: fleet
+    app.kubernetes.io/component: coordinator
+  ports:
+  - name: http
+    port: 8080
+    targetPort: http
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: fleet-longshore
+  labels:
+    helm.sh/chart: longshore-0.3.0
+    app.kubernetes.io/name: longshore
+    app.kubernetes.io/instance: fleet
+    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/managed-by: Helm
+automountServiceAccountToken: false
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: fleet-longshore-coordinator
+  labels:
+    helm.sh/chart: longshore-0.3.0
+    app.kubernetes.io/name: longshore
+    app.kubernetes.io/instance: fleet
+    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/component: coordinator
+spec:
+  serviceName: fleet-longshore-coordinators
+  replicas: 2
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: longshore
+      app.kubernetes.io/instance: fleet
+      app.kubernetes.io/component: coordinator
+  template:
+    metadata:
+      labels:
+        helm.sh/chart: longshore-0.3.0
+        app.kubernetes.io/name: longshore
+        app.kubernetes.io/instance: fleet
+        app.kubernetes.io/version: 0.3.0
+        app.kubernetes.io/managed-by: Helm
+        app.kubernetes.io/component: coordinator
+      annotations:
+        checksum/secret: b51b88debeb8b97166f1692ffd294dfd2b508a2355c33f34bba27f834df5875f
+    spec:
+      serviceAccountName: fleet-longshore
+      automountServiceAccountToken: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile:
+          type: RuntimeDefault
+      containers:
+      - name: coordinator
+        image: registry.example.com/longshore:0.3.0
+        imagePullPolicy: IfNotPresent
+        command:
+        - longshore
+        - coordinator
+        args:
+        - --listen=0.0.0.0:8080
+        - --state=/var/lib/longshore
+        env:
+        - name: LONGSHORE_AMQP
+          valueFrom:
+            secretKeyRef:
+              name: fleet-longshore
+              key: url
+        - name: LONGSHORE_TOKEN
+          valueFrom:
+            secretKeyRef:
+              name: fleet-longshore
+              key: token
+        - name: LONGSHORE_PREFIX
+          value: longshore
+        - name: LONGSHORE_LEASE
+          value: '30'
+        - name: LONGSHORE_LOG_FORMAT
+          value: json
+        - name: LONGSHORE_BLOBS
+          value: s3://ci/longshore
+        - name: LONGSHORE_DATABASE
+          valueFrom:
+            secretKeyRef:
+              name: fleet-longshore
+              key: database
+        - name: POD_NAME
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.name
+        - name: LONGSHORE_ADVERTISE
+          value: http://$(POD_NAME).fleet-longshore-coordinators.default.svc:8080
+        - name: AWS_REGION
+          value: eu-central-1
+        ports:
+        - name: http
+          containerPort: 8080
+        startupProbe:
+          httpGet:
+            path: /healthz
+            port: http
+          periodSeconds: 5
+          timeoutSeconds: 5
+          failureThreshold: 120
+        livenessProbe:
+          httpGet:
+            path: /healthz
+            port: http
+          timeoutSeconds: 5
+          failureThreshold: 6
+        readinessProbe:
+          httpGet:
+            path: /readyz
+            port: http
+          timeoutSeconds: 5
+        resources:
+          limits:
+            memory: 1Gi
+          requests:
+            cpu: 250m
+            memory: 128Mi
+        securityContext:
+          allowPrivilegeEscalation: false
+          readOnlyRootFilesystem: true
+          capabilities:
+            drop:
+            - ALL
+        volumeMounts:
+        - name: state
+          mountPath: /var/lib/longshore
+        - name: tmp
+          mountPath: /tmp
+      volumes:
+      - name: tmp
+        emptyDir: {}
+      - name: state
+        emptyDir: {}
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - weight: 100
+            podAffinityTerm:
+              topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/name: longshore
+                  app.kubernetes.io/instance: fleet
+                  app.kubernetes.io/component: coordinator
