@@ -1,7 +1,7 @@
 # The commands for developers. Each says what it installs first, can be repeated, and leaves nothing running.
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all test-chaos test-fleet test-web test-charts test-dashboards test-platforms test-compose test-packages package test-sim test-released bench lint fmt clean-services
+.PHONY: help build demo test test-all test-chaos test-fleet test-web test-charts test-cluster test-dashboards test-platforms test-compose test-packages package test-sim test-released bench lint fmt clean-services
 
 help: ## this list
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -30,6 +30,9 @@ test-web: ## the page in headless Chromium, `longshore up`, and the API; SCREENS
 
 test-charts: ## renders and checks the Helm chart, and starts its pods; RENEW=1 renews its README and the golden files
 	@scripts/test-charts.sh
+
+test-cluster: ## helm install, upgrade from 0.2.0 and uninstall, against Kubernetes' API server and controllers
+	@scripts/test-cluster.sh
 
 test-dashboards: ## every panel and alert, on a fleet under load and faults that a real Prometheus scrapes
 	@scripts/test-dashboards.sh

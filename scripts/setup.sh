@@ -10,6 +10,7 @@
 #   setup.sh web     what demo needs, Chromium, and the Python packages of tests/web
 #   setup.sh charts, setup.sh dashboards
 #                    what demo needs, postgres, prometheus, the Python packages of that suite, and helm and moto for charts
+#   setup.sh cluster helm, the Python packages of tests/charts, openssl, etcd, kubectl, and Kubernetes' control plane
 #   setup.sh compose what demo needs, an image registry, postgres, prometheus, and Docker's plugins compose and buildx
 #   setup.sh package cargo-deb
 #   setup.sh packages
@@ -31,6 +32,8 @@ moto_version=5.2.5
 crane_version=v0.15.2 # Debian 12's Go can build it
 crane_built_version=0.21.6 # of conda-forge
 pg8000_version=1.31.8 # as in examples/ci.yaml
+kubernetes_version=1.34.3
+etcd_version=3.4.16
 helm_version=v3.19.0
 # The newest version that Go before 1.21 can build. Debian 12 has such a Go, which cannot download a toolchain.
 helm_version_old_go=v3.11.3
@@ -235,6 +238,17 @@ install_helm() {
     GOBIN=$cache/bin GOFLAGS=-trimpath go install "helm.sh/helm/v3/cmd/helm@$(helm_for_go)"
 }
 
+# Debian has no API server, and `go install` cannot build one.
+install_kubernetes() {
+    local dir=$cache/kubernetes programs=(etcd kube-apiserver kube-controller-manager kubectl)
+    if PATH=$dir/bin:$PATH hash "${programs[@]}" 2>/dev/null; then return; fi
+    have micromamba || die "needs ${programs[*]} in the PATH (https://kubernetes.io/releases/download/, and" \
+        "Debian's etcd-server), or micromamba, to install them from conda-forge"
+    say "installing Kubernetes $kubernetes_version and etcd $etcd_version from conda-forge into $dir"
+    micromamba create --quiet --yes --prefix "$dir" --override-channels --channel conda-forge \
+        kubernetes-{server,client}="$kubernetes_version" "etcd=$etcd_version" >/dev/null
+}
+
 install_crane() {
     if have crane || from_conda crane "$crane_built_version" crane; then return; fi
     have go || install_packages golang-go
@@ -305,6 +319,13 @@ case ${1:-} in
         if [[ $1 =~ ^(charts|dashboards)$ ]]; then install_python_packages "$1"; fi
         if [ "$1" = compose ]; then install_docker_plugins; fi
         if [ "$1" = packages ]; then install_cargo_deb; fi
+        ;;
+    cluster)
+        install_kubernetes
+        # shellcheck disable=SC2046
+        install_packages $(printf '%s\n' 'python_venv | python3-venv' 'have openssl | openssl' | missing_packages)
+        install_helm
+        install_python_packages charts
         ;;
     package) install_cargo_deb ;;
     lint)

@@ -31,6 +31,7 @@ all() {
 - web         test-web
 - dashboards  test-dashboards
 - released    test-released
+- cluster     test-cluster
 - chaos       test-chaos
 - fleet       test-fleet
 - platforms   test-platforms

@@ -1,0 +1,19 @@
+"""The rules in an API server's code, which the schemas of test_valid.py do not know."""
+
+import json
+
+import guide
+import pytest
+from chart import VALUE_SETS, rendered
+
+# The cluster has no CRDs.
+CUSTOM = {"ScaledObject", "PodMonitor", "PrometheusRule"}
+
+
+@pytest.mark.parametrize("name", [*VALUE_SETS, "guide"])
+def test_the_api_server_accepts_each_object(release, name):
+    rendering = guide.install(*guide.VALUES) if name == "guide" else rendered(name)
+    objects = [found for found in rendering.objects if found["kind"] not in CUSTOM]
+    text = json.dumps({"apiVersion": "v1", "kind": "List", "items": objects})
+    created = release.run("kubectl", "create", "--warnings-as-errors", "--output=name", "-f", "-", stdin=text)
+    assert len(created.split()) == len(objects)
