@@ -1,7 +1,9 @@
 //! Expressions: where they stand in a text, which steps they name, and what their results are worth.
 
+use indexmap::IndexMap;
 use minijinja::value::ValueKind;
 use minijinja::{Environment, ErrorKind, Value};
+use serde_json::value::RawValue;
 
 pub(super) const OPEN: &str = "${{";
 pub(super) const CLOSE: &str = "}}";
@@ -167,21 +169,77 @@ pub(super) fn truth_of(value: &Value) -> Result<bool, Failure> {
     }
 }
 
-/// A result as the values of a matrix: a list, or a text that is one in JSON.
+/// A result as texts: a list, or a text that is one in JSON.
 pub(super) fn list_of(value: &Value) -> Result<Vec<String>, Failure> {
+    let text = |item| match item {
+        Item::Text(text) => Ok(text),
+        Item::Object(_) => Err(no_value()),
+    };
+    items_of(value)?.into_iter().map(text).collect()
+}
+
+/// An entry of a list.
+pub(super) enum Item {
+    Text(String),
+    /// Its fields, but for those that are `null`. One that is a list or an object stays JSON.
+    Object(IndexMap<String, String>),
+}
+
+/// As [`list_of`], but JSON may have objects too.
+pub(super) fn items_of(value: &Value) -> Result<Vec<Item>, Failure> {
     let no_list = || Failure::Other(format!("is {}, not a list such as [\"a\", \"b\"]", shown(value)));
     if let Some(text) = value.as_str() {
         // Raw, so that 3.10 keeps its zero.
-        let items: Vec<&serde_json::value::RawValue> = serde_json::from_str(text).map_err(|_| no_list())?;
-        let item = |item: &serde_json::value::RawValue| match item.get().chars().next() {
-            Some('"') => serde_json::from_str(item.get()).map_err(|_| no_list()),
-            Some('[' | '{' | 'n') => Err(Failure::Other("has an entry that is no text, number or boolean".to_owned())),
-            _ => Ok(item.get().to_owned()),
+        let items: Vec<&RawValue> = serde_json::from_str(text).map_err(|_| no_list())?;
+        let text = |raw: &RawValue| serde_json::from_str(raw.get()).unwrap_or_else(|_| raw.get().to_owned());
+        let item = |item: &RawValue| match item.get().chars().next() {
+            Some('[' | 'n') => Err(no_value()),
+            Some('{') => {
+                let fields: IndexMap<String, Option<&RawValue>> =
+                    serde_json::from_str(item.get()).map_err(|_| no_list())?;
+                Ok(Item::Object(fields.into_iter().filter_map(|(key, raw)| Some((key, text(raw?)))).collect()))
+            }
+            _ => Ok(Item::Text(text(item))),
         };
         return items.into_iter().map(item).collect();
     }
     let items = value.try_iter().ok().filter(|_| matches!(value.kind(), ValueKind::Seq | ValueKind::Iterable));
-    items.ok_or_else(no_list)?.map(|item| text_of(&item)).collect()
+    items.ok_or_else(no_list)?.map(|item| text_of(&item).map(Item::Text)).collect()
+}
+
+fn no_value() -> Failure {
+    Failure::Other("has an entry that is no text, number or boolean".to_owned())
+}
+
+/// Writes `matrix.python-version` as `matrix["python-version"]`. It stays a subtraction if `has` knows `python` of
+/// `matrix`, and no longer name.
+pub(super) fn with_dashed_names(code: &str, has: impl Fn(&str, &str) -> bool) -> String {
+    let is_in_name = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-');
+    let (mut written, mut rest, mut quote) = (String::new(), code, None);
+    while let Some(next) = rest.chars().next() {
+        let begins_word =
+            quote.is_none() && !written.ends_with(|c: char| c.is_alphanumeric() || matches!(c, '_' | '.'));
+        let after = |group: &'static str| Some((group, rest.strip_prefix(group)?.strip_prefix('.')?));
+        if let Some((group, tail)) = ["matrix", "parameters"].into_iter().find_map(after).filter(|_| begins_word) {
+            let whole = tail.split(|c| !is_in_name(c)).next().unwrap_or_default().trim_end_matches('-');
+            let mut names = [whole].into_iter().chain(whole.rmatch_indices('-').map(|(at, _)| &whole[..at]));
+            let name = names.find(|name| has(group, name)).unwrap_or(whole);
+            if name.contains('-') {
+                written.extend([group, "[\"", name, "\"]"]);
+                rest = &tail[name.len()..];
+                continue;
+            }
+        }
+        let is_escape = quote.is_some() && next == '\\';
+        let length = rest.chars().take(1 + usize::from(is_escape)).map(char::len_utf8).sum();
+        quote = match quote {
+            Some(open) => Some(open).filter(|open| *open != next),
+            None => Some(next).filter(|c| matches!(c, '"' | '\'')),
+        };
+        written.push_str(&rest[..length]);
+        rest = &rest[length..];
+    }
+    written
 }
 
 /// The beginning of a result, for a message.
@@ -201,6 +259,16 @@ mod tests {
         let found: Vec<_> = references(code).unwrap().into_iter().map(|it| (it.step, it.is_outcome)).collect();
         assert_eq!(found, [("a".to_owned(), false), ("b c".to_owned(), false), ("d".to_owned(), true)]);
         assert!(references("steps[matrix.name].x").is_err() && references("outcome('a' ~ 'b')").is_err());
+    }
+
+    #[test]
+    fn a_dash_is_part_of_a_name_unless_the_name_before_it_exists() {
+        let spelled = |code| with_dashed_names(code, |_, name| matches!(name, "n" | "py-version"));
+        assert_eq!(spelled("matrix.py-version ~ parameters.a-b"), r#"matrix["py-version"] ~ parameters["a-b"]"#);
+        assert_eq!(spelled("matrix.py-version-1"), r#"matrix["py-version"]-1"#);
+        for same in ["matrix.n-1", r"'\'matrix.a-b'", "steps.matrix.a-b", "matrix.a - b"] {
+            assert_eq!(spelled(same), same);
+        }
     }
 
     #[test]

@@ -24,14 +24,14 @@ pub const TEXT_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Names of steps and pipelines are shown in log lines, and in tables beside other columns.
 const NAME_CHARS_MAX: usize = 100;
 
-/// A matrix value is part of a name.
-pub(super) const MATRIX_VALUE_CHARS_MAX: usize = 100;
+/// Each instance has a copy of its values.
+pub(super) const MATRIX_VALUE_BYTES_MAX: usize = 1024;
 
 /// Each matrix name is part of the instances' names, with its value.
 pub(super) const MATRIX_NAMES_MAX: usize = 20;
 
 /// A name with its matrix values is still one field of a log line.
-const INSTANCE_CHARS_MAX: usize = 255;
+pub(super) const INSTANCE_CHARS_MAX: usize = 255;
 
 /// The longest argument or environment entry that Linux takes (`MAX_ARG_STRLEN`, 128 KiB with the final NUL).
 const ARG_BYTES_MAX: usize = 128 * 1024 - 1;
@@ -125,7 +125,7 @@ pub(super) fn instance_name(text: &str) -> Check {
         ));
     }
     match values.strip_suffix(']') {
-        Some(values) if !values.contains(|c: char| c.is_control() || matches!(c, '[' | ']')) => Ok(()),
+        Some(values) if !values.contains(char::is_control) => Ok(()),
         _ => Err(format!("`{text}` is not a valid name: matrix values are written as `name[key=value,…]`")),
     }
 }

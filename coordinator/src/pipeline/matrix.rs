@@ -2,7 +2,7 @@
 
 use indexmap::{IndexMap, IndexSet};
 
-use super::limits::{MATRIX_VALUE_CHARS_MAX, STEPS_MAX};
+use super::limits::{INSTANCE_CHARS_MAX, MATRIX_VALUE_BYTES_MAX, STEPS_MAX};
 
 /// The values of one instance, in the order of the file. Empty without a matrix.
 pub type Values = IndexMap<String, String>;
@@ -10,23 +10,51 @@ pub type Values = IndexMap<String, String>;
 /// Most entries of `include` and of `exclude`: each is compared with every instance.
 pub(super) const ADJUSTMENTS_MAX: usize = 256;
 
+/// A longer value is shortened in names.
+const SHOWN_CHARS_MAX: usize = 100;
+
+/// Linux takes no longer name of a file.
+const DIR_BYTES_MAX: usize = 255;
+
+/// Hex digits that tell shortened texts apart. Among 10,000 instances, two have the same once in five million matrices.
+const MARK_CHARS: usize = 12;
+
 /// `test[cc=gcc,opt=2]`.
 pub(super) fn instance_name(step: &str, values: &Values) -> String {
     if values.is_empty() {
         return step.to_owned();
     }
-    let values: Vec<_> = values.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    format!("{step}[{}]", values.join(","))
+    let values: Vec<_> = values.iter().map(|(key, value)| format!("{key}={}", shown(value, SHOWN_CHARS_MAX))).collect();
+    let room = INSTANCE_CHARS_MAX.saturating_sub(step.chars().count() + "[]".len());
+    format!("{step}[{}]", shown(&values.join(","), room))
+}
+
+/// The text if it is one line that fits; else its beginning, `…` and a hash of all of it.
+fn shown(text: &str, chars_max: usize) -> String {
+    if text.chars().count() <= chars_max && !text.contains(char::is_control) {
+        return text.to_owned();
+    }
+    let kept = text.chars().take_while(|c| !c.is_control()).take(chars_max.saturating_sub(1 + MARK_CHARS));
+    kept.collect::<String>() + &mark(text)
+}
+
+fn mark(text: &str) -> String {
+    format!("…{}", &blake3::hash(text.as_bytes()).to_hex()[..MARK_CHARS])
 }
 
 /// The directory in which the outputs of one instance are kept apart from the others': `cc=gcc,opt=2`.
 pub fn instance_dir(instance: &str) -> String {
     let values = instance.split_once('[').and_then(|(_, values)| values.strip_suffix(']'));
-    match values.unwrap_or(instance) {
+    let dir = match values.unwrap_or(instance) {
         "" => "%5B%5D".to_owned(),
         dots @ ("." | "..") => dots.replace('.', "%2E"),
         values => values.replace('%', "%25").replace('/', "%2F"),
+    };
+    if dir.len() <= DIR_BYTES_MAX {
+        return dir;
     }
+    let mark = mark(&dir);
+    dir[..dir.floor_char_boundary(DIR_BYTES_MAX - mark.len())].to_owned() + &mark
 }
 
 /// Where one instance's outputs are put when a step takes those of a whole matrix into `target`.
@@ -34,17 +62,16 @@ pub(crate) fn instance_target(target: &str, instance: &str) -> String {
     format!("{}/{}", target.trim_end_matches('/'), instance_dir(instance))
 }
 
-/// In a step's name, commas and brackets separate the values.
 pub(super) fn check_value(value: &str) -> Result<(), String> {
-    let fits = value.chars().count() <= MATRIX_VALUE_CHARS_MAX
-        && !value.contains(|c: char| c.is_control() || matches!(c, ',' | '[' | ']'));
-    if fits {
-        return Ok(());
+    match value.len() {
+        ..=MATRIX_VALUE_BYTES_MAX => Ok(()),
+        bytes => Err(format!("a matrix value has {bytes} bytes, the limit is {MATRIX_VALUE_BYTES_MAX}")),
     }
-    Err(format!(
-        "a matrix value is part of the step's name, so it has at most {MATRIX_VALUE_CHARS_MAX} characters and no `,`, \
-         `[`, `]` or line breaks"
-    ))
+}
+
+/// What each of these values of a name gives an instance.
+pub(super) fn choices(key: &str, values: &[String]) -> Vec<Values> {
+    values.iter().map(|value| Values::from([(key.to_owned(), value.clone())])).collect()
 }
 
 /// Every combination that `exclude` does not match; the last name changes fastest. Then each entry of `include` adds
@@ -53,7 +80,7 @@ pub(super) fn check_value(value: &str) -> Result<(), String> {
 /// `inherit` joins values with those of the step's parent, before they are compared with any entry.
 pub(super) fn instances(
     step: &str,
-    axes: &IndexMap<String, Vec<String>>,
+    axes: &IndexMap<String, Vec<Values>>,
     include: &[Values],
     exclude: &[Values],
     inherit: impl Fn(Vec<Values>) -> Vec<Values>,
@@ -64,11 +91,9 @@ pub(super) fn instances(
         return Err(format!("the matrix of `{step}` has {product} combinations, the limit is {STEPS_MAX}"));
     }
     let mut all = if count == Some(0) { Vec::new() } else { vec![Values::new()] };
-    for (key, values) in axes {
-        let with = |instance: &Values, value: &String| {
-            instance.clone().into_iter().chain([(key.clone(), value.clone())]).collect()
-        };
-        all = all.iter().flat_map(|instance| values.iter().map(|value| with(instance, value))).collect();
+    for choices in axes.values() {
+        let with = |instance: &Values, choice: &Values| instance.clone().into_iter().chain(choice.clone()).collect();
+        all = all.iter().flat_map(|instance| choices.iter().map(|choice| with(instance, choice))).collect();
     }
     let mut all = inherit(all);
     let matches = |instance: &Values, entry: &Values| entry.iter().all(|(key, value)| instance.get(key) == Some(value));
@@ -109,7 +134,7 @@ mod tests {
     }
 
     fn names(include: &str, exclude: &str) -> Result<String, String> {
-        let axis = |key: &str, values: [&str; 2]| (key.to_owned(), values.map(str::to_owned).to_vec());
+        let axis = |key: &str, values: [&str; 2]| (key.to_owned(), choices(key, &values.map(str::to_owned)));
         let axes = [axis("os", ["a", "b"]), axis("v", ["1", "2"])].into_iter().collect();
         let all = instances("", &axes, &entries(include), &entries(exclude), |own| own)?;
         Ok(all.iter().map(|values| instance_name("", values)).collect())
@@ -121,6 +146,23 @@ mod tests {
         assert_eq!(names("v=2,new=yes", "os=b").unwrap(), "[os=a,v=1][os=a,v=2,new=yes]");
         assert_eq!(names("v=3,os=c", "v=1 os=a").unwrap(), "[os=b,v=2][os=c,v=3]");
         assert_eq!(names("os=c os=c", "").unwrap_err(), "the matrix has `[os=c]` twice");
+    }
+
+    #[test]
+    fn any_values_give_a_name_and_a_directory_of_their_own_that_fit() {
+        let name = |values: &[&str]| {
+            instance_name("t", &values.iter().enumerate().map(|(n, it)| (format!("k{n}"), (*it).to_owned())).collect())
+        };
+        assert_eq!(name(&["test[1]", "a,b"]), "t[k0=test[1],k1=a,b]");
+        let (long, wide) = ("x".repeat(99), "ü/".repeat(50));
+        let both = |last: &str| {
+            let (text, lines) = (format!("{long}{long}{last}"), format!("a\n{last}"));
+            [name(&[&text]), name(&[&lines]), name(&[&long, &long, &long, last]), name(&[&wide, &wide, last])]
+        };
+        for (one, other) in both("1").into_iter().zip(both("2")) {
+            assert_eq!(crate::pipeline::limits::instance_name(&one), Ok(()));
+            assert!(instance_dir(&one) != instance_dir(&other) && instance_dir(&one).len() <= 255, "{one}");
+        }
     }
 
     #[test]

@@ -13,8 +13,8 @@ use minijinja::{Environment, ErrorKind, UndefinedBehavior, Value, filters, tests
 
 use super::budget::{Budget, PER_ITEM};
 use super::deferred::{Axis, ComputedMatrix, Deferred, Part, Template};
-use super::expression::{self, CLOSE, Failure, OPEN};
-use super::limits::{self, ARGS_BYTES_MAX, STEPS_MAX};
+use super::expression::{self, CLOSE, Failure, Item, OPEN};
+use super::limits::{self, ARGS_BYTES_MAX, MATRIX_NAMES_MAX, STEPS_MAX};
 use super::matrix::{self, Values};
 use super::operators::{self, Refusal};
 
@@ -133,12 +133,16 @@ impl<'a> Scope<'a> {
     pub fn instances(&self, step: &StepName, computed: &ComputedMatrix) -> Result<Vec<Instance>, String> {
         let mut axes = IndexMap::new();
         for (key, axis) in &computed.axes {
-            let values = match axis {
-                Axis::Values(values) => values.clone(),
-                Axis::Computed(code) => self.evaluate(code, false, expression::list_of)?,
+            let items = match axis {
+                Axis::Values(values) => values.iter().cloned().map(Item::Text).collect(),
+                Axis::Computed(code) => self.evaluate(code, false, expression::items_of)?,
             };
-            values.iter().try_for_each(|value| matrix::check_value(value)).map_err(|why| format!("`{key}`: {why}"))?;
-            axes.insert(key.clone(), values);
+            let choices: Result<Vec<_>, _> = items.into_iter().map(|item| choice(key, item)).collect();
+            axes.insert(key.clone(), choices.map_err(|why| format!("`{key}`: {why}"))?);
+        }
+        let widest = |choices: &Vec<Values>| choices.iter().map(Values::len).max().unwrap_or_default();
+        if axes.values().map(widest).sum::<usize>() > MATRIX_NAMES_MAX {
+            return Err(format!("with the fields of its objects, the matrix has more than {MATRIX_NAMES_MAX} names"));
         }
         let count = axes.values().map(Vec::len).fold(1, usize::saturating_mul).min(STEPS_MAX);
         let names: usize = computed.include.iter().chain(&computed.exclude).map(Values::len).sum();
@@ -161,7 +165,16 @@ impl<'a> Scope<'a> {
 
     /// From now on `matrix` has the values of this instance.
     pub fn enter(&mut self, instance: &Instance) {
-        self.context.insert("matrix", texts(&instance.values));
+        let mut matrix: IndexMap<&str, Value> = IndexMap::new();
+        let mut objects: IndexMap<&str, Vec<(&str, &str)>> = IndexMap::new();
+        for (key, value) in &instance.values {
+            match key.split_once('.') {
+                Some((object, field)) => objects.entry(object).or_default().push((field, value)),
+                None => drop(matrix.insert(key, value.as_str().into())),
+            }
+        }
+        matrix.extend(objects.into_iter().map(|(key, fields)| (key, Value::from_pairs(fields))));
+        self.context.insert("matrix", Value::from_pairs(matrix));
     }
 
     /// The step's image, if that was deferred.
@@ -248,6 +261,19 @@ impl<'a> Scope<'a> {
         };
         named.map(|named| describe(named.step)).collect()
     }
+}
+
+/// What an entry of a list gives an instance. The field `dir` of an object under `case` is the value `case.dir`.
+fn choice(key: &str, item: Item) -> Result<Values, String> {
+    let values: Values = match item {
+        Item::Text(text) => [(key.to_owned(), text)].into(),
+        Item::Object(fields) => fields.into_iter().map(|(field, text)| (format!("{key}.{field}"), text)).collect(),
+    };
+    if values.is_empty() {
+        return Err("an object has no fields".to_owned());
+    }
+    values.iter().flat_map(|(key, value)| [key, value]).try_for_each(|text| matrix::check_value(text))?;
+    Ok(values)
 }
 
 fn texts<'a>(values: impl IntoIterator<Item = (&'a String, &'a String)>) -> Value {

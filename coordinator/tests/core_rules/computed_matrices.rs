@@ -37,6 +37,27 @@ fn one_entry_appends_the_instances_and_what_waits_gets_the_outputs_of_each() {
 }
 
 #[test]
+fn ids_of_tests_and_objects_are_values_and_a_name_may_have_a_dash() {
+    let mut core = TestCore::with_current_worker();
+    let (_, computed) = compute(&mut core, r#"["t.py::test[1-a,b]"]"#);
+    assert_eq!(names(&computed), ["test[dir=t.py::test[1-a,b]]"]);
+    assert_eq!(computed.first_job().spec.env["DIR"], "t.py::test[1-a,b]");
+
+    let mut core = TestCore::with_current_worker();
+    let (_, submitted) = core.submit_file(
+        "steps:
+        - {name: find}
+        - {name: test, matrix: {py-version: [3.10], case: '${{ steps.find.cases }}'}, \
+           env: {ALL: '${{ matrix.py-version }} ${{ matrix.case.dir }} ${{ matrix.case.n | default(0) | int + 1 }}'}}",
+    );
+    let cases = r#"[{"dir": "api", "n": 1}, {"dir": "web", "n": null}]"#;
+    let computed = core.hand_out(&submitted.first_job(), Outcome::Passed, outputs("", &[("cases", cases)]));
+    assert_eq!(names(&computed), ["test[py-version=3.10,case.dir=api,case.n=1]", "test[py-version=3.10,case.dir=web]"]);
+    let values: Vec<_> = computed.jobs().into_iter().map(|(_, job)| job.spec.env["ALL"].clone()).collect();
+    assert_eq!(values, ["3.10 api 2", "3.10 web 1"]);
+}
+
+#[test]
 fn an_empty_list_gives_no_instances_and_what_waits_goes_on() {
     let mut core = TestCore::with_current_worker();
     let (run, computed) = compute(&mut core, "[]");
@@ -48,7 +69,7 @@ fn an_empty_list_gives_no_instances_and_what_waits_goes_on() {
 fn what_is_no_list_of_fit_values_is_the_steps_own_error() {
     let too_many = format!("{:?}", (0..9_998).collect::<Vec<_>>());
     for (dirs, says) in
-        [("api", "list"), (r#"["a", "a"]"#, "twice"), (r#"["a,b"]"#, "name"), (&too_many, "the limit is 10000")]
+        [("api", "list"), (r#"["a", "a"]"#, "twice"), ("[{}]", "no fields"), (&too_many, "the limit is 10000")]
     {
         let mut core = TestCore::with_current_worker();
         let (run, _) = compute(&mut core, dirs);

@@ -42,7 +42,7 @@ impl MatrixReader<'_> {
         };
         let (read, known) = self.read(step, place, parent);
         let known_values = |(key, axis): (&String, &Axis)| match axis {
-            Axis::Values(values) => Some((key.clone(), values.clone())),
+            Axis::Values(values) => Some((key.clone(), matrix::choices(key, values))),
             Axis::Computed(_) => None,
         };
         let expansion = match read.axes.iter().map(known_values).collect::<Option<IndexMap<_, _>>>() {
@@ -105,6 +105,7 @@ impl MatrixReader<'_> {
             (Value::List(items), _) => items.iter().filter_map(|item| Some((self.scalar(item)?, item))).collect(),
             (_, Some(code)) => {
                 let matrix = Matrix { values: &Values::new(), computed: &[] };
+                let code = &self.templates.spelled(code, matrix);
                 match self.templates.evaluate(code, node.text().trim(), matrix, known, false, list_of) {
                     Ok(Some(values)) => values.into_iter().map(|value| (value, node)).collect(),
                     Ok(None) => return Axis::Computed(code.to_owned()),
@@ -188,11 +189,12 @@ impl MatrixReader<'_> {
 pub(super) fn check_name(what: &str, group: &str, entry: &Entry) -> Option<Diagnostic> {
     let key = &entry.key;
     let is_valid = key.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
-        && key.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+        && key.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-'))
         && key.len() <= 100;
     if is_valid {
         return None;
     }
-    let message = format!("`{key}` is not a valid {what} name: use letters, digits and `_`, and begin with a letter");
+    let message =
+        format!("`{key}` is not a valid {what} name: use letters, digits, `_` and `-`, and begin with a letter");
     Some(Diagnostic::new(message).at(entry.key_span.clone(), format!("cannot be used as `{group}.NAME`")))
 }

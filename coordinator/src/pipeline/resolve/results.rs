@@ -45,11 +45,12 @@ impl Resolver<'_> {
         }
         // It is decided before a matrix is computed.
         let matrix = Matrix { values, computed: &[] };
-        let holds = self.templates.evaluate(code, code, matrix, &mut self.deferred.known, true, truth_of);
+        let spelled = self.templates.spelled(code, matrix);
+        let holds = self.templates.evaluate(&spelled, code, matrix, &mut self.deferred.known, true, truth_of);
         self.deferred.condition = match holds.map_err(|error| self.diagnostics.add(error.at(place, self.text))).ok()? {
             Some(true) => None,
             Some(false) => Some(false.to_string()),
-            None => Some(code.to_owned()),
+            None => Some(spelled),
         };
         Some(When::Passed)
     }

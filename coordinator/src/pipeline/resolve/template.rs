@@ -82,6 +82,7 @@ impl Templates {
                     return Err(TemplateError { message, part: line.to_owned(), hint });
                 }
                 Piece::Expression { code, whole } => {
+                    let code = &self.spelled(code, matrix);
                     let text = self.evaluate(code, whole, matrix, known, false, text_in(code))?;
                     let Some(text) = text else {
                         parts.push(Part::Expression(code.to_owned()));
@@ -96,6 +97,14 @@ impl Templates {
             }
         }
         Ok(Template(parts))
+    }
+
+    /// An expression as it is evaluated and stored.
+    pub(super) fn spelled(&self, code: &str, matrix: Matrix<'_>) -> String {
+        expression::with_dashed_names(code, |group, name| match group {
+            "matrix" => matrix.values.contains_key(name) || matrix.computed.iter().any(|it| it == name),
+            _ => self.parameters.contains_key(name),
+        })
     }
 
     /// An expression's result. `None` if it is deferred: then what it needs is added to `known`.
