@@ -109,10 +109,18 @@ impl Content {
         let sent = |value: &str| request.headers.get("authorization").is_some_and(|sent| sent == value);
         if request.uri.path() == "/token" {
             let asked = format!("{}{}", request.uri, String::from_utf8_lossy(body));
-            let known = asked.contains("pull%2Cpush") && (sent(BASIC) || asked.ends_with("refresh_token=secret"));
-            return Some(known.then_some(r#"{"token": "secret"}"#).ok_or(StatusCode::UNAUTHORIZED).into_response());
+            let known = asked.contains("scope=repository") && (sent(BASIC) || asked.ends_with("refresh_token=secret"));
+            let only_pulls = asked.contains("%3Apull") && !asked.contains("pull%2Cpush");
+            let token = format!(r#"{{"token": "secret{}"}}"#, if only_pulls { " to pull" } else { "" });
+            return Some(known.then_some(token).ok_or(StatusCode::UNAUTHORIZED).into_response());
         }
-        let challenge = format!(r#"{scheme} realm="http://{host}/token",service=mock,scope="repository:ci:pull,push""#);
+        // As Quay: a challenge names what this request needs, and a token that is too weak gets no new one.
+        let reads = request.method.is_safe();
+        if sent("Bearer secret to pull") && request.method != Method::DELETE {
+            return (!reads).then(|| StatusCode::UNAUTHORIZED.into_response());
+        }
+        let actions = if reads { "pull" } else { "pull,push" };
+        let challenge = format!(r#"{scheme} realm="http://{host}/token",service=mock,scope="repository:ci:{actions}""#);
         let known = sent(if scheme == "Basic" { BASIC } else { "Bearer secret" });
         (!known).then(|| (StatusCode::UNAUTHORIZED, [("www-authenticate", challenge)]).into_response())
     }

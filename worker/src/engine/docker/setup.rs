@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use longshore_protocol::WorkerId;
 
+use super::api::QUESTION;
 use super::containers::names_of;
 use super::parts::Parts;
 use crate::engine::{EngineError, ErrorClass, ExecMode, WorkerSetup};
@@ -95,7 +96,7 @@ async fn try_supervisor(parts: &Parts) -> Result<(), String> {
         tries += u32::from(!is_away);
         if !is_away && (error.class() != ErrorClass::Retry || tries >= TRIES) {
             let dir = parts.supervisors.duty().map_or(Path::new(""), |duty| duty.dir.as_path());
-            return Err(explain(&error, dir));
+            return Err(explain(&error, dir, has_selinux(parts).await));
         }
         tracing::debug!(%error, "trying a supervisor again");
         tokio::time::sleep(retry).await;
@@ -103,8 +104,13 @@ async fn try_supervisor(parts: &Parts) -> Result<(), String> {
     }
 }
 
+async fn has_selinux(parts: &Parts) -> bool {
+    let info = parts.api.limited("info", QUESTION, parts.api.client().info()).await;
+    info.is_ok_and(|info| info.security_options.iter().flatten().any(|option| option.contains("name=selinux")))
+}
+
 /// Why supervisors do not work, with a hint.
-fn explain(error: &EngineError, dir: &Path) -> String {
+fn explain(error: &EngineError, dir: &Path, has_selinux: bool) -> String {
     let reason = match error {
         // Without the container's name: it is gone.
         EngineError::Refused { operation: "supervise", reason, .. } => {
@@ -118,6 +124,11 @@ fn explain(error: &EngineError, dir: &Path) -> String {
         format!(
             "the Engine does not see the worker's state directory {dir}: it has other files (another machine, or the \
              worker is in a container). Mount the directory at the same path on both sides. ({reason})"
+        )
+    } else if has_selinux {
+        format!(
+            "the Engine labels its containers for SELinux, whose policy denies them the supervisor and its socket in \
+             {dir}; `ausearch -m avc` shows that. Start dockerd without --selinux-enabled. ({reason})"
         )
     } else if has(&["permission denied", "operation not permitted", "exec format error"]) {
         format!(
@@ -135,7 +146,7 @@ mod tests {
 
     fn explained(operation: &'static str, reason: &str) -> String {
         let error = EngineError::Refused { operation, status: 500, reason: reason.to_owned() };
-        explain(&error, Path::new("/state"))
+        explain(&error, Path::new("/state"), false)
     }
 
     #[test]
@@ -146,5 +157,13 @@ mod tests {
         let noexec = explained("start", "exec: \"/dev/longshore/supervisor\": permission denied: unknown");
         assert!(noexec.contains("noexec"), "{noexec}");
         assert_eq!(explained("supervise", "longshore.w.net.1: the kernel: sorry"), "the kernel: sorry");
+    }
+
+    #[test]
+    fn a_denial_by_selinux_is_not_blamed_on_the_file_system() {
+        let reason = "exec: \"/dev/longshore/supervisor\": permission denied: unknown".to_owned();
+        let hint =
+            explain(&EngineError::Refused { operation: "start", status: 500, reason }, Path::new("/state"), true);
+        assert!(hint.contains("SELinux") && !hint.contains("noexec"), "{hint}");
     }
 }

@@ -16,7 +16,7 @@ pub fn check_registry(text: &str) -> Result<(), String> {
 pub(crate) struct Address {
     /// `host[:port]`, as Docker's credentials name it.
     pub(crate) host: String,
-    repository: String,
+    pub(super) repository: String,
     /// Scheme, host and port of its API.
     pub(super) origin: Url,
 }

@@ -12,16 +12,21 @@ use serde_json::Value;
 use crate::engine::layers::Login;
 use crate::remote::{Content, RemoteError, collect, http};
 
-/// The `Authorization` for a `WWW-Authenticate`; `None` if there is nothing to answer with.
+/// The `Authorization` for a `WWW-Authenticate`; `None` if there is nothing to answer with. `scope` replaces the challenge's.
 pub(super) async fn answer(
     client: &Client,
     registry: &Url,
     challenge: &str,
+    scope: Option<&str>,
     login: Option<&Login>,
 ) -> Result<Option<HeaderValue>, RemoteError> {
     let (scheme, rest) = challenge.split_once(' ').unwrap_or((challenge, ""));
     let text = match (scheme.to_ascii_lowercase().as_str(), login) {
-        ("bearer", _) => format!("Bearer {}", token(client, registry, &parameters(rest), login).await?),
+        ("bearer", _) => {
+            let mut asked = parameters(rest);
+            asked.extend(scope.map(|scope| ("scope".to_owned(), scope)));
+            format!("Bearer {}", token(client, registry, &asked, login).await?)
+        }
         ("basic", Some(Login::Password(user, password))) => {
             format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))
         }

@@ -23,8 +23,8 @@ pub(crate) struct Registry {
     pub(crate) address: Address,
     client: Client,
     login: Option<Login>,
-    /// The answer to the last challenge.
-    authorization: Mutex<Option<HeaderValue>>,
+    /// The answer to the last challenge, and whether that was for a push.
+    authorization: Mutex<Option<(HeaderValue, bool)>>,
 }
 
 impl Registry {
@@ -92,20 +92,25 @@ impl Registry {
             }
             http::send(request, body.map(|(_, content)| content))
         };
-        let known = self.authorization().clone();
+        // Only a push asks for a blob with `HEAD`. Quay's challenge then names just `pull`, and it refuses an upload with
+        // that token without another challenge.
+        let is_push = matches!(method, Method::HEAD | Method::POST | Method::PUT);
+        let known = self.authorization().clone().filter(|(_, may_push)| *may_push || !is_push).map(|(known, _)| known);
         let answer = send(known).await?;
         if answer.status() != StatusCode::UNAUTHORIZED || !is_registry(answer.url()) {
             return Ok(answer);
         }
         let challenge = http::header(&answer, &WWW_AUTHENTICATE).unwrap_or_default();
-        let Some(new) = auth::answer(&self.client, &self.address.origin, challenge, self.login.as_ref()).await? else {
+        let scope = is_push.then(|| format!("repository:{}:pull,push", self.address.repository));
+        let new = auth::answer(&self.client, &self.address.origin, challenge, scope.as_deref(), self.login.as_ref());
+        let Some(new) = new.await? else {
             return Ok(answer);
         };
-        *self.authorization() = Some(new.clone());
+        *self.authorization() = Some((new.clone(), is_push));
         send(Some(new)).await
     }
 
-    fn authorization(&self) -> MutexGuard<'_, Option<HeaderValue>> {
+    fn authorization(&self) -> MutexGuard<'_, Option<(HeaderValue, bool)>> {
         self.authorization.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -29,6 +29,10 @@ const VARIABLE: &str = "DOCKER_AUTH_CONFIG";
 /// The name of Docker's default registry in these files.
 const DEFAULT_REGISTRY_KEY: &str = "https://index.docker.io/v1/";
 
+/// The other names under which people and tools write it.
+const DEFAULT_REGISTRY_HOSTS: [&str; 4] =
+    ["docker.io", "index.docker.io", "registry-1.docker.io", "registry.hub.docker.com"];
+
 /// Credentials in the form of the Engine's `X-Registry-Auth` header.
 #[derive(Clone, PartialEq, Eq, Serialize)]
 pub(super) struct Credentials {
@@ -124,8 +128,8 @@ async fn look_up(text: &[u8], source: &str, registry: &str) -> Option<Credential
             return None;
         }
     };
-    let key = if registry == "docker.io" { DEFAULT_REGISTRY_KEY } else { registry };
-    let helper = config.cred_helpers.get(registry).or_else(|| config.cred_helpers.get(key));
+    let key = if DEFAULT_REGISTRY_HOSTS.contains(&registry) { DEFAULT_REGISTRY_KEY } else { registry };
+    let helper = entry_for(&config.cred_helpers, key);
     if let Some(helper) = helper.or(config.creds_store.as_ref()) {
         match ask_helper(helper, key).await {
             Ok(Some(credentials)) => return Some(credentials),
@@ -137,13 +141,7 @@ async fn look_up(text: &[u8], source: &str, registry: &str) -> Option<Credential
 }
 
 fn from_file(config: &Config, key: &str) -> Option<Credentials> {
-    // Older versions of `docker` wrote a URL where newer ones write the host.
-    let same = |written: &str| written == key || host_of(written) == host_of(key);
-    let auth = config.auths.get(key).or_else(|| {
-        let mut others: Vec<_> = config.auths.iter().filter(|(written, _)| same(written)).collect();
-        others.sort_by_key(|(written, _)| written.as_str()); // a map has no order of its own
-        others.first().map(|(_, auth)| *auth)
-    })?;
+    let auth = entry_for(&config.auths, key)?;
     let decoded = auth.auth.as_ref().and_then(|auth| STANDARD.decode(auth.trim()).ok());
     let decoded = decoded.and_then(|bytes| String::from_utf8(bytes).ok());
     let pair = decoded.as_deref().and_then(|pair| pair.split_once(':'));
@@ -157,9 +155,17 @@ fn from_file(config: &Config, key: &str) -> Option<Credentials> {
     (!is_empty).then_some(Credentials { username, password, identitytoken, serveraddress })
 }
 
+/// Older versions of `docker` wrote a URL where newer ones write the host.
+fn entry_for<'a, T>(entries: &'a HashMap<String, T>, key: &str) -> Option<&'a T> {
+    let others = entries.iter().filter(|(written, _)| host_of(written).eq_ignore_ascii_case(host_of(key)));
+    // A map has no order of its own.
+    entries.get(key).or_else(|| others.min_by_key(|(written, _)| *written).map(|(_, entry)| entry))
+}
+
 fn host_of(written: &str) -> &str {
     let host = written.strip_prefix("https://").or_else(|| written.strip_prefix("http://")).unwrap_or(written);
-    host.split('/').next().unwrap_or(host)
+    let host = host.split('/').next().unwrap_or(host);
+    if DEFAULT_REGISTRY_HOSTS.contains(&host) { DEFAULT_REGISTRY_HOSTS[0] } else { host }
 }
 
 /// Runs `docker-credential-<helper> get` with the registry on its standard input.
@@ -314,5 +320,16 @@ mod tests {
         assert!(!header.contains(['+', '/']), "{header}");
         let back: serde_json::Value = serde_json::from_slice(&URL_SAFE.decode(header).unwrap()).unwrap();
         assert_eq!(back["password"], "~~~???>>>");
+    }
+
+    #[tokio::test]
+    async fn the_default_registry_is_found_under_each_of_its_names() {
+        for written in DEFAULT_REGISTRY_HOSTS.into_iter().chain([DEFAULT_REGISTRY_KEY, "https://docker.io"]) {
+            let dir = config(&format!(r#"{{"auths": {{"{written}": {{"username": "u", "password": "p"}}}}}}"#));
+            for registry in DEFAULT_REGISTRY_HOSTS {
+                assert_eq!(find_in(None, dir.path(), registry).await.unwrap().password, "p", "{written}");
+            }
+            assert_eq!(find_in(None, dir.path(), "docker.io.example").await, None);
+        }
     }
 }
