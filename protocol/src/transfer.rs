@@ -35,6 +35,9 @@ pub struct Fetch {
     pub snapshot: SnapshotId,
     /// The image that its files started from. The worker pulls it if layers are missing that were not pushed.
     pub base: String,
+    /// If that image was built: the images that it was built from.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub built_from: Vec<String>,
     /// Where it was pushed.
     pub from: Location,
 }

@@ -41,7 +41,7 @@ impl Layers for FakeEngine {
 
     async fn layers_present(&self, layers: &[Digest], _: &[String], _: Route) -> Result<Present, EngineError> {
         let state = self.enter("layers_present").await?;
-        Ok(Present { count: longest_chain(&state, layers).len(), copy_from: None })
+        Ok(Present { count: longest_chain(&state, layers).len(), ..Present::default() })
     }
 
     async fn load(&self, load: Load<'_>, mut pieces: mpsc::Receiver<LayerPiece>) -> Result<(), EngineError> {

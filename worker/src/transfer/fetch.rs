@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use longshore_protocol::SnapshotId;
+use longshore_protocol::dockerfile::on_this_platform;
 use longshore_protocol::transfer::{Fetch, Location, TransferEnd, TransferFault};
 use tokio::sync::mpsc;
 
@@ -89,6 +90,9 @@ async fn fetch_once<E: Engine>(
 
     // Another fetch may be loading some of the missing layers. Wait for it, then look again.
     let before = find_layers(context, order, &layers, unpushed, route).await?;
+    if before.spoils_pulls && before.count < layers.len() {
+        pull_bases(shared, order).await?;
+    }
     let _missing = shared.fetching.lock(Digest::chain(&layers).split_off(before.count)).await;
     let present = find_layers(context, order, &layers, unpushed, route).await?;
 
@@ -128,6 +132,28 @@ async fn open<'a, E: Engine>(shared: &'a Shared<E>, from: &Location) -> Result<(
     }
 }
 
+/// Pulls the images below a snapshot before its layers come. One that no registry has comes with the snapshot.
+async fn pull_bases<E: Engine>(shared: &Shared<E>, order: &Fetch) -> Result<(), EngineError> {
+    for base in bases(order) {
+        if shared.is_not_pulled(&base).await {
+            continue;
+        }
+        match shared.context.engine.ensure_image(&base).await {
+            Ok(_) => {}
+            Err(error @ (EngineError::Unreachable { .. } | EngineError::DiskFull { .. })) => return Err(error),
+            Err(error) => {
+                tracing::info!(base, %error, "cannot pull a base image, so its layers come with the snapshot");
+                shared.note_not_pulled(base).await;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn bases(order: &Fetch) -> impl Iterator<Item = String> {
+    [order.base.clone()].into_iter().chain(order.built_from.iter().map(|image| on_this_platform(image)))
+}
+
 /// The layers that the Engine has: at least the `unpushed` ones, for which this pulls the base image.
 async fn find_layers<E: Engine>(
     context: &Context<E>,
@@ -138,7 +164,7 @@ async fn find_layers<E: Engine>(
 ) -> Result<Present, TransferError> {
     let (images, others): (Vec<_>, Vec<_>) = context.snapshots.all().into_iter().partition(SnapshotId::is_image);
     let snapshots = images.into_iter().chain(others.into_iter().take(HINTS_MAX)).map(|snapshot| snapshot.0);
-    let hints: Vec<_> = [order.base.clone()].into_iter().chain(snapshots).collect();
+    let hints: Vec<_> = bases(order).chain(snapshots).collect();
     let present = context.engine.layers_present(layers, &hints, route).await?;
     if present.count >= unpushed {
         return Ok(present);

@@ -23,6 +23,9 @@ const PACKED_MAX: usize = 4096;
 /// How long a client keeps its connections and its token. Then credentials and authorities are read anew.
 const CLIENT_FOR: Duration = Duration::from_mins(1);
 
+/// A host without a registry may wait long for each pull that fails.
+const PULL_AGAIN_AFTER: Duration = Duration::from_mins(10);
+
 #[derive(Clone)]
 pub(super) struct PushedManifest {
     pub(super) digest: Digest,
@@ -44,6 +47,8 @@ pub(super) struct Shared<E> {
     /// The blobs of the layers that were pushed or fetched, by diff id, oldest first.
     packed: Mutex<IndexMap<Digest, Descriptor>>,
     client: Mutex<Option<(Instant, Arc<Registry>)>>,
+    /// The base images whose pull has failed, and when.
+    not_pulled: Mutex<BTreeMap<String, Instant>>,
 }
 
 impl<E: Engine> Shared<E> {
@@ -58,6 +63,7 @@ impl<E: Engine> Shared<E> {
             manifests: Mutex::default(),
             packed: Mutex::default(),
             client: Mutex::default(),
+            not_pulled: Mutex::default(),
         }
     }
 
@@ -71,6 +77,16 @@ impl<E: Engine> Shared<E> {
         if packed.len() > PACKED_MAX {
             packed.shift_remove_index(0);
         }
+    }
+
+    pub(super) async fn is_not_pulled(&self, image: &str) -> bool {
+        let mut failed = self.not_pulled.lock().await;
+        failed.retain(|_, at| at.elapsed() < PULL_AGAIN_AFTER);
+        failed.contains_key(image)
+    }
+
+    pub(super) async fn note_not_pulled(&self, image: String) {
+        self.not_pulled.lock().await.insert(image, Instant::now());
     }
 
     pub(super) async fn registry(&self, address: &Address) -> Result<Arc<Registry>, RemoteError> {

@@ -98,7 +98,7 @@ impl Host {
 
     pub(crate) async fn order_fetch(&self, pushed: &Transfer) {
         let (snapshot, from) = (pushed.snapshot.clone(), location(pushed));
-        self.order(Control::Fetch(Fetch { snapshot, base: self.base.into(), from })).await;
+        self.order(Control::Fetch(Fetch { snapshot, base: self.base.into(), built_from: Vec::new(), from })).await;
     }
 
     pub(crate) async fn push(&mut self, step: &Finished) -> Transfer {

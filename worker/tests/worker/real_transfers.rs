@@ -117,6 +117,8 @@ async fn p23_snapshots_move_between_engines_and_docker_pulls_them() {
     services.clear(other).await;
     one.stop().await;
 
+    Box::pin(a_base_that_came_with_a_snapshot_stays_whole(&services, &server)).await;
+
     let registry = Some(format!("{}/ci/snapshots", services.0["LONGSHORE_TEST_REGISTRY"]));
     let mut one = services.host(1, server.blobs(), registry.clone()).await;
     let mut other = services.host(2, server.blobs(), registry).await;
@@ -127,5 +129,36 @@ async fn p23_snapshots_move_between_engines_and_docker_pulls_them() {
     let Location::Registry { reference } = location(&pushed) else { panic!("{pushed:?}") };
     services.docker(2, &["pull", &reference]);
     assert_eq!(services.docker(2, &["run", "--rm", "--network", "none", &reference, "sh", "-c", SHOW]), files);
+    one.stop().await;
+}
+
+/// On the containerd store, a pull after the load would leave the base without its layers' blobs (moby#49473).
+async fn a_base_that_came_with_a_snapshot_stays_whole(services: &Services, server: &Server) {
+    let registry = &services.0["LONGSHORE_TEST_REGISTRY"];
+    let (base, other_child) = (&*format!("{registry}/ci/base:1").leak(), &format!("{registry}/ci/child:1"));
+    services.docker(1, &["tag", IMAGE, base]);
+    services.docker(1, &["push", base]);
+    let host = async |engine| {
+        let mut host = services.host(engine, server.blobs(), Some(format!("{registry}/ci/whole"))).await;
+        host.base = base;
+        host
+    };
+    let (mut one, mut other) = (host(1).await, host(2).await);
+    let step = one.commit(None, "echo 1 > /file").await;
+    arrives(&one.push(&step).await, &mut other).await;
+    assert_eq!(other.output(&step, "cat /file").await, "1\n");
+
+    services.docker(2, &["pull", base]);
+    services.docker(2, &["run", "--name", "child", "--network", "none", base, "touch", "/child"]);
+    services.docker(2, &["commit", "child", other_child]);
+    for image in [base, other_child] {
+        let saved = tempfile::NamedTempFile::new().unwrap();
+        services.docker(2, &["save", "--output", saved.path().to_str().unwrap(), image]);
+        assert!(std::fs::metadata(&saved).unwrap().len() > 500_000, "{image} is saved without its layers");
+        services.docker(2, &["push", image]);
+    }
+    services.docker(2, &["rm", "child"]);
+    services.docker(2, &["rmi", other_child, base]);
+    services.clear(other).await;
     one.stop().await;
 }

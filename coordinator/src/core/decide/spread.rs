@@ -101,7 +101,8 @@ impl Core {
         }
         let (snapshot, base) = (start.id.clone(), run.image_name(index).reference);
         let (workers, order) = if let Some(from) = copies.pushed.clone() {
-            (receivers, Control::Fetch(Fetch { snapshot, base, from }))
+            let built_from = run.build(index).map(|build| build.bases.clone()).unwrap_or_default();
+            (receivers, Control::Fetch(Fetch { snapshot, base, built_from, from }))
         } else {
             let sender = self.senders(&start).into_iter().find(|worker| self.may_order(worker, &start));
             (sender.into_iter().cloned().collect(), Control::Push(Push { snapshot, base, whole: copies.whole }))

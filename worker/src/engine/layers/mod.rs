@@ -92,6 +92,8 @@ pub struct Present {
     pub count: usize,
     /// The image from which [`Layers::load`] copies them, if the Engine needs a whole archive.
     pub copy_from: Option<String>,
+    /// Whether a pull skips the layers that a load has brought, and so makes an image that cannot be saved or pushed.
+    pub spoils_pulls: bool,
 }
 
 /// What [`Layers::load`] makes.

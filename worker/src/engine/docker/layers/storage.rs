@@ -77,10 +77,11 @@ impl Storage {
             let chain = Digest::chain(layers);
             // With none, the directory may be unreadable, or another Engine's.
             if let count @ 1.. = blocking(move || chain.iter().take_while(|id| overlay.has(id)).count()).await {
-                return Ok(Present { count, copy_from: None });
+                return Ok(Present { count, ..Present::default() });
             }
         }
-        let mut best = Present::default();
+        // moby#49473. Only the containerd store needs a whole archive at the first try.
+        let mut best = Present { spoils_pulls: needs_whole && route == Route::Quick, ..Present::default() };
         for hint in hints {
             let found = match images.find(hint).await {
                 Err(error) if errors::lacks_layer(&error) => None,
@@ -89,7 +90,7 @@ impl Storage {
             let Some(found) = found else { continue };
             let count = Digest::shared(layers, &found.layers);
             if count > best.count {
-                best = Present { count, copy_from: needs_whole.then_some(found.image.id.0) };
+                best = Present { count, copy_from: needs_whole.then_some(found.image.id.0), ..best };
             }
             if count == layers.len() {
                 break;
