@@ -10,6 +10,7 @@ mod clean;
 mod clock;
 mod command;
 mod directory;
+mod displaced;
 mod extract;
 mod files;
 mod incoming;

@@ -13,13 +13,15 @@ use rustix::fs::{AtFlags, FlockOperation, flock, symlinkat, unlinkat};
 use rustix::io::Errno;
 
 use crate::directory::{Directory, Owner};
+use crate::displaced::Displaced;
 
 /// Dropping it unlocks the caches and removes the secrets.
 #[derive(Default)]
 pub(crate) struct Provided {
     locks: Vec<File>,
     /// Secrets' files, and the links to them. Their directories are open, because the command may move them.
-    remove: Vec<(Directory, OsString)>,
+    /// With what had the name before.
+    remove: Vec<(Directory, OsString, Option<Displaced>)>,
 }
 
 impl Provided {
@@ -56,22 +58,24 @@ impl Provided {
         let enter = |path: &Path| root.enter(path, Some(owner), |_| false).map_err(io::Error::other);
         let path = Path::new(PRIVATE_DIR).join(&name);
         let mut file = create(&path, owner)?;
-        self.remove.push((enter(Path::new(PRIVATE_DIR))?, name.into()));
+        self.remove.push((enter(Path::new(PRIVATE_DIR))?, name.into(), None));
         file.write_all(value.as_bytes())?;
 
         let name = link.file_name().ok_or(io::ErrorKind::InvalidFilename)?;
         let parent = enter(link.parent().unwrap_or(Path::new("/")))?;
-        symlinkat(&path, &parent.opened, name)?;
-        self.remove.push((parent, name.to_owned()));
-        Ok(())
+        let displaced = Displaced::take(&parent.opened, name)?;
+        let linked = symlinkat(&path, &parent.opened, name);
+        self.remove.push((parent, name.to_owned(), displaced));
+        Ok(linked?)
     }
 }
 
 impl Drop for Provided {
     fn drop(&mut self) {
         // Also a file in a link's place: `sed -i` and many other programs put a changed copy there.
-        for (directory, name) in &self.remove {
-            let _ = unlinkat(&directory.opened, name, AtFlags::empty()); // the command may have removed it
+        for (directory, name, displaced) in self.remove.drain(..).rev() {
+            let _ = unlinkat(&directory.opened, &name, AtFlags::empty()); // the command may have removed it
+            let _ = displaced.map(|file| file.put_back(&directory.opened, &name)); // or its directory
         }
     }
 }

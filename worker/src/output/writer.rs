@@ -2,6 +2,7 @@
 
 mod file;
 
+use std::collections::VecDeque;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -25,6 +26,9 @@ use crate::state::handle::SpoolProgress;
 /// every other sync on that disk would wait behind it. A disk takes some milliseconds for this much.
 const UNSYNCED_BYTES_MAX: u64 = 2 * 1024 * 1024;
 
+/// A screen or two of the newest output: it says why a command failed.
+const TAIL_BYTES: usize = 8 * 1024;
+
 /// Writes the output of one attempt to its spool.
 pub(crate) struct SpoolWriter {
     file: SpoolFile,
@@ -35,6 +39,7 @@ pub(crate) struct SpoolWriter {
     /// Bytes of the command's output that were accepted.
     accepted: u64,
     partials: PartialLines,
+    tail: VecDeque<u8>,
 }
 
 /// P15: how much output a step may have.
@@ -61,7 +66,7 @@ impl SpoolWriter {
         let splitters = [Stream::Stdout, Stream::Stderr].map(splitter);
         // Once output was dropped, nothing more is accepted: a log has at most one gap, at its end.
         let accepted = if end.missing.total() > 0 { limits.total } else { end.command_output().total() };
-        Ok(Self { file, splitters, limits, share, accepted, partials: PartialLines::default() })
+        Ok(Self { file, splitters, limits, share, accepted, partials: PartialLines::default(), tail: VecDeque::new() })
     }
 
     /// Also shows lines that have not ended.
@@ -131,6 +136,8 @@ impl SpoolWriter {
 
     /// Adds a piece to the pending frames. Drops what exceeds the total limit.
     fn add(&mut self, Piece { stream, at_ms, bytes }: Piece) {
+        self.tail.extend(&bytes[bytes.len().saturating_sub(TAIL_BYTES)..]);
+        self.tail.drain(..self.tail.len().saturating_sub(TAIL_BYTES));
         let allowed = usize::try_from(self.limits.total.saturating_sub(self.accepted)).unwrap_or(usize::MAX);
         let (accepted, dropped) = bytes.split_at(bytes.len().min(allowed));
         self.accepted += accepted.len() as u64;
@@ -190,6 +197,11 @@ impl SpoolWriter {
         // A crash of the worker loses nothing that was written; a power loss only what was not synced. Only this
         // last sync is for durability: an unfinished attempt does not survive its host anyway.
         self.file.sync().await
+    }
+
+    /// The end of what the command has printed, on both streams.
+    pub(crate) fn tail(&mut self) -> &[u8] {
+        self.tail.make_contiguous()
     }
 
     /// How much of each stream is on the disk.

@@ -20,6 +20,7 @@ pub(crate) mod failed;
 pub mod finish;
 pub(crate) mod image;
 pub(crate) mod inputs;
+mod network;
 mod outputs;
 pub mod park;
 pub mod prepare;

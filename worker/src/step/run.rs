@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::finish::{finish, report};
 use super::prepare::{self, Prepared};
 use super::task::{End, Found, FoundState, Task};
-use super::{exclusive, exec, outputs, services, snapshot, summary};
+use super::{exclusive, exec, network, outputs, services, snapshot, summary};
 use crate::disk::records::CommandResult;
 use crate::disk::spool::Position;
 use crate::engine::{ContainerName, Engine, EngineError, Entrypoint};
@@ -136,6 +136,7 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
         // Also for a result that was recorded before a restart.
         end = Box::pin(outputs::wait_for_room(context, task, end)).await;
     }
+    network::explain_failure(task, &end.outcome).await;
     let end = snapshot::snapshot(context, task, end).await;
     if has_services && !end.may_still_run {
         // Their logs cannot be read again after a crash, so a record must name the outputs first. A commit wrote one.

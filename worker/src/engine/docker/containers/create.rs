@@ -136,16 +136,17 @@ fn bare_body(spec: &ContainerSpec, image: Option<&ImageConfig>) -> ContainerCrea
 /// Gives a new container its own network, in which its name resolves. `::1` exists there, as `/etc/hosts` says.
 pub(crate) fn own_network(mut body: ContainerCreateBody, network: Network, has_ipv6: bool) -> ContainerCreateBody {
     let host = body.host_config.get_or_insert_default();
+    // On a bridge the Engine gives the name the bridge's address. A service that binds to its host's name must listen
+    // where its own name leads.
+    if network == Network::None || host.extra_hosts.is_some() {
+        // The name must be known for that, so it is chosen, in the Engine's form: twelve hex digits. The first is a
+        // letter, because a number would be taken for an address.
+        let name = format!("c{}", &Uuid::new_v4().simple().to_string()[..11]);
+        host.extra_hosts.get_or_insert_default().push(format!("{name}:127.0.0.1"));
+        body.hostname = Some(name);
+    }
     let mode = match network {
-        Network::None => {
-            // On a bridge the Engine adds the name to `/etc/hosts` itself. Here the name must be known for that, so it
-            // is chosen, in the Engine's form: twelve hex digits. The first is a letter, because a number would be
-            // taken for an address.
-            let name = format!("c{}", &Uuid::new_v4().simple().to_string()[..11]);
-            host.extra_hosts.get_or_insert_default().push(format!("{name}:127.0.0.1"));
-            body.hostname = Some(name);
-            "none"
-        }
+        Network::None => "none",
         Network::Bridge => "bridge",
     };
     host.network_mode = Some(mode.to_owned());
