@@ -30,6 +30,7 @@ pub enum HeartbeatMessage {
 /// The current state of one worker. The coordinator renews the worker's lease, and answers with a
 /// [`ControlMessage`](crate::control::ControlMessage) where the state should be another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Heartbeat {
     /// The sender.
     pub worker: WorkerId,
@@ -69,6 +70,9 @@ pub struct Heartbeat {
     /// An operator has drained it, so it takes no jobs (P30).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub draining: bool,
+    /// The coordinator's API refuses its token, so it takes no jobs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub token_refused: bool,
     /// From when the disk passes its high mark until it is below the low one: the snapshots that were used least
     /// recently, in that order, at most [`EVICTABLE_MAX`]. The coordinator answers with
     /// [`Control::Evict`](crate::control::Control::Evict) (P27).

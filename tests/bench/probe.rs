@@ -114,6 +114,7 @@ impl Probe {
             key: None,
             needs_secrets: Vec::new(),
             disk_full: false,
+            token_refused: false,
             draining: false,
             evictable: Vec::new(),
             transfers: false,

@@ -39,12 +39,16 @@ class Scenario:
     def __init__(self, fleet: Fleet, prometheus: Prometheus) -> None:
         self.fleet, self.prometheus = fleet, prometheus
         self.episodes: dict[str, Episode] = {}
+        self.token = ""  # of test-1
 
     def start_fleet(self) -> None:
         for name in COORDINATORS:
             self.fleet.add_coordinator(name)
+        self.prometheus.scrape({name: member.address for name, member in self.fleet.coordinators.items()})
+        self.prometheus.until("longshore_leader == 1")
+        self.token = self.fleet.cli("token", "add", "test-1", "--scopes", "worker")
         for name in WORKERS:
-            self.fleet.add_worker(name, 2)
+            self.fleet.add_worker(name, 2, *(["--token", self.token] if name == "test-1" else []))
         for name in SPOT_WORKERS:
             self.fleet.add_worker(name, 1, *IDLE)
         members = self.fleet.coordinators | self.fleet.workers
@@ -118,6 +122,7 @@ class Scenario:
             fill(workers["build-2"].engine.disk, 0.93)
             # Together these two leave the pool `test` without a worker.
             fill(workers["test-1"].engine.disk, 0.99)
+            self.fleet.cli("token", "revoke", self.token.split("_")[1])
             workers["test-2"].engine.away = True
             for name in SPOT_WORKERS:
                 workers[name].process.kill()
@@ -126,6 +131,7 @@ class Scenario:
             self.prometheus.until("longshore_worker_disk_full == 1 and on () longshore_worker_engine_reachable == 0")
             self.fleet.cli("submit", pipeline_file(self.fleet.home / "waits.json", "test", TEST))
 
+            self.until_for(episode, 2, "longshore_worker_token_refused", "== 1")
             self.until_for(episode, 15, slow, f"> {before} + 30")
             self.until_for(episode, 15, 'longshore_worker_retries_total{operation="commit"}', "> 3")
             self.until_for(episode, 5, 'longshore_pool_oldest_wait_seconds{pool="test"}', "> 60")

@@ -25,6 +25,7 @@ EXPECTED = {
         ("LongshoreEngineAway", {"instance": "test-2"}),
         ("LongshoreLeasesEnd", {}),
         ("LongshoreStepsWait", {"pool": "test"}),
+        ("LongshoreTokenRefused", {"instance": "test-1"}),
     ],
 }
 LABELS = {name: set(labels) for alerts in EXPECTED.values() for name, labels in alerts}

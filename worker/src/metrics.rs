@@ -39,6 +39,7 @@ pub(crate) const TRANSFER_BYTES: &str = "longshore_worker_transfer_bytes_total";
 pub(crate) const TRANSFER_RETRIES: &str = "longshore_worker_transfer_retries_total";
 pub(crate) const EVICTIONS: &str = "longshore_worker_evictions_total";
 pub(crate) const DISK_FULL: &str = "longshore_worker_disk_full";
+pub(crate) const TOKEN_REFUSED: &str = "longshore_worker_token_refused";
 pub(crate) const DISK_BYTES: &str = "longshore_worker_disk_bytes";
 pub(crate) const SOURCES: &str = "longshore_worker_source_cache_total";
 pub(crate) const SOURCE_BYTES: &str = "longshore_worker_source_cache_bytes";
@@ -240,6 +241,12 @@ pub const METRICS: &[MetricDoc] = &[
         name: DISK_FULL,
         kind: MetricKind::Gauge,
         help: "1 while the Engine's disk is nearly full, so that the worker takes no jobs.",
+        labels: &[],
+    },
+    MetricDoc {
+        name: TOKEN_REFUSED,
+        kind: MetricKind::Gauge,
+        help: "1 while the coordinator refuses the worker's token, so that it takes no jobs.",
         labels: &[],
     },
     MetricDoc {

@@ -57,6 +57,14 @@ groups:
           summary: "The Engine's disk on {{ $labels.instance }} is nearly full"
           description: Less than 1 GiB and less than 3% are free. The worker takes no jobs until there is room.
           runbook: docs/runbooks/LongshoreDiskFull.md
+      - alert: LongshoreTokenRefused
+        expr: longshore_worker_token_refused == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The coordinator refuses the token of the worker on {{ $labels.instance }}"
+          description: The token was revoked, is wrong, or lacks the scope worker. The worker takes no jobs.
+          runbook: docs/runbooks/LongshoreTokenRefused.md
       - alert: LongshoreLeasesEnd
         # Rounded, because `increase` extrapolates: two leases come out as a little more than 2.
         expr: round(sum(increase(longshore_leases_ended_total[15m]))) > 2

@@ -34,7 +34,9 @@ fn table(workers: &[WorkerView], style: Style) -> String {
         ("version", Align::Left),
     ]);
     for worker in workers {
-        let state = if worker.alive && worker.disk_full {
+        let state = if worker.alive && worker.token_refused {
+            style.paint(Colour::Red, "token refused")
+        } else if worker.alive && worker.disk_full {
             style.paint(Colour::Yellow, "disk nearly full")
         } else if worker.alive && worker.draining {
             let state = match worker.running {

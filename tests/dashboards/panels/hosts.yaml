@@ -33,13 +33,14 @@ rows:
         queries:
           workers: sum(longshore_worker_disk_full{instance=~"$host"})
     - - title: Faults
-        about: Which hosts lack their Engine, RabbitMQ or disk, and so take no steps.
+        about: Which hosts lack their Engine, RabbitMQ, disk or a good token, and so take no steps.
         unit: short
         stacked: true
         queries:
           "{{instance}}": >-
             2 - longshore_worker_engine_reachable{instance=~"$host"} - longshore_worker_broker_connected
             + longshore_worker_disk_full
+            + (longshore_worker_token_refused or 0 * longshore_worker_disk_full)
       - title: Free slots
         about: A host that is drained, lacks its Engine or has a full disk has none.
         unit: short

@@ -63,6 +63,9 @@ async fn ready<E: Engine>(State(context): State<Arc<Context<E>>>) -> Response {
     if *context.host_disk.full.borrow() {
         missing.push("the Engine's disk is nearly full");
     }
+    if *context.blobs.store.refused.borrow() {
+        missing.push("the coordinator refuses the token");
+    }
     if context.reporter.last_sent() == 0 {
         missing.push("hello was not sent yet");
     }

@@ -1,6 +1,7 @@
 //! The process around the steps: [`worker`] starts and stops it. [`adopt`] continues what the last incarnation left,
 //! [`sweep`] removes the rest, [`control`] obeys the coordinator, [`probe`] watches the Engine, [`snapshot_watch`] its
-//! snapshots, [`disk_watch`] its disk, [`kept_watch`] its caches and built images, and [`http`] serves the health page.
+//! snapshots, [`disk_watch`] its disk, [`kept_watch`] its caches and built images, [`token_watch`] the token, and
+//! [`http`] serves the health page.
 
 pub mod adopt;
 pub mod control;
@@ -10,4 +11,5 @@ pub mod kept_watch;
 pub mod probe;
 pub mod snapshot_watch;
 pub mod sweep;
+pub mod token_watch;
 pub mod worker;

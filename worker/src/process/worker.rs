@@ -17,8 +17,10 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use super::token_watch;
 use super::{adopt, control, disk_watch, http, kept_watch, probe, snapshot_watch, sweep};
 use crate::clock::BootTime;
+use crate::config::BlobSource;
 use crate::config::Config;
 use crate::disk::records::Records;
 use crate::disk::{Disk, Identity};
@@ -234,6 +236,9 @@ async fn start<E: Engine>(
     // Before `hello` is confirmed: the answer to it may be that this incarnation is refused.
     tasks.spawn(control::run(Arc::clone(context), epoch, Orders::new(context, tasks), evictions));
     tasks.spawn(probe::run(Arc::clone(context)));
+    if matches!(context.config.blobs, BlobSource::Http { .. }) {
+        tasks.spawn(token_watch::run(Arc::clone(context)));
+    }
     if hello.await.is_ok() {
         tasks.spawn(heartbeat::run(Arc::clone(context)));
         ready.send_replace(true);

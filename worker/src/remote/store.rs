@@ -7,12 +7,13 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use longshore_protocol::BlobHash;
-use longshore_protocol::process::{blocking, wall_ms};
-use reqwest::{Method, RequestBuilder, StatusCode};
+use longshore_protocol::process::{blocking, wall_ms, watch};
+use reqwest::{Method, RequestBuilder, Response, StatusCode};
 
 use super::{Content, Download, RemoteError, Upload, http};
 use crate::config::BlobSource;
 use crate::error::WorkerError;
+use crate::metrics::TOKEN_REFUSED;
 use crate::scratch::Section;
 
 /// The directory of unfinished uploads. The coordinator removes those that a killed process left.
@@ -25,6 +26,8 @@ const HELD: &str = "held";
 pub(crate) struct BlobStore {
     source: BlobSource,
     client: reqwest::Client,
+    /// Whether the coordinator refuses our token. Every step that needs a blob would fail.
+    pub(crate) refused: watch::Sender<bool>,
 }
 
 /// How one blob is reached.
@@ -47,13 +50,48 @@ impl BlobStore {
         let client = longshore_protocol::http::for_address(address).map_err(|error| unusable(error.to_string()))?;
         // The coordinator never redirects. Following one would send the token to another server.
         let client = client.redirect(reqwest::redirect::Policy::none()).connect_timeout(http::CONNECT_MAX).build();
-        Ok(Self { source, client: client.map_err(|error| unusable(error.to_string()))? })
+        let client = client.map_err(|error| unusable(error.to_string()))?;
+        Ok(Self { source, client, refused: watch::Sender::new(false) })
+    }
+
+    /// Asks whether the token is good. If no coordinator answers, [`refused`](Self::refused) stays as it is.
+    pub(crate) async fn check_token(&self) {
+        let BlobSource::Http { coordinator, token } = &self.source else { return };
+        // Without a token, it may be meant for steps that need no blobs.
+        if token.is_none() && !*self.refused.borrow() {
+            return;
+        }
+        // That is no hash. Coordinators of every version say so after the check of the token, and look at no blob.
+        let answer = self.send(self.request(Method::GET, coordinator, token.as_deref(), "-"), None).await;
+        if answer.is_ok_and(|answer| answer.status() == StatusCode::BAD_REQUEST) {
+            self.set_refused(false);
+        }
+    }
+
+    async fn send(&self, request: RequestBuilder, content: Option<&Content>) -> Result<Response, RemoteError> {
+        let answer = http::send(request, content).await?;
+        if matches!(answer.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
+            self.set_refused(true);
+        }
+        Ok(answer)
+    }
+
+    fn set_refused(&self, refused: bool) {
+        if !self.refused.send_if_modified(|known| std::mem::replace(known, refused) != refused) {
+            return;
+        }
+        metrics::gauge!(TOKEN_REFUSED).set(f64::from(u8::from(refused)));
+        if refused {
+            tracing::error!("the coordinator refuses this worker's token; no jobs are claimed until it takes it");
+        } else {
+            tracing::info!("the coordinator takes this worker's token again");
+        }
     }
 
     /// Whether the store has a blob. If so, this renews it.
     pub(crate) async fn has(&self, hash: &BlobHash) -> Result<bool, RemoteError> {
         match self.place(Method::HEAD, hash) {
-            Place::Request(request) => http::exists(http::send(*request, None).await?),
+            Place::Request(request) => http::exists(self.send(*request, None).await?),
             Place::File { path, .. } => {
                 let now = UNIX_EPOCH + Duration::from_millis(wall_ms());
                 Ok(blocking(move || File::open(path)?.set_modified(now)).await.is_ok())
@@ -64,7 +102,7 @@ impl BlobStore {
     /// The caller checks the hash.
     pub(crate) async fn get(&self, hash: &BlobHash) -> Result<Download, RemoteError> {
         match self.place(Method::GET, hash) {
-            Place::Request(request) => http::download(http::send(*request, None).await?),
+            Place::Request(request) => http::download(self.send(*request, None).await?),
             Place::File { path, incoming } => {
                 let held = incoming.with_file_name(HELD).join(hash.as_str());
                 let file =
@@ -79,7 +117,7 @@ impl BlobStore {
     pub(crate) async fn put(&self, hash: &BlobHash, content: &Content) -> Result<(), RemoteError> {
         match self.place(Method::PUT, hash) {
             Place::Request(request) => {
-                http::check(http::send(request.query(&[("layer", true)]), Some(content)).await?).map(drop)
+                http::check(self.send(request.query(&[("layer", true)]), Some(content)).await?).map(drop)
             }
             Place::File { path, incoming } => {
                 let content = content.clone();
@@ -91,7 +129,7 @@ impl BlobStore {
     /// Uploads the outputs of a step. Nobody could upload them again, so they are on the store's disk afterwards.
     pub(crate) async fn put_outputs(&self, hash: &BlobHash, content: Content) -> Result<Stored, RemoteError> {
         match self.place(Method::PUT, hash) {
-            Place::Request(request) => match http::send(*request, Some(&content)).await? {
+            Place::Request(request) => match self.send(*request, Some(&content)).await? {
                 answer if answer.status() == StatusCode::PAYLOAD_TOO_LARGE => Ok(Stored::TooLarge),
                 answer => http::check(answer).map(|_| Stored::Whole),
             },
@@ -122,7 +160,7 @@ impl BlobStore {
     /// the store still has it.
     pub(crate) async fn verify(&self, hash: &BlobHash) -> Result<bool, RemoteError> {
         match self.place(Method::GET, hash) {
-            Place::Request(request) => http::exists(http::send(request.query(&[("verify", true)]), None).await?),
+            Place::Request(request) => http::exists(self.send(request.query(&[("verify", true)]), None).await?),
             Place::File { path, .. } => {
                 let hash = hash.clone();
                 Ok(blocking(move || open_intact(&path, &hash)).await.is_some())

@@ -19,7 +19,7 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
     // A late heartbeat is outdated: the next one replaces it.
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut stopping = false;
-    let mut draining = context.draining.subscribe();
+    let (mut draining, mut refused) = (context.draining.subscribe(), context.blobs.store.refused.subscribe());
     loop {
         tokio::select! {
             biased;
@@ -27,6 +27,7 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
             // At once, so that the coordinator sends no more jobs.
             () = context.shutdown.stopping.cancelled(), if !stopping => stopping = true,
             _ = draining.changed() => {}
+            _ = refused.changed() => {}
             _ = ticks.tick() => {}
         }
         let connected = context.broker.connected();
@@ -51,7 +52,7 @@ fn messages<E: Engine>(context: &Context<E>) -> Vec<Outgoing> {
     // abandoned it.
     let last_event = context.reporter.last_sent();
     let (disk_free_bytes, disk_full) = (*context.host_disk.free_bytes.borrow(), *context.host_disk.full.borrow());
-    let draining = *context.draining.borrow();
+    let (draining, token_refused) = (*context.draining.borrow(), *context.blobs.store.refused.borrow());
     let body = wire::encode(&HeartbeatMessage::Heartbeat(Heartbeat {
         worker: context.id.clone(),
         incarnation: context.incarnation,
@@ -68,6 +69,7 @@ fn messages<E: Engine>(context: &Context<E>) -> Vec<Outgoing> {
         disk_free_bytes,
         disk_full,
         draining,
+        token_refused,
         evictable: context.host_disk.offer(),
         transfers: true,
         key: Some(context.keys.public.clone()),

@@ -160,7 +160,8 @@ impl<E: Engine> Context<E> {
     /// Free slots; none while the Engine does not answer, its disk is nearly full, or the worker is drained or stopping.
     pub(crate) fn slots_free(&self) -> u32 {
         let is_full = *self.host_disk.full.borrow() || self.attempts.values.are_too_many();
-        if !*self.reachable.borrow() || is_full || *self.draining.borrow() || self.shutdown.stopping.is_cancelled() {
+        let is_cut_off = !*self.reachable.borrow() || *self.blobs.store.refused.borrow();
+        if is_cut_off || is_full || *self.draining.borrow() || self.shutdown.stopping.is_cancelled() {
             return 0;
         }
         let running = u32::try_from(self.attempts.unfinished()).unwrap_or(u32::MAX);

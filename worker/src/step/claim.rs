@@ -33,9 +33,13 @@ use crate::state::stop::StopReason;
 /// A job that cannot be claimed is given back. Without this pause its deliveries would be used up within a second.
 const AFTER_FAILURE: Duration = Duration::from_secs(3);
 
+/// A coordinator that is slower, or away, does not keep the worker from its first job.
+const TOKEN_ANSWER_MAX: Duration = Duration::from_secs(2);
+
 /// Claims jobs until the worker stops.
 pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
     let stopping = context.shutdown.stopping.clone();
+    let _ = tokio::time::timeout(TOKEN_ANSWER_MAX, Box::pin(context.blobs.store.check_token())).await;
     let mut last = FromConsumer::Pool2;
     while let Some(slot) = stopping.run_until_cancelled(free_slot(&context)).await {
         if let Err(error) = consume(&context, slot, &mut last).await {
@@ -48,12 +52,13 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
     }
 }
 
-/// Waits for a free slot, room in the heartbeats (P9), and an Engine that answers and has room on its disk (P27).
+/// Waits for a free slot, room in the heartbeats (P9), a good token, and an Engine that answers and has room on its disk (P27).
 async fn free_slot<E: Engine>(context: &Context<E>) -> OwnedSemaphorePermit {
     context.engine_back().await;
     let slot = Arc::clone(&context.slots).acquire_owned().await;
     context.attempts.values.few_enough().await;
     let _ = context.draining.subscribe().wait_for(|draining| !*draining).await; // P30
+    let _ = context.blobs.store.refused.subscribe().wait_for(|refused| !*refused).await;
     // Last: the step that had the slot may have filled the disk. Cannot fail: the context holds the sender.
     let _ = context.host_disk.full.subscribe().wait_for(|full| !*full).await;
     slot.expect("INVARIANT: the slots are never closed")
@@ -70,6 +75,7 @@ async fn consume<E: Engine>(
     let mut lost = context.reachable.subscribe();
     let mut full = context.host_disk.full.subscribe();
     let mut draining = context.draining.subscribe();
+    let mut refused = context.blobs.store.refused.subscribe();
     loop {
         let delivery = tokio::select! {
             biased;
@@ -77,6 +83,7 @@ async fn consume<E: Engine>(
             _ = lost.wait_for(|reachable| !*reachable) => None,
             _ = full.wait_for(|full| *full) => None,
             _ = draining.wait_for(|draining| *draining) => None,
+            _ = refused.wait_for(|refused| *refused) => None,
             () = context.attempts.values.too_many() => None,
             delivery = consumers.next(last) => match delivery? {
                 Some(delivery) => Some(delivery),

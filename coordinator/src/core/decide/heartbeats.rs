@@ -74,11 +74,13 @@ impl Core {
         status.full.clone_from(&heartbeat.full);
         status.disk_full = heartbeat.disk_full;
         status.draining = heartbeat.draining;
+        status.token_refused = heartbeat.token_refused;
         status.listed_at_ms = now;
         status.parked = u32::try_from(heartbeat.parked.len()).unwrap_or(u32::MAX);
         let running = heartbeat.attempts.iter().filter(|record| !matches!(record.phase, Phase::Finished(_))).count();
         status.closed = heartbeat.disk_full
             || heartbeat.draining
+            || heartbeat.token_refused
             || (heartbeat.slots_free == 0 && running < heartbeat.slots as usize);
         self.update_slots(worker);
         for snapshot in self.fleet.set_snapshots(worker, heartbeat.snapshots.iter().cloned().collect()) {

@@ -41,6 +41,7 @@ const IMAGES_MAX: usize = 1000;
 
 /// What one worker reported last.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct WorkerStatus {
     /// The tick from which its lease counts: its last heartbeat, or another proof that it is alive.
     pub(crate) heard_at: u64,
@@ -57,6 +58,7 @@ pub(crate) struct WorkerStatus {
     pub(crate) disk_full: bool,
     /// An operator has drained it (P30).
     pub(crate) draining: bool,
+    pub(crate) token_refused: bool,
     /// Its attempts whose output fills their share of its disk (P15).
     pub(crate) full: Vec<AttemptId>,
     /// When it was last asked for a sync, while an event is missing (P9).
@@ -148,6 +150,9 @@ impl Fleet {
         let status = self.workers.get(worker)?;
         if status.disk_full {
             return Some(format!("the disk of worker {worker} is nearly full"));
+        }
+        if status.token_refused {
+            return Some(format!("the token of worker {worker} is refused"));
         }
         status.draining.then(|| format!("worker {worker} is drained"))
     }

@@ -179,6 +179,7 @@ pub struct AttemptView {
 
 /// A worker, as the coordinator sees it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct WorkerView {
     /// Its id.
     pub worker: WorkerId,
@@ -214,6 +215,9 @@ pub struct WorkerView {
     /// Whether it takes no steps, because an operator has drained it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub draining: bool,
+    /// Whether it takes no steps, because the API refuses its token.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub token_refused: bool,
 }
 
 /// A step whose attempt a worker has.

@@ -60,6 +60,7 @@ impl Core {
                 parked: status.map_or(0, |status| status.parked),
                 disk_free_bytes: status.and_then(|status| status.disk_free_bytes),
                 disk_full: self.fleet.disk_is_full(id),
+                token_refused: status.is_some_and(|status| status.token_refused),
                 draining: status.is_some_and(|status| status.draining),
             }
         });

@@ -119,6 +119,7 @@ impl TestCore {
             last_event: sender.number,
             disk_free_bytes: None,
             disk_full: false,
+            token_refused: false,
             draining: false,
             evictable: Vec::new(),
             transfers: false,

@@ -1,5 +1,6 @@
 //! RabbitMQ, Postgres and the coordinator. Checked only if an address is given.
 
+use longshore_coordinator::core::view::WorkerView;
 use longshore_coordinator::store::StoreError;
 use longshore_coordinator::store::postgres::{PostgresAddress, probe};
 use longshore_protocol::broker::amqp::{AmqpBroker, shown_address};
@@ -8,6 +9,9 @@ use super::check::{Check, State};
 use crate::cli::Remote;
 use crate::failure::Failure;
 use crate::runs;
+
+/// `longshore workers` has all.
+const NAMED_MAX: usize = 3;
 
 pub(super) async fn rabbitmq(uri: Option<&str>) -> Check {
     let name = "RabbitMQ";
@@ -65,6 +69,19 @@ pub(super) async fn coordinator(remote: &Remote) -> Check {
     let found = format!("ready, {alive} of {} workers alive", workers.len());
     if alive == 0 {
         return Check::new(name, State::Warning, found).hint("start a `longshore worker`");
+    }
+    let those = |has: fn(&WorkerView) -> bool| {
+        let names: Vec<_> = workers.iter().filter(|it| it.alive && has(it)).map(|it| it.worker.as_str()).collect();
+        let more = if names.len() > NAMED_MAX { ", …" } else { "" };
+        (!names.is_empty()).then(|| names[..names.len().min(NAMED_MAX)].join(", ") + more)
+    };
+    if let Some(names) = those(|worker| worker.token_refused) {
+        return Check::new(name, State::Problem, format!("{found}; it refuses the token of {names}"))
+            .hint("these take no steps: restart them with one of `longshore token add NAME --scopes worker`");
+    }
+    if let Some(names) = those(|worker| worker.disk_full) {
+        return Check::new(name, State::Warning, format!("{found}; the disk of {names} is nearly full"))
+            .hint("these take no steps until they have room");
     }
     Check::new(name, State::Ok, found)
 }
