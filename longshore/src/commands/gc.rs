@@ -1,6 +1,7 @@
 //! `longshore gc`: deletes old runs, and what nothing refers to any more.
 
 use crate::cli::{GcArgs, Output};
+use crate::embedded::cleanup;
 use crate::embedded::retention::{self, Collected};
 use crate::failure::Failure;
 use crate::render::format::{bytes, counted, local_time};
@@ -17,7 +18,14 @@ pub(super) async fn run(args: &GcArgs, output: Output) -> Result<u8, Failure> {
             Collected { garbage: client.gc(args.dry_run).await?, ..Collected::default() }
         }
         Runs::OnThisMachine(state) => {
-            retention::collect(&state, args.keep, args.of.docker.as_deref(), None, args.dry_run).await?
+            let docker = args.of.docker.as_deref();
+            // First: a run that has containers is not deleted.
+            let interrupted = cleanup::interrupted(&state, docker, args.dry_run).await.unwrap_or_else(|failure| {
+                let (reason, _) = failure.into_text_and_hint();
+                screen::note(&format!("longshore: the containers of interrupted runs stay: {reason}"));
+                Vec::new()
+            });
+            Collected { interrupted, ..retention::collect(&state, args.keep, docker, None, args.dry_run).await? }
         }
     };
     let text = match output {
@@ -28,7 +36,7 @@ pub(super) async fn run(args: &GcArgs, output: Output) -> Result<u8, Failure> {
     Ok(0)
 }
 
-fn text(Collected { garbage, caches, built_images }: &Collected, verb: &str) -> String {
+fn text(Collected { garbage, caches, built_images, interrupted }: &Collected, verb: &str) -> String {
     let mut table =
         Table::new([("run", Align::Left), ("name", Align::Left), ("submitted", Align::Left), ("cleanup", Align::Left)]);
     let runs: Vec<_> =
@@ -54,6 +62,9 @@ fn text(Collected { garbage, caches, built_images }: &Collected, verb: &str) -> 
         if !names.is_empty() {
             parts.push(counted(names.len() as u64, noun));
         }
+    }
+    if !interrupted.is_empty() {
+        parts.push(format!("the containers of {}", counted(interrupted.len() as u64, "interrupted run")));
     }
     if !garbage.workers.is_empty() {
         parts.push(format!("the queues of {}", counted(garbage.workers.len() as u64, "lost worker")));

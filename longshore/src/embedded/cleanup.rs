@@ -8,10 +8,18 @@ use longshore_protocol::{EngineId, ExecutionId, RunId, SnapshotId, WorkerId};
 use longshore_worker::engine::docker::DockerEngine;
 use longshore_worker::engine::{Engine, EngineError};
 
-use crate::state_dir::{DeadRun, LockNote, RunLock, StateDir};
+use super::engine::{FoundEngine, find_engine};
+use crate::failure::Failure;
+use crate::state_dir::{DeadRun, LockNote, RunLock, StateDir, unusable};
 
-/// Cleans up after dead runs. Keeps the lock of a run if that fails: then the next run tries again.
-pub(super) async fn clean_up(state: StateDir, engine: DockerEngine, id: EngineId, mut dead: Vec<DeadRun>) {
+/// Cleans up after dead runs. Keeps the lock of a run if that fails: then the next run tries again. Returns the
+/// runs of which nothing is left.
+pub(super) async fn clean_up(
+    state: StateDir,
+    engine: DockerEngine,
+    id: EngineId,
+    mut dead: Vec<DeadRun>,
+) -> Vec<RunId> {
     match dead_before_upgrade(&state, &engine, &id).await {
         Ok(found) => dead.extend(found),
         Err(error) => tracing::warn!(%error, "cannot tell whether older runs left containers here"),
@@ -22,19 +30,35 @@ pub(super) async fn clean_up(state: StateDir, engine: DockerEngine, id: EngineId
         tracing::warn!(%error, "cannot remove the containers of older runs; the next run tries again");
     }
     if dead.is_empty() {
-        return;
+        return Vec::new();
     }
     let runs: Vec<_> = dead.iter().map(|dead| (dead.run, &dead.note)).collect();
     if let Err(error) = remove_all_of(&state, &engine, &runs).await {
         tracing::warn!(%error, "cannot remove the containers of interrupted runs; the next run tries again");
-        return;
+        return Vec::new();
     }
+    let cleaned = dead.iter().map(|dead| dead.run).collect();
     for dead in dead {
         let run = dead.run;
         if let Err(error) = state.remove_dead(dead) {
             tracing::warn!(%run, %error, "cannot remove the lock of an interrupted run");
         }
     }
+    cleaned
+}
+
+/// [`clean_up`] for `longshore gc`, or only the runs that it is for. Needs the Engine only if there are some.
+pub(crate) async fn interrupted(state: &StateDir, docker: Option<&str>, dry_run: bool) -> Result<Vec<RunId>, Failure> {
+    let unreadable = |error| unusable(state.root(), &error);
+    if state.dead_runs_where(|_| true).map_err(unreadable)?.is_empty() {
+        return Ok(Vec::new());
+    }
+    let FoundEngine { engine, info } = find_engine(docker).await?;
+    let dead = state.dead_runs(&info.id).map_err(unreadable)?;
+    if dry_run {
+        return Ok(dead.iter().map(|dead| dead.run).collect());
+    }
+    Ok(clean_up(state.clone(), engine, info.id, dead).await)
 }
 
 /// The dead runs of this Engine from before an upgrade changed its id: it still holds their containers.

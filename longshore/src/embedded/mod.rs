@@ -1,7 +1,7 @@
 //! Coordinator and worker in this process, over the in-memory broker: `longshore run` and `up` need only Docker
 //! beside them.
 
-mod cleanup;
+pub(crate) mod cleanup;
 mod debug;
 mod engine;
 mod kept;
@@ -49,7 +49,7 @@ pub(crate) struct Embedded {
     worker: Part<WorkerError>,
     /// Of the worker: skips the grace period of cancelled steps.
     kill: CancellationToken,
-    cleanup: JoinHandle<()>,
+    cleanup: JoinHandle<Vec<RunId>>,
 }
 
 /// The coordinator or the worker.

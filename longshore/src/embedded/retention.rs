@@ -28,7 +28,7 @@ pub(super) const KEEP_BYTES: u64 = 10 << 30;
 /// A cleanup opens every store, about a millisecond each.
 const INTERVAL_MS: u64 = 60 * 60 * 1000;
 
-/// What a cleanup deleted, or would delete. On a fleet both lists are empty: workers remove these by age.
+/// What a cleanup deleted, or would delete. On a fleet the lists are empty: workers remove these themselves.
 #[derive(Default, Serialize)]
 pub(crate) struct Collected {
     #[serde(flatten)]
@@ -36,6 +36,8 @@ pub(crate) struct Collected {
     /// By the names of their volumes.
     pub(crate) caches: Vec<String>,
     pub(crate) built_images: Vec<String>,
+    /// The runs whose process was killed, and had left containers.
+    pub(crate) interrupted: Vec<RunId>,
 }
 
 impl Collected {

@@ -171,7 +171,7 @@ impl StateDir {
         self.dead_runs_where(|note| note.engine != *engine)
     }
 
-    fn dead_runs_where(&self, is_wanted: impl Fn(&LockNote) -> bool) -> io::Result<Vec<DeadRun>> {
+    pub(crate) fn dead_runs_where(&self, is_wanted: impl Fn(&LockNote) -> bool) -> io::Result<Vec<DeadRun>> {
         let mut dead = Vec::new();
         for name in names(&self.locks())? {
             let Some(run) = run_of(&name) else { continue };

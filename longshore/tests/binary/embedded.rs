@@ -328,6 +328,17 @@ fn the_next_run_removes_the_network_namespaces_of_a_killed_one() {
     assert_eq!(sandbox.all_containers(), Vec::<String>::new());
 }
 
+#[test]
+fn gc_removes_the_containers_of_a_killed_run() {
+    let sandbox = Sandbox::new();
+    start_and_kill(&sandbox);
+    let gc = |flags: &[&str]| stdout(&finish(sandbox.with_docker(&[&["gc"], flags].concat())));
+    assert_eq!(gc(&["--dry-run"]), "would delete the containers of 1 interrupted run\n");
+    assert_eq!(sandbox.containers().len(), 1);
+    assert_eq!(gc(&[]), "deleted the containers of 1 interrupted run\n");
+    assert_eq!((sandbox.all_containers(), gc(&[]).as_str()), (Vec::new(), "nothing to delete\n"));
+}
+
 /// An upgrade of Docker gives the Engine another id.
 #[test]
 fn a_killed_run_is_cleaned_up_after_an_upgrade_of_docker() {
