@@ -11,12 +11,22 @@ use uuid::Uuid;
 
 use crate::client;
 use crate::failure::Result;
-use crate::figure::{Figure, Goal, median};
+use crate::figure::{Figure, Goal};
 use crate::measure::Row;
 use crate::profile::step_times;
 use crate::testbed::{self, IMAGE, Testbed};
 
 const STEPS: usize = 10;
+
+/// A step's `network`, and the same for `docker build`: one figure each. The first is Longshore's default, the second Docker's.
+const NETWORKS: [(&str, &str); 2] = [("none", "none"), ("bridge", "default")];
+
+const WITHOUT_NETWORK: &str = "DOCKER_BUILDKIT=1 docker build --no-cache --network none";
+const WITH_NETWORK: &str = "DOCKER_BUILDKIT=1 docker build --no-cache, with its default network";
+
+const TEN_COMMITS: &str = "Ten commits, one after another, since a step's files must be committed before the next step \
+    changes them: 50 to 90 ms each on the reference machine (docs/decisions/engine.md), mostly in the Engine. BuildKit \
+    keeps a layer without copying it";
 
 /// The row, with keys or without.
 pub(crate) struct Chain<K> {
@@ -25,8 +35,6 @@ pub(crate) struct Chain<K> {
     /// The directory with a Dockerfile of the same steps.
     context: PathBuf,
     versions: String,
-    /// `BuildKit`'s seconds with `--network none`, as Longshore's steps have it. Only shown, since few users set it.
-    without_network: Vec<f64>,
     last: Option<RunView>,
     keys: PhantomData<K>,
 }
@@ -41,14 +49,24 @@ pub(crate) trait Keys {
 pub(crate) enum Plain {}
 
 impl Keys for Plain {
-    const FIGURES: &'static [Figure] = &[Figure {
-        name: "chain10",
-        title: "chain of 10 steps without cache keys",
-        unit: "s",
-        baseline: "DOCKER_BUILDKIT=1 docker build --no-cache",
-        goal: Goal::RatioAtMost(0.15),
-        limit: None,
-    }];
+    const FIGURES: &'static [Figure] = &[
+        Figure {
+            name: "chain10",
+            title: "chain of 10 steps without cache keys, no network on either side",
+            unit: "s",
+            baseline: WITHOUT_NETWORK,
+            goal: Goal::RatioAtMost(0.15),
+            limit: Some("The one new container of the chain takes most of its time, and the Engine bounds that"),
+        },
+        Figure {
+            name: "chain10-bridge",
+            title: "the same with a bridge on both sides",
+            unit: "s",
+            baseline: WITH_NETWORK,
+            goal: Goal::RatioAtMost(0.15),
+            limit: Some("The one new container of the chain, with its network, takes most of its time"),
+        },
+    ];
     const KEYED: bool = false;
 }
 
@@ -56,17 +74,24 @@ impl Keys for Plain {
 pub(crate) enum Keyed {}
 
 impl Keys for Keyed {
-    const FIGURES: &'static [Figure] = &[Figure {
-        name: "chain10-keys",
-        title: "chain of 10 steps, each with a new cache key (ten commits, no hit)",
-        unit: "s",
-        baseline: "DOCKER_BUILDKIT=1 docker build --no-cache",
-        goal: Goal::RatioAtMost(0.35),
-        limit: Some(
-            "Ten commits, one after another, since a step's files must be committed before the next step changes them: \
-             50 to 90 ms each on the reference machine (docs/decisions/engine.md), mostly in the Engine",
-        ),
-    }];
+    const FIGURES: &'static [Figure] = &[
+        Figure {
+            name: "chain10-keys",
+            title: "chain of 10 steps, each with a new cache key (ten commits, no hit), no network on either side",
+            unit: "s",
+            baseline: WITHOUT_NETWORK,
+            goal: Goal::RatioAtMost(0.35),
+            limit: Some(TEN_COMMITS),
+        },
+        Figure {
+            name: "chain10-keys-bridge",
+            title: "the same ten commits with a bridge on both sides",
+            unit: "s",
+            baseline: WITH_NETWORK,
+            goal: Goal::RatioAtMost(0.35),
+            limit: Some(TEN_COMMITS),
+        },
+    ];
     const KEYED: bool = true;
 }
 
@@ -82,28 +107,32 @@ impl<K: Keys> Row for Chain<K> {
         let versions = testbed.docker_output(&["version", "--format", format]).await?.trim().to_owned();
         let fleet = testbed.start_fleet(2).await;
         let testbed = testbed.clone();
-        Ok(Self { testbed, fleet, context, versions, without_network: Vec::new(), last: None, keys: PhantomData })
+        Ok(Self { testbed, fleet, context, versions, last: None, keys: PhantomData })
     }
 
     async fn ours(&mut self) -> Result<Vec<f64>> {
-        let ran = client::run(&self.fleet, &pipeline(K::KEYED)).await?;
-        self.last = Some(ran.view);
-        Ok(vec![ran.settled.as_secs_f64()])
+        let mut seconds = Vec::new();
+        for (network, _) in NETWORKS {
+            let ran = client::run(&self.fleet, &pipeline(K::KEYED, network)).await?;
+            seconds.push(ran.settled.as_secs_f64());
+            if network == "none" {
+                self.last = Some(ran.view);
+            }
+        }
+        Ok(seconds)
     }
 
     async fn baseline(&mut self) -> Result<Vec<f64>> {
-        let seconds = self.buildkit(&[]).await?;
-        self.without_network.push(self.buildkit(&["--network", "none"]).await?);
-        Ok(vec![seconds])
+        let mut seconds = Vec::new();
+        for (_, network) in NETWORKS {
+            seconds.push(self.buildkit(&["--network", network]).await?);
+        }
+        Ok(seconds)
     }
 
     fn settings(&self) -> String {
-        let without = median(self.without_network.iter().copied());
-        format!(
-            "ten RUN lines with the same commands, from the same image, {}, default network; with --network none, like \
-             Longshore's steps, it takes {without:.2} s",
-            self.versions
-        )
+        let kept = if K::KEYED { "both keep ten layers" } else { "BuildKit also keeps ten layers, Longshore none" };
+        format!("ten RUN lines with the same commands, from the same image, {}; {kept}", self.versions)
     }
 
     fn breakdown(&self) -> String {
@@ -128,9 +157,9 @@ impl<K: Keys> Chain<K> {
 }
 
 /// `keyed`: each step has a key that was never used before.
-fn pipeline(keyed: bool) -> String {
+fn pipeline(keyed: bool, network: &str) -> String {
     let salt = Uuid::new_v4().simple().to_string();
-    let mut text = format!("name: chain\ndefaults: {{image: \"{IMAGE}\"}}\nsteps:\n");
+    let mut text = format!("name: chain\ndefaults: {{image: \"{IMAGE}\", network: {network}}}\nsteps:\n");
     for n in 1..=STEPS {
         let _ = writeln!(text, "  - name: s{n}\n    run: {}", command(n));
         if n > 1 {

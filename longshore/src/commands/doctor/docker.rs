@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use longshore_protocol::RunId;
-use longshore_worker::engine::docker::DockerEngine;
+use longshore_worker::engine::docker::{DockerEngine, sees_layers};
 use longshore_worker::engine::{Engine, EngineError, EngineInfo, ExecMode, WorkerSetup};
 
 use super::check::{Check, State};
@@ -20,7 +20,9 @@ const WORKER_PREFIX: &str = "doctor-";
 
 pub(super) async fn check(address: Option<&str>) -> Vec<Check> {
     match find_engine(address).await {
-        Ok(FoundEngine { engine, info }) => vec![version(&info), storage_driver(&info), commands(&engine).await],
+        Ok(FoundEngine { engine, info }) => {
+            vec![version(&info), storage_driver(&info), commands(&engine).await, siblings(&info)]
+        }
         Err(failure) => vec![Check::problem("Docker", failure)],
     }
 }
@@ -46,6 +48,19 @@ fn storage_driver(info: &EngineInfo) -> Check {
     }
     Check::new("storage driver", State::Warning, format!("{driver}: snapshots may be slow or large"))
         .hint("use overlay2 if the kernel supports it")
+}
+
+/// For a worker that runs as this user (`docs/decisions/siblings.md`).
+fn siblings(info: &EngineInfo) -> Check {
+    if sees_layers(info) {
+        return Check::new("fan-out", State::Ok, "children that change none of their parent's files share containers");
+    }
+    Check::new(
+        "fan-out",
+        State::Warning,
+        "each child of a step gets a new container, about as slowly as by `docker run`",
+    )
+    .hint("children share containers only if the worker is root and sees the Engine's layers; steps work all the same")
 }
 
 /// Runs a test container, as a worker does, to see whether a supervisor can run commands.

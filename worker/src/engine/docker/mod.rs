@@ -42,6 +42,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use self::api::{Api, Endpoint, Environment, QUESTION, Settings, config_dir};
+pub use self::containers::sees_layers;
 pub(crate) use self::namespaces::NAMESPACE_METRICS;
 use self::parts::Parts;
 use super::{

@@ -13,6 +13,7 @@ pub(crate) use self::create::{
 };
 pub(crate) use self::ipv6::Ipv6;
 pub(crate) use self::layer::{layer_of, walk};
+pub use self::overlay::sees_layers;
 pub(crate) use self::overlay::{Baseline, Overlay};
 pub(crate) use self::shape::{added_paths, has_cache_at, is_wrong_shape, mount_points, with_shape};
 pub(crate) use self::stop::{list, names_of, remove, stop};

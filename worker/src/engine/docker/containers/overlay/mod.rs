@@ -13,3 +13,4 @@ mod mount;
 
 pub(crate) use self::baseline::Baseline;
 pub(crate) use self::mount::Overlay;
+pub use self::mount::sees_layers;

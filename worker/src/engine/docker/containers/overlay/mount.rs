@@ -2,7 +2,10 @@
 
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+
+use crate::engine::EngineInfo;
 
 /// Its bit in a set of capabilities.
 const CAP_SYS_ADMIN: u64 = 1 << 21;
@@ -66,6 +69,15 @@ impl Overlay {
         let prefix = if values("userxattr").next().is_some() { USER } else { TRUSTED };
         (!lower.is_empty()).then(|| Self { upper: upper.to_owned(), lower, prefix })
     }
+}
+
+/// Whether this process can see what a container of this Engine has written, and so reset it for a sibling. Blocks.
+pub fn sees_layers(engine: &EngineInfo) -> bool {
+    // The attributes of a rootless Engine need no capability.
+    let is_rootless = || fs::metadata(&engine.data_root).is_ok_and(|dir| dir.uid() != 0);
+    matches!(&*engine.storage_driver, "overlay2" | "overlayfs")
+        && fs::read_dir(&engine.data_root).is_ok()
+        && (is_rootless() || sees_trusted_attributes().unwrap_or(false))
 }
 
 /// Whether this process has `CAP_SYS_ADMIN` in the host's user namespace.
