@@ -7,7 +7,7 @@
 #   setup.sh fleet   what demo needs, an image registry, moto as an S3 server, and what examples/ci.yaml needs:
 #                    postgres, crane and some Python packages
 #   setup.sh bench   what web needs, an image registry, and perf
-#   setup.sh web     what demo needs, Chromium, and the Python packages of tests/web
+#   setup.sh web     what demo needs, Chromium, nginx, and the Python packages of tests/web
 #   setup.sh charts, setup.sh dashboards
 #                    what demo needs, postgres, prometheus, the Python packages of that suite, and helm and moto for charts
 #   setup.sh cluster helm, the Python packages of tests/charts, openssl, etcd, kubectl, and Kubernetes' control plane
@@ -63,6 +63,7 @@ END
     if [[ $1 =~ ^(test|fleet|bench|compose)$ ]]; then echo 'have docker-registry| docker-registry'; fi
     if [[ $1 =~ ^(fleet|bench|web|charts|dashboards)$ ]]; then echo 'python_venv         | python3-venv'; fi
     if [[ $1 =~ ^(bench|web)$ ]]; then echo 'have chromium       | chromium fonts-dejavu-core'; fi
+    if [ "$1" = web ]; then printf '%s\n' 'have nginx          | nginx' 'have openssl        | openssl'; fi
     if [[ $1 =~ ^(charts|dashboards|compose)$ ]]; then echo 'have prometheus     | prometheus'; fi
     if [ "$1" = packages ]; then echo 'have systemd-analyze| systemd'; fi
     if [ "$1" = test ]; then cat <<'END'

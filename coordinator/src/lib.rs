@@ -2,12 +2,12 @@
 //!
 //! The way of a step:
 //!
-//! 1. [`api`] takes a run over HTTP, and [`pipeline`] defines what a pipeline is;
+//! 1. [`api`] takes a run over HTTP, [`pipeline`] defines what a pipeline is, and [`sources`] packs its directories;
 //! 2. [`core`] decides what to dispatch, retry and settle. It is pure: inputs in, journal entries and effects out;
 //! 3. [`driver`] is the one writer: a batch of inputs → core → one transaction → effects → acks;
 //! 4. [`store`] keeps the journal, the read tables, the outbox and the epoch (P3, P21); [`logs`] every output line
 //!    (P14); [`blobs`] source directories, outputs and layers; [`secrets`] seals secrets for the store;
-//!    [`retention`] deletes what is old.
+//!    [`retention`] deletes what is old, and [`backup`] copies all of it.
 //!
 //! [`coordinator`] is the process that runs the API, the [`page`] and the driver. [`accounts`] says who may do what,
 //! and [`webhooks`] tell others what has settled. [`why`] explains from the journal why a step is in its state, and
@@ -37,6 +37,7 @@ pub mod replay;
 pub mod retention;
 mod secrets;
 mod shared_dir;
+pub mod sources;
 pub mod store;
 pub mod webhooks;
 pub mod why;

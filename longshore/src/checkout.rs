@@ -1,18 +1,16 @@
 //! What templates know of the directory of a pipeline file: `git` and `hash`.
 
-use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
 use longshore_coordinator::pipeline::{Checkout, Git};
+use longshore_coordinator::sources::{Directory, hash_files};
 use longshore_protocol::BlobHash;
 
-use crate::sources::hash_files;
-
-/// A directory of this machine. The empty path is the working directory.
+/// A directory of this machine.
 #[derive(Debug)]
-pub(crate) struct Directory(pub(crate) PathBuf);
+pub(crate) struct Local(pub(crate) Directory);
 
-impl Checkout for Directory {
+impl Checkout for Local {
     fn git(&self) -> Result<Git, String> {
         let head = self.run_git(&["rev-parse", "--verify", "--quiet", "HEAD"])?;
         if !head.status.success() {
@@ -42,11 +40,11 @@ impl Checkout for Directory {
     }
 }
 
-impl Directory {
+impl Local {
     fn run_git(&self, args: &[&str]) -> Result<Output, String> {
         let mut git = Command::new("git");
         // A hook has these variables, and they name its own repository whatever the directory.
-        git.arg("-C").arg(&self.0).args(args).env_remove("GIT_DIR").env_remove("GIT_WORK_TREE");
+        git.arg("-C").arg(self.0.path()).args(args).env_remove("GIT_DIR").env_remove("GIT_WORK_TREE");
         git.stdin(Stdio::null()).output().map_err(|error| format!("`git` cannot be started: {error}"))
     }
 }

@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 
 use longshore_coordinator::pipeline::PipelineErrors;
+use longshore_coordinator::sources::SourceError;
 use serde_json::json;
 
 use crate::client::ClientError;
@@ -106,6 +107,12 @@ impl Failure {
             Self::Infra(message) => Some(object("infra", message)),
             Self::ClosedPipe => None,
         }
+    }
+}
+
+impl From<SourceError> for Failure {
+    fn from(error: SourceError) -> Self {
+        Self::input(format!("{error}; nothing was submitted")).maybe_hint(error.hint())
     }
 }
 

@@ -6,7 +6,7 @@
 //! - [`embedded`] is the coordinator and the worker of `longshore run` and `up`, over the [`state_dir`].
 //! - [`daemon`] is what `longshore coordinator` and `longshore worker` share.
 //! - [`runs`] finds runs on a fleet or in the state directory.
-//! - [`pipeline_file`] reads a pipeline in its [`checkout`], and packs its [`sources`].
+//! - [`pipeline_file`] reads a pipeline in its [`checkout`], and has its sources packed.
 //! - [`secrets`] reads the values of secrets, [`outputs`] unpacks what steps handed out.
 //! - [`render`] prints, for people or as JSON. [`client`] talks to a coordinator. [`terminal`] lends the user's to a
 //!   debug session.
@@ -26,7 +26,6 @@ mod render;
 mod runs;
 mod secrets;
 mod signals;
-mod sources;
 mod state_dir;
 mod terminal;
 

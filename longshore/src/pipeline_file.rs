@@ -6,16 +6,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use longshore_coordinator::pipeline::{self, FILE_BYTES_MAX, Pipeline, Planned, Submission};
+use longshore_coordinator::sources::{Directory, Packed, SourceError, Sources};
 use longshore_protocol::RunId;
 use longshore_protocol::encoding::{SAVE_AS_UTF8, decode};
 
-use crate::checkout::Directory;
+use crate::checkout::Local;
 use crate::cli::PipelineArgs;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::render::format::{bytes, counted};
 use crate::render::screen;
-use crate::sources::{Packed, SourceError, Sources};
 
 /// UTF-16 takes up to twice as many bytes as the parser accepts. A file that has as many is too large in any encoding.
 const READ_BYTES_MAX: u64 = 2 * FILE_BYTES_MAX as u64 + 4;
@@ -38,7 +38,8 @@ pub(crate) fn read(args: &PipelineArgs, run: Option<RunId>, name: Option<&str>) 
         run,
         name: name.map(|name| pipeline::normalized(name).into_owned()),
         parameters: args.set.clone(),
-        checkout: Some(Arc::new(Directory(directory_of(&args.file)))),
+        parameter_flag: None,
+        checkout: Some(Arc::new(Local(directory_of(&args.file)))),
     };
     let Planned { mut pipeline, warnings } =
         pipeline::parse_for(&submission, &args.file.display().to_string(), &text_of(&args.file)?)?;
@@ -52,8 +53,8 @@ pub(crate) fn read(args: &PipelineArgs, run: Option<RunId>, name: Option<&str>) 
     Ok(pipeline)
 }
 
-fn directory_of(file: &Path) -> PathBuf {
-    file.parent().map_or_else(PathBuf::new, Path::to_owned)
+fn directory_of(file: &Path) -> Directory {
+    Directory::own(file.parent().map_or_else(PathBuf::new, Path::to_owned))
 }
 
 fn text_of(path: &Path) -> Result<String, Failure> {
@@ -95,7 +96,11 @@ pub(crate) async fn prepare(mut pipeline: Pipeline, file: &Path) -> Result<Prepa
 impl Prepared {
     /// Uploads the sources that the coordinator does not have.
     pub(crate) async fn upload(self, client: &Client) -> Result<Pipeline, Failure> {
-        self.sources.upload(client).await?;
+        for packed in self.sources.into_packs() {
+            if !client.has_blob(&packed.hash).await? {
+                client.put_blob(&packed.hash, tokio::fs::File::from_std(packed.file), packed.bytes).await?;
+            }
+        }
         Ok(self.pipeline)
     }
 }

@@ -246,7 +246,7 @@ pub enum Probe {
 }
 
 /// An image that the worker builds.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Build {
     /// The directory on the submitter's machine, relative to the pipeline file.
     pub path: String,
@@ -256,7 +256,7 @@ pub struct Build {
     /// The hash of its files without their times. `None` likewise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub content: Option<BlobHash>,
-    /// The Dockerfile, relative to the directory.
+    /// The Dockerfile, relative to the directory; once that is packed, its name in the pack.
     pub file: String,
     /// Values of its `ARG`s.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -264,7 +264,13 @@ pub struct Build {
     /// The stage to build. `None`: the last one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
-    /// The images that its Dockerfile names. The submitter fills this; one of 0.2.0 does not.
+    /// What the pipeline calls it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// The other builds of the pipeline that its Dockerfile names. The submitter fills this.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub from: Vec<Build>,
+    /// The other images that it and they name. The submitter fills this; one of 0.2.0 does not.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bases: Vec<String>,
     /// Whether each worker builds it again for this run, without `BuildKit`'s cache. The coordinator fills this.
@@ -279,11 +285,23 @@ impl Build {
     /// The repository of built images.
     pub const REPOSITORY: &str = "longshore/built";
 
+    /// Most builds that one begins with, directly or not. Each job has them all.
+    pub const FROM_MAX: usize = 16;
+
+    /// It and all that it begins with, these first.
+    pub fn with_parents(&self) -> Vec<&Self> {
+        self.from.iter().flat_map(Self::with_parents).chain([self]).collect()
+    }
+
     /// Stands for the image in cache keys: equal for equal builds of one tenant, on every host.
     pub fn hash(&self, tenant: &str) -> ImageHash {
         let content = self.content.as_ref().or(self.blob.as_ref().map(|(hash, _)| hash));
         let description = (tenant, content, &self.file, &self.args, &self.target);
-        ImageHash::of(&serde_json::to_vec(&description).expect("a record of texts is JSON"))
+        let mut bytes = serde_json::to_vec(&description).expect("a record of texts is JSON");
+        for parent in &self.from {
+            bytes.extend(format!("\0{}\0{}", parent.name.as_deref().unwrap_or_default(), parent.hash(tenant)).bytes());
+        }
+        ImageHash::of(&bytes)
     }
 
     /// How the image's name begins on every Engine that has built it.

@@ -98,6 +98,55 @@ def test_an_idempotency_key_makes_one_run_for_each_tenant(fleet):
     assert send(plan, "of-file").status_code == 201
 
 
+def test_unknown_fields_and_filters_are_named_and_the_request_counts(fleet):
+    plan = planned(fleet) | {"lables": {"a": "b"}}
+    plan["steps"][0]["spec"]["netwrok"] = "bridge"
+    answer = fleet.api("POST", "/v2/runs", json={"pipeline": plan})
+    assert answer.status_code == 201
+    fields = ["pipeline.steps.0.spec.netwrok", "pipeline.lables"]
+    assert answer.json()["warnings"] == [f"the field `{field}` is unknown, and was ignored" for field in fields]
+    assert answer.headers["Warning"].count('299 - "the field') == 2
+
+    listed = fleet.api("GET", "/v1/runs?branch=main&name=p&tenant=default&%FF%0A=1").json()
+    assert listed["runs"]
+    assert len(listed["warnings"]) == 2
+    assert listed["warnings"][0].startswith("the parameter `branch` is unknown, and was ignored; this route knows name")
+    run = answer.json()["run"]
+    assert "`onyl`" in fleet.api("POST", f"/v1/runs/{run}/retry", json={"onyl": []}).headers["Warning"]
+    assert "`tial`" in fleet.api("GET", f"/v1/runs/{run}/logs?tial=5").headers["Warning"]
+    clean = fleet.api("POST", "/v1/runs", json={"pipeline": planned(fleet)})
+    assert "Warning" not in clean.headers
+    assert "warnings" not in clean.json()
+
+
+def test_a_file_is_planned_without_the_coordinators_files_and_a_repeat_is_the_same_run(fleet):
+    def send(step, encoding="utf-8", key=None, **query):
+        text = pipeline("file", [{"name": "a", "run": "true"} | step]).encode(encoding)
+        return fleet.api("POST", "/v1/pipelines", headers={"Idempotency-Key": key}, data=text, params=query)
+
+    # The coordinator's working directory is a repository, and has this file.
+    for step, words in [
+        ({"run": "${{ hash('Cargo.toml') }}"}, "`archive`"),
+        ({"run": "${{ git.commit }}"}, "`git_commit`"),
+        ({"sources": [{"path": "examples", "target": "/e"}]}, "`archive`"),
+        ({"cache": {"files": ["Cargo.toml"]}}, "`archive`"),
+        ({"image": {"build": "examples/app"}}, "`archive`"),
+        ({"rnu": "x"}, "pipeline.yaml:1:"),
+    ]:
+        error = send(step).json()["error"]
+        assert error["code"] == "invalid_pipeline"
+        assert words in error["message"]
+    assert send({}, archive="0" * 64).status_code == 404
+    archive = fleet.api("POST", "/v1/blobs/archives", data=b"PK\3\4").json()["archive"]
+    assert send({}, archive=archive).json()["error"]["code"] == "invalid_archive"
+
+    step = {"run": "echo ${{ run.id }}"}
+    first, again = [send(step, encoding, "file", name="Über", label=["a=b", "c=d"]) for encoding in ["utf-16", "utf-8"]]
+    assert (first.status_code, again.status_code, again.json()["run"]) == (201, 200, first.json()["run"])
+    assert (first.json()["name"], first.json()["labels"]) == ("Über", {"a": "b", "c": "d"})
+    assert send(step, key="file", name="other").json()["error"]["code"] == "key_reused"
+
+
 def test_schemathesis_finds_no_server_error(fleet):
     """Once with a run that exists, once with any. A stream of an open run never ends, so the retry comes last."""
     run = fleet.submit("p", [{"name": "a", "run": "true"}])

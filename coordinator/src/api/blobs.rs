@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Json;
 use axum::body::{Body, HttpBody as _};
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
@@ -18,6 +19,7 @@ use tokio::time::timeout;
 
 use super::error::ApiError;
 use super::state::ApiState;
+use super::types::NewArchive;
 use crate::blobs::BlobKind;
 
 /// How long a refused layer is still read. Closing the connection at once would lose the answer, which says why.
@@ -84,11 +86,21 @@ pub(super) async fn post_layer(State(state): State<Arc<ApiState>>, body: Body) -
         return Err(ApiError::ReadOnly);
     }
     let mut bytes = body.into_data_stream();
-    match state.blobs.add_layer(&mut bytes).await {
+    match state.blobs.add(BlobKind::Layer, &mut bytes).await {
         Ok(hash) => Ok((StatusCode::CREATED, [(LOCATION, format!("/v1/blobs/{hash}"))]).into_response()),
         Err(error) => {
             spawn(timeout(LINGER, async move { while let Some(Ok(_)) = bytes.next().await {} }));
             Err(error.into())
         }
     }
+}
+
+/// 201 once it is stored. What is in it shows when a pipeline file names it.
+pub(super) async fn post_archive(
+    State(state): State<Arc<ApiState>>,
+    body: Body,
+) -> Result<(StatusCode, Json<NewArchive>), ApiError> {
+    state.live.as_ref().ok_or(ApiError::ReadOnly)?;
+    let archive = state.blobs.add(BlobKind::Source, body.into_data_stream()).await?;
+    Ok((StatusCode::CREATED, Json(NewArchive { archive })))
 }

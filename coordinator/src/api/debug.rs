@@ -23,6 +23,7 @@ use super::auth::Caller;
 use super::error::ApiError;
 use super::state::ApiState;
 use super::steps::step_of;
+use super::warnings::Lenient;
 use crate::accounts::Scope;
 use crate::core::lineage::lineage;
 use crate::core::view::{SnapshotView, WorkerView};
@@ -37,9 +38,9 @@ pub(super) async fn open(
     State(state): State<Arc<ApiState>>,
     Extension(caller): Extension<Caller>,
     path: Result<Path<(RunId, StepName)>, PathRejection>,
-    request: Result<Json<DebugRequest>, JsonRejection>,
+    request: Result<Lenient<DebugRequest>, ApiError>,
 ) -> Result<Response, ApiError> {
-    let (Path((run, step)), Json(request)) = (path?, request?);
+    let (Path((run, step)), Lenient(request)) = (path?, request?);
     let (step, view) = step_of(&state, &caller, run, step).await?;
     let snapshots = state.command(|reply| Request::Snapshots { reply }).await?;
     let entries = state.store.entries_to_recall(run).await?;

@@ -1,7 +1,7 @@
 //! Errors of the API: their status, code, message and hint.
 
 use axum::Json;
-use axum::extract::rejection::{FormRejection, JsonRejection, PathRejection, QueryRejection};
+use axum::extract::rejection::{BytesRejection, FormRejection, JsonRejection, PathRejection, QueryRejection};
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::response::{IntoResponse, Response};
@@ -85,6 +85,12 @@ pub enum ApiError {
     /// `invalid_pipeline` (422).
     #[error("the pipeline is invalid: {0}")]
     InvalidPipeline(String),
+    /// `invalid_pipeline` (422): the errors of a file, each with its lines.
+    #[error("{0}")]
+    InvalidFile(String),
+    /// `invalid_archive` (422).
+    #[error("{0}")]
+    InvalidArchive(String),
     /// `hash_mismatch` (422).
     #[error("{0}")]
     HashMismatch(String),
@@ -125,7 +131,9 @@ impl ApiError {
             | Self::NoSecretsKey => StatusCode::CONFLICT,
             Self::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::DiskFull(_) => StatusCode::INSUFFICIENT_STORAGE,
-            Self::InvalidPipeline(_) | Self::HashMismatch(_) => StatusCode::UNPROCESSABLE_ENTITY,
+            Self::InvalidPipeline(_) | Self::InvalidFile(_) | Self::InvalidArchive(_) | Self::HashMismatch(_) => {
+                StatusCode::UNPROCESSABLE_ENTITY
+            }
             Self::NotLeading => StatusCode::SERVICE_UNAVAILABLE,
             Self::Internal(_) => StatusCode::INTERNAL_SERVER_ERROR,
         }
@@ -154,7 +162,8 @@ impl ApiError {
             Self::BlobsMissing(_) => "blobs_missing",
             Self::TooLarge(_) => "too_large",
             Self::DiskFull(_) => "disk_full",
-            Self::InvalidPipeline(_) => "invalid_pipeline",
+            Self::InvalidPipeline(_) | Self::InvalidFile(_) => "invalid_pipeline",
+            Self::InvalidArchive(_) => "invalid_archive",
             Self::HashMismatch(_) => "hash_mismatch",
             Self::ReadOnly => "read_only",
             Self::NotLeading => "not_leading",
@@ -247,6 +256,12 @@ impl From<JsonRejection> for ApiError {
             return Self::TooLarge(rejection.body_text());
         }
         Self::BadRequest(rejection.body_text())
+    }
+}
+
+impl From<BytesRejection> for ApiError {
+    fn from(rejection: BytesRejection) -> Self {
+        JsonRejection::from(rejection).into()
     }
 }
 

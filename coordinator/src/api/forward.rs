@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
-use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, LOCATION, RETRY_AFTER, SET_COOKIE};
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, LOCATION, RETRY_AFTER, SET_COOKIE, WARNING};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
@@ -14,7 +14,7 @@ use super::state::ApiState;
 use super::types::BODY_BYTES_MAX;
 
 /// The headers of the leader's answer that are not about its connection, and that the standby does not add itself.
-const RELAYED: [HeaderName; 5] = [CACHE_CONTROL, CONTENT_TYPE, LOCATION, RETRY_AFTER, SET_COOKIE];
+const RELAYED: [HeaderName; 6] = [CACHE_CONTROL, CONTENT_TYPE, LOCATION, RETRY_AFTER, SET_COOKIE, WARNING];
 
 /// Runs after authentication, so that no body is read without a valid token. The leader checks the token again.
 pub(crate) async fn forward(State(state): State<Arc<ApiState>>, request: Request, next: Next) -> Response {

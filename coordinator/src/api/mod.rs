@@ -2,7 +2,7 @@
 //!
 //! [`routes`] is the list of all routes, each with its scope and its handler. The router and the [`openapi`] document
 //! are both made from it. A request passes [`auth`] (who is it?), [`forward`] (is it for the leader?), the check of its
-//! scope, and then its handler.
+//! scope, [`warnings`], and then its handler.
 //!
 //! A token sees the runs of its tenant; runs of others are `not_found`. Workers, metrics and blobs are the whole
 //! fleet's. A blob's name is the hash of its content, so only those who have the content, or a job that uses it, know
@@ -26,18 +26,21 @@ mod log_stream;
 mod logs;
 pub(crate) mod openapi;
 pub(crate) mod origin;
+pub(crate) mod pipelines;
 mod relay;
 mod retry;
 mod route;
 mod routes;
 pub(crate) mod runs;
+mod schemas;
 mod secrets;
 mod state;
 mod steps;
-mod submit;
+pub(crate) mod submit;
 mod tokens;
 pub mod types;
 mod wake;
+pub(crate) mod warnings;
 mod webhooks;
 mod workers;
 
@@ -60,7 +63,8 @@ pub(crate) fn router(state: Arc<ApiState>) -> Router {
             open = open.route(route.path, route.handler);
         } else {
             let check = from_fn_with_state(route.scopes, auth::check_scopes);
-            guarded = guarded.route(route.path, route.handler.route_layer(check));
+            let warn = from_fn_with_state(warnings::KnownParameters::of(route.queries), warnings::collect);
+            guarded = guarded.route(route.path, route.handler.route_layer((check, warn)));
         }
     }
     let guarded = guarded

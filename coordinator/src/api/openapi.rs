@@ -7,8 +7,8 @@ use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 
 use super::route::{Content, Route, SchemaOf};
-use super::routes;
 use super::types::Problem;
+use super::{routes, schemas};
 use crate::webhooks::Payload;
 
 const ABOUT: &str = "Send a token as `Authorization: Bearer TOKEN`. It sees the runs of its tenant; for it, those of others do \
@@ -36,12 +36,14 @@ fn document() -> Value {
     json!({
         "openapi": "3.1.0",
         "info": { "title": "Longshore", "version": env!("CARGO_PKG_VERSION"), "description": ABOUT },
+        // Relative to this document, for a proxy that adds a prefix.
+        "servers": [{ "url": "." }],
         "tags": tags,
         "paths": paths,
         "webhooks": { "settled": { "post": delivery } },
         "components": {
             "securitySchemes": { "token": { "type": "http", "scheme": "bearer" } },
-            "schemas": schemas.take_definitions(true),
+            "schemas": schemas::for_generators(schemas.take_definitions(true)),
         },
     })
 }
@@ -74,8 +76,16 @@ fn operation(route: &Route, topic: &str, schemas: &mut SchemaGenerator) -> Value
 fn content(content: Content, schemas: &mut SchemaGenerator) -> Map<String, Value> {
     let (media_type, described) = match content {
         Content::Json(schema) => ("application/json", json!({ "schema": schema(schemas) })),
-        // 3.1 has no word for the schema of a stream's items.
-        Content::Events(schema) => ("text/event-stream", json!({ "x-data": schema(schemas) })),
+        // 3.1 has no word for the schema of a stream's items. Some tools take `schema` for that, others for the whole.
+        Content::Events(schema) => ("text/event-stream", json!({ "schema": {}, "x-data": schema(schemas) })),
+        Content::Bytes(media_type) => {
+            let bytes = json!({ "schema": { "type": "string", "format": "binary" } });
+            // Generators drop an answer whose media type they do not know. To them it is the second one.
+            return [media_type, "application/octet-stream"]
+                .map(|kind| (kind.to_owned(), bytes.clone()))
+                .into_iter()
+                .collect();
+        }
         Content::Raw(Problem::MEDIA_TYPE) => {
             (Problem::MEDIA_TYPE, json!({ "schema": schemas.subschema_for::<Problem>() }))
         }
@@ -115,6 +125,9 @@ fn query_parameters(query: SchemaOf, schemas: &mut SchemaGenerator) -> Vec<Value
             schema["type"] = first;
         }
         let required = object["required"].as_array().is_some_and(|names| names.contains(&json!(name)));
+        if let Some(keys) = schema.as_object_mut() {
+            keys.retain(|key, value| key != "description" && (key != "default" || value.is_boolean()));
+        }
         let description = field["description"].as_str().unwrap_or_default();
         json!({ "name": name, "in": "query", "required": required, "description": description, "schema": schema })
     };

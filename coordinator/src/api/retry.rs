@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::extract::rejection::{JsonRejection, PathRejection};
+use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::{Extension, Json};
@@ -12,6 +12,7 @@ use super::auth::Caller;
 use super::error::ApiError;
 use super::state::ApiState;
 use super::types::RetryRequest;
+use super::warnings::Lenient;
 use crate::core::NotRetried;
 use crate::core::journal::NotPassed;
 use crate::core::view::RunSummary;
@@ -22,9 +23,9 @@ pub(super) async fn retry(
     State(state): State<Arc<ApiState>>,
     Extension(caller): Extension<Caller>,
     run: Result<Path<RunId>, PathRejection>,
-    request: Result<Json<RetryRequest>, JsonRejection>,
+    request: Result<Lenient<RetryRequest>, ApiError>,
 ) -> Result<(StatusCode, Json<RunSummary>), ApiError> {
-    let (Path(run), Json(RetryRequest { only })) = (run?, request?);
+    let (Path(run), Lenient(RetryRequest { only })) = (run?, request?);
     Ok((StatusCode::ACCEPTED, Json(state.retry(&caller, run, only).await?)))
 }
 

@@ -37,7 +37,9 @@ pub(super) enum Content {
     Json(SchemaOf),
     /// Server-sent events, each with this JSON as its data.
     Events(SchemaOf),
-    /// Text or bytes of this media type.
+    /// Bytes of this media type.
+    Bytes(&'static str),
+    /// Text of this media type.
     Raw(&'static str),
 }
 

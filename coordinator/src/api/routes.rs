@@ -7,13 +7,13 @@ use longshore_protocol::debug::{DebugInput, DebugOutput, DebugRequest, MEDIA_TYP
 
 use super::route::{Content, Route};
 use super::types::{
-    DeliveryList, LogEvent, LogLines, LogMatches, LogOutline, NewToken, NewWebhook, Problem, RetryRequest, RunEvent,
-    RunList, SecretList, SnapshotList, StepList, SubmitRequest, TokenList, TokenRequest, WebhookList, WebhookRequest,
-    WorkerList,
+    DeliveryList, LogEvent, LogLines, LogMatches, LogOutline, NewArchive, NewToken, NewWebhook, Problem, RetryRequest,
+    RunEvent, RunList, SecretList, SnapshotList, StepList, SubmitRequest, SubmittedRun, TokenList, TokenRequest,
+    WebhookList, WebhookRequest, WorkerList,
 };
 use super::{
-    blobs, cleanup, debug, events, health, log_lines, logs, retry, runs, secrets, steps, submit, tokens, webhooks,
-    workers,
+    blobs, cleanup, debug, events, health, log_lines, logs, pipelines, retry, runs, secrets, steps, submit, tokens,
+    webhooks, workers,
 };
 use crate::accounts::Scope::{Admin, Cancel, Debug, Read, Secrets, Submit, Worker};
 use crate::core::view::{RunSummary, RunView, WorkerView};
@@ -21,7 +21,7 @@ use crate::logs::parts;
 use crate::retention::Garbage;
 use crate::why::Why;
 
-const BYTES: Content = Content::Raw("application/octet-stream");
+const BYTES: Content = Content::Bytes("application/octet-stream");
 const TEXT: Content = Content::Raw("text/plain");
 const RESUME: &str = "The id of the last event that the client has: the stream continues after it.";
 
@@ -44,20 +44,28 @@ pub(super) fn all() -> impl Iterator<Item = Route> {
 }
 
 fn of_runs() -> Vec<Route> {
-    let submit = |path, id, summary| {
-        Route::new(Method::POST, path, &[Submit], submit::submit)
-            .named(id, summary)
+    let submitting = |route: Route| {
+        route
             .header("Idempotency-Key", "Any text of up to 255 bytes. For a day, a repeat with it gets the first run.")
-            .takes(Content::json::<SubmitRequest>())
-            .json::<RunSummary>(201, "The new run.")
-            .json::<RunSummary>(200, "The run of this id or key, which exists already.")
+            .json::<SubmittedRun>(201, "The new run.")
+            .json::<SubmittedRun>(200, "The run of this id or key, which exists already.")
             .answers(
                 429,
                 "The tenant has too much open. Try again after `Retry-After`.",
                 Content::Raw(Problem::MEDIA_TYPE),
             )
     };
+    let submit = |path, id, summary| {
+        let route = Route::new(Method::POST, path, &[Submit], submit::submit);
+        submitting(route).named(id, summary).takes(Content::json::<SubmitRequest>())
+    };
+    let submit_file = pipelines::submit.layer(DefaultBodyLimit::max(pipelines::BODY_BYTES_MAX));
     vec![
+        submitting(Route::new(Method::POST, "/v1/pipelines", &[Submit], submit_file))
+            .named("submitFile", "Submit a pipeline file as it is, YAML or JSON")
+            .query::<pipelines::Options>()
+            .query::<pipelines::Lists>()
+            .takes(BYTES),
         submit("/v1/runs", "submitRun", "Submit a resolved pipeline, as `longshore plan --format json` prints it"),
         // P28
         submit("/v2/runs", "submitRunV2", "The same. A coordinator that would ignore newer keys lacks this route"),
@@ -95,7 +103,7 @@ fn of_steps() -> Vec<Route> {
             .json::<Why>(200, "Sentences for people."),
         Route::new(Method::GET, "/v1/runs/{run}/steps/{step}/outputs", &[Read], steps::outputs)
             .named("getOutputs", "Download the files that a step handed out")
-            .answers(200, "A tar.", Content::Raw("application/x-tar")),
+            .answers(200, "A tar.", Content::Bytes("application/x-tar")),
         Route::new(Method::GET, "/v1/runs/{run}/steps/{step}/summary", &[Read], steps::summary)
             .named("getSummary", "Get the summary that a step wrote")
             .answers(200, "As it was written, with secrets masked.", Content::Raw("text/markdown")),
@@ -113,7 +121,7 @@ fn of_logs() -> Vec<Route> {
             .header("Last-Event-ID", RESUME)
             .answers(200, "The lines.", TEXT)
             .answers(200, "The lines.", Content::events::<LogEvent>())
-            .answers(200, "The lines.", Content::Raw(parts::MEDIA_TYPE)),
+            .answers(200, "The lines.", Content::Bytes(parts::MEDIA_TYPE)),
         Route::new(Method::GET, "/v1/runs/{run}/steps/{step}/log/lines", &[Read], log_lines::lines)
             .named("getLogLines", "Read some lines of one attempt by their numbers")
             .query::<log_lines::Place>()
@@ -138,7 +146,7 @@ fn of_debugging() -> Vec<Route> {
         Route::new(Method::POST, "/v1/runs/{run}/steps/{step}/debug", &[Debug], debug::open.layer(small))
             .named("openSession", "Run a shell among the files of a step, for as long as the answer is read")
             .takes(Content::json::<DebugRequest>())
-            .answers(200, "One `DebugOutput` per line, and empty lines.", Content::Raw(JSON_LINES)),
+            .answers(200, "One `DebugOutput` per line, and empty lines.", Content::Bytes(JSON_LINES)),
         Route::new(Method::POST, "/v1/debug/{session}/input", &[Debug], debug::input.layer(small))
             .named("sendInput", "Send keys, a terminal's size or a signal to a session")
             .takes(Content::json::<Vec<DebugInput>>())
@@ -146,7 +154,7 @@ fn of_debugging() -> Vec<Route> {
             .answers(429, busy, problem),
         Route::new(Method::POST, "/v1/debug/{session}/attach", &[Worker], debug::attach)
             .named("attachSession", "Serve a session, as a worker that was asked to")
-            .answers(200, "What to run, then one `DebugInput` per line.", Content::Raw(JSON_LINES)),
+            .answers(200, "What to run, then one `DebugInput` per line.", Content::Bytes(JSON_LINES)),
         Route::new(Method::POST, "/v1/debug/{session}/output", &[Worker], debug::output.layer(small))
             .named("sendOutput", "Send a session's output to its user")
             .takes(Content::json::<Vec<DebugOutput>>())
@@ -170,6 +178,10 @@ fn of_blobs() -> Vec<Route> {
             .named("getBlob", "Download a blob")
             .query::<blobs::Options>()
             .answers(200, "Its content.", BYTES),
+        Route::new(Method::POST, "/v1/blobs/archives", &[Submit], blobs::post_archive)
+            .named("postArchive", "Upload a project for `submitFile`: a tar, plain or with gzip")
+            .takes(BYTES)
+            .json::<NewArchive>(201, "It is stored."),
         Route::new(Method::POST, "/v1/blobs/layers", &[Worker], blobs::post_layer)
             .named("postLayer", "Upload a layer whose hash is not known yet")
             .takes(BYTES)
@@ -191,7 +203,7 @@ fn of_accounts() -> Vec<Route> {
             .answers(204, "It is revoked.", None),
         Route::new(Method::PUT, "/v1/secrets/{name}", &[Secrets], secrets::set)
             .named("setSecret", "Store a secret of the tenant, or replace it")
-            .takes(TEXT)
+            .takes(BYTES)
             .answers(204, "It is stored.", None),
         Route::new(Method::GET, "/v1/secrets", &[Secrets], secrets::list)
             .named("listSecrets", "List the names of the tenant's secrets")

@@ -15,6 +15,7 @@ use super::auth::Caller;
 use super::error::ApiError;
 use super::state::ApiState;
 use super::types::RunList;
+use super::warnings::Warnings;
 use crate::core::view::{RunSummary, RunView};
 use crate::driver::request::Request;
 use crate::store::runs::{Cursor, RunFilter, RunPhase};
@@ -55,7 +56,7 @@ impl ApiState {
             (Some(cursor), _) => Some(cursor.parse().map_err(ApiError::BadRequest)?),
             (None, Some(run)) => match self.store.summary(run).await? {
                 Some((run, _)) => Some(Cursor::at(&run)),
-                None => return Ok(RunList { runs: Vec::new(), next: None, next_cursor: None }),
+                None => return Ok(RunList::default()),
             },
             (None, None) => None,
         };
@@ -65,7 +66,8 @@ impl ApiState {
         let more = runs.len() > limit as usize;
         runs.truncate(limit as usize);
         let last = runs.last().filter(|_| more).map(Cursor::at);
-        Ok(RunList { runs, next: last.map(|last| last.run), next_cursor: last.map(|last| last.to_string()) })
+        let (next, next_cursor) = (last.map(|last| last.run), last.map(|last| last.to_string()));
+        Ok(RunList { runs, next, next_cursor, warnings: Vec::new() })
     }
 
     /// Claimed attempts end when their workers report it (P11). A settled run stays as it is.
@@ -79,9 +81,10 @@ impl ApiState {
 pub(super) async fn list(
     State(state): State<Arc<ApiState>>,
     Extension(caller): Extension<Caller>,
+    Extension(warnings): Extension<Warnings>,
     wanted: Result<Query<Wanted>, QueryRejection>,
 ) -> Result<Json<RunList>, ApiError> {
-    state.runs(&caller, wanted?.0).await.map(Json)
+    Ok(Json(RunList { warnings: warnings.all(), ..state.runs(&caller, wanted?.0).await? }))
 }
 
 /// A run with its steps.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use longshore_protocol::RunId;
 use longshore_protocol::process::watch;
 use metrics_exporter_prometheus::PrometheusHandle;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::audience::Audiences;
@@ -26,6 +26,9 @@ use crate::secrets::SecretSource;
 use crate::store::Store;
 use crate::store::documents::DocumentChanges;
 
+/// Each pipeline file that is planned takes a core, and room for an archive's files and their packs.
+const PLANNING_MAX: usize = 2;
+
 /// What the handlers share.
 #[derive(Clone)]
 pub(crate) struct ApiState {
@@ -37,6 +40,8 @@ pub(crate) struct ApiState {
     pub(super) secrets: Arc<SecretSource>,
     pub(super) metrics: Option<PrometheusHandle>,
     pub(super) sessions: Sessions,
+    /// Limits how many pipeline files are planned at once.
+    pub(super) planning: Arc<Semaphore>,
     pub(super) event_audiences: Arc<Audiences<Events>>,
     pub(super) part_audiences: Arc<Audiences<LogPart>>,
     /// `None` for a past run's file, which nobody writes.
@@ -70,6 +75,7 @@ impl ApiState {
             secrets: Arc::default(),
             metrics: None,
             sessions: Sessions::default(),
+            planning: Arc::new(Semaphore::new(PLANNING_MAX)),
             event_audiences: Arc::default(),
             part_audiences: Arc::default(),
             live: None,

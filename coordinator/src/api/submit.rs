@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::State;
-use axum::extract::rejection::JsonRejection;
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
+use longshore_protocol::extras::Build;
 use longshore_protocol::{BlobHash, RunId};
 
 use super::auth::Caller;
 use super::error::ApiError;
 use super::state::ApiState;
-use super::types::IDEMPOTENCY_KEY;
-use super::types::SubmitRequest;
+use super::types::{IDEMPOTENCY_KEY, SubmitRequest, SubmittedRun};
+use super::warnings::{Lenient, Warnings};
 use crate::accounts::Usage;
 use crate::core::view::RunSummary;
 use crate::driver::request::{Request, Submit, SubmitReply};
@@ -24,60 +24,91 @@ use crate::store::runs::Submitted;
 /// As other APIs have it.
 const KEY_BYTES_MAX: usize = 255;
 
+/// Whose run it is, and by what a repeat is known.
+pub(crate) struct Ticket {
+    pub(crate) tenant: String,
+    pub(crate) run: RunId,
+    /// The id of the document of its `Idempotency-Key`.
+    pub(crate) key: Option<String>,
+}
+
+impl Ticket {
+    pub(super) fn of(caller: Caller, run: Option<RunId>, headers: &HeaderMap) -> Result<Self, ApiError> {
+        let tenant = caller.own_tenant()?;
+        let key = headers.get(IDEMPOTENCY_KEY).map(|key| key_id(&tenant, key.as_bytes())).transpose()?;
+        Ok(Self { tenant, run: run.unwrap_or_default(), key })
+    }
+}
+
 /// 201 for a new run, 200 for a repeat, 409 if the id or the key belongs to another pipeline.
 pub(super) async fn submit(
     State(state): State<Arc<ApiState>>,
     Extension(caller): Extension<Caller>,
+    Extension(warnings): Extension<Warnings>,
     headers: HeaderMap,
-    request: Result<Json<SubmitRequest>, JsonRejection>,
-) -> Result<(StatusCode, Json<RunSummary>), ApiError> {
-    let Json(SubmitRequest { run, pipeline }) = request?;
-    let tenant = caller.own_tenant()?;
-    let key = headers.get(IDEMPOTENCY_KEY).map(|key| key_id(&tenant, key.as_bytes())).transpose()?;
-    let (is_new, summary) = state.submit(tenant, run.unwrap_or_default(), key, pipeline).await?;
-    Ok((if is_new { StatusCode::CREATED } else { StatusCode::OK }, Json(summary)))
+    request: Result<Lenient<SubmitRequest>, ApiError>,
+) -> Result<(StatusCode, Json<SubmittedRun>), ApiError> {
+    let Lenient(SubmitRequest { run, pipeline }) = request?;
+    let (ticket, pipeline_hash) = (Ticket::of(caller, run, &headers)?, hash(&pipeline)?);
+    Ok(answer(state.submit(ticket, pipeline, pipeline_hash).await?, &warnings))
+}
+
+pub(super) fn answer((is_new, summary): (bool, RunSummary), warnings: &Warnings) -> (StatusCode, Json<SubmittedRun>) {
+    let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
+    (status, Json(SubmittedRun { summary, warnings: warnings.all() }))
 }
 
 impl ApiState {
     /// Returns whether the run is new. If the key is known, the run is the one that came with it first.
-    pub(crate) async fn submit(
+    pub(super) async fn submit(
         &self,
-        tenant: String,
-        run: RunId,
-        key: Option<String>,
+        ticket: Ticket,
         pipeline: Pipeline,
+        pipeline_hash: String,
     ) -> Result<(bool, RunSummary), ApiError> {
-        let submitted = Submitted { pipeline_hash: hash(&pipeline)?, tenant: tenant.clone() };
+        let (tenant, run) = (&ticket.tenant, ticket.run);
         // Clients other than ours may send anything.
         validate(&pipeline).map_err(ApiError::InvalidPipeline)?;
-        let limits = self.limits.of(&tenant);
-        let of_key = match &key {
-            Some(key) => self.store.read(Kind::SubmitKey, key).await?,
-            None => None,
-        };
+        let limits = self.limits.of(tenant);
         // A repeat succeeds even if the run's blobs are gone.
-        if self.store.submitted(of_key.unwrap_or(run)).await?.is_none() {
+        if self.repeated(&ticket).await?.is_none() {
             // Waiting would not help, so this is no 429.
             let alone = |exceeded| ApiError::TooLarge(format!("this run alone gives tenant {tenant} {exceeded}"));
             limits.check(Usage::of(&pipeline)).map_err(alone)?;
             check_blobs(self, &pipeline).await?;
         }
-        let pipeline_hash = submitted.pipeline_hash.clone();
-        let submit = Box::new(Submit { run, key, tenant, pipeline, pipeline_hash, limits });
+        let (key, hash) = (ticket.key.clone(), pipeline_hash.clone());
+        let submit = Box::new(Submit { run, key, tenant: tenant.clone(), pipeline, pipeline_hash: hash, limits });
         let (is_new, taken) = match self.command(|reply| Request::Submit { submit, reply }).await? {
             SubmitReply::New => (true, run),
             SubmitReply::Known(known) => (false, known),
             SubmitReply::OverLimit(exceeded) => {
-                return Err(ApiError::OverLimit(format!(
-                    "with this run tenant {} would have {exceeded}",
-                    submitted.tenant
-                )));
+                return Err(ApiError::OverLimit(format!("with this run tenant {tenant} would have {exceeded}")));
             }
         };
-        if self.store.submitted(taken).await?.as_ref() != Some(&submitted) {
-            return Err(if taken == run { ApiError::RunExists(run) } else { ApiError::KeyReused(taken) });
+        Ok((is_new, self.summary_if_same(&ticket, taken, pipeline_hash).await?))
+    }
+
+    /// The run that has this key or id already.
+    pub(super) async fn repeated(&self, ticket: &Ticket) -> Result<Option<RunId>, ApiError> {
+        let of_key = match &ticket.key {
+            Some(key) => self.store.read(Kind::SubmitKey, key).await?,
+            None => None,
+        };
+        let run = of_key.unwrap_or(ticket.run);
+        Ok(self.store.submitted(run).await?.map(|_| run))
+    }
+
+    pub(super) async fn summary_if_same(
+        &self,
+        ticket: &Ticket,
+        taken: RunId,
+        pipeline_hash: String,
+    ) -> Result<RunSummary, ApiError> {
+        if self.store.submitted(taken).await? != Some(Submitted { pipeline_hash, tenant: ticket.tenant.clone() }) {
+            return Err(if taken == ticket.run { ApiError::RunExists(taken) } else { ApiError::KeyReused(taken) });
         }
-        Ok((is_new, self.store.summary(taken).await?.ok_or(ApiError::NotFound("run"))?.0))
+        Ok(self.store.summary(taken).await?.ok_or(ApiError::NotFound("run"))?.0)
     }
 }
 
@@ -89,9 +120,9 @@ fn key_id(tenant: &str, key: &[u8]) -> Result<String, ApiError> {
     Ok(blake3::keyed_hash(blake3::hash(tenant.as_bytes()).as_bytes(), key).to_string())
 }
 
-/// The hash of the parsed pipeline: spaces and unknown keys make no difference.
-fn hash(pipeline: &Pipeline) -> Result<String, ApiError> {
-    let json = serde_json::to_vec(pipeline).map_err(|error| ApiError::BadRequest(error.to_string()))?;
+/// The hash of a parsed request: spaces and unknown keys make no difference.
+pub(super) fn hash(request: &impl serde::Serialize) -> Result<String, ApiError> {
+    let json = serde_json::to_vec(request).map_err(|error| ApiError::BadRequest(error.to_string()))?;
     Ok(BlobHash::of(&json).to_string())
 }
 
@@ -106,7 +137,7 @@ async fn check_blobs(state: &ApiState, pipeline: &Pipeline) -> Result<(), ApiErr
                 step.name
             )));
         }
-        let builds = step.spec.extras.builds().map(|build| (&build.path, &build.blob));
+        let builds = step.spec.extras.builds().flat_map(Build::with_parents).map(|build| (&build.path, &build.blob));
         let sources = step.sources.iter().map(|source| (&source.path, &source.blob));
         for (path, blob) in sources.chain(builds) {
             let Some((hash, bytes)) = blob else {

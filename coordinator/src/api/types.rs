@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::http::HeaderName;
-use longshore_protocol::RunId;
+use longshore_protocol::{BlobHash, RunId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -24,10 +24,11 @@ pub(super) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempote
 pub(super) const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// How long to wait for the answer to a request, if the `usual` limit is too short for it. Two routes wait for a whole
-/// cleanup, which may delete many thousand objects from a bucket one by one. `path` may have a query.
+/// cleanup, which may delete many thousand objects from a bucket one by one; one unpacks and packs a project. `path` may
+/// have a query.
 pub fn answer_timeout(path: &str, usual: Duration) -> Duration {
     match path.split('?').next() {
-        Some("/v1/gc" | "/v1/snapshots") => Duration::from_hours(1),
+        Some("/v1/gc" | "/v1/snapshots" | "/v1/pipelines") => Duration::from_hours(1),
         _ => usual,
     }
 }
@@ -41,6 +42,24 @@ pub struct SubmitRequest {
     pub pipeline: Pipeline,
 }
 
+/// The answer to a submit.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct SubmittedRun {
+    /// As in the list.
+    #[serde(flatten)]
+    pub summary: RunSummary,
+    /// What was ignored of the request, and what in a pipeline file will probably not work as meant.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
+/// The answer to `POST /v1/blobs/archives`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NewArchive {
+    /// Its name for `submitFile`, for a day at least.
+    pub archive: BlobHash,
+}
+
 /// The body of `POST /v1/runs/{run}/retry`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RetryRequest {
@@ -50,7 +69,7 @@ pub struct RetryRequest {
 }
 
 /// The answer to `GET /v1/runs`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RunList {
     /// Newest first.
     pub runs: Vec<RunSummary>,
@@ -59,6 +78,9 @@ pub struct RunList {
     /// If there are older runs: the `cursor` of the next page. Unlike `next`, it stays valid when a run is deleted.
     #[serde(default)]
     pub next_cursor: Option<String>,
+    /// What was ignored of the query.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// The answer to `POST /v1/runs/{run}/steps/{step}/cancel`.

@@ -12,7 +12,7 @@ use tokio::io::AsyncWriteExt;
 const ABANDONED: Duration = Duration::from_hours(24);
 
 /// The directory of unfinished uploads. It is inside the blob directory, because a rename must not cross file systems.
-const INCOMING: &str = "incoming";
+pub(super) const INCOMING: &str = "incoming";
 
 /// An unfinished file. It has a name of its own, so that nobody sees half of it under the final one. Dropping it before
 /// it is [placed](Self::place) removes it, for example when its request is cancelled.
@@ -64,7 +64,8 @@ pub(super) fn remove_abandoned(blob_dir: &Path) -> io::Result<()> {
         let modified = entry.metadata().and_then(|metadata| metadata.modified());
         let age = modified.ok().and_then(|at| SystemTime::now().duration_since(at).ok());
         if age.is_some_and(|age| age > ABANDONED) {
-            drop(std::fs::remove_file(entry.path()));
+            // An archive is unpacked into a directory.
+            drop(std::fs::remove_file(entry.path()).or_else(|_| std::fs::remove_dir_all(entry.path())));
         }
     }
     Ok(())

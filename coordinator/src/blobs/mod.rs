@@ -105,6 +105,16 @@ impl Blobs {
         Self { dir: dir.to_owned(), bucket: None, bytes_max: 0, removing: Arc::default() }
     }
 
+    /// A directory on the blobs' disk for files of one request.
+    pub(crate) fn scratch(&self) -> PathBuf {
+        self.dir.join(incoming::INCOMING)
+    }
+
+    /// The size of the largest blob.
+    pub(crate) fn bytes_max(&self) -> u64 {
+        self.bytes_max
+    }
+
     /// Makes a database the owner of the blobs if they have none. Returns whether it is. Another one does not know which
     /// of them are in use.
     pub async fn claim(&self, id: &str) -> Result<bool, BlobError> {

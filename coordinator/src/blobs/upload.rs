@@ -47,16 +47,19 @@ impl Blobs {
         self.keep(kind, received).await.map(|()| true)
     }
 
-    /// Stores a layer whose sender knows neither its size nor its hash in advance. Returns the hash.
-    pub async fn add_layer<E: Display>(
+    /// Stores a blob whose sender does not know its hash in advance. Returns the hash.
+    pub async fn add<E: Display>(
         &self,
+        kind: BlobKind,
         bytes: impl Stream<Item = Result<Bytes, E>> + Unpin,
     ) -> Result<BlobHash, BlobError> {
-        self.check_room_for_layer(CHECK_EVERY_BYTES).await?;
-        let received = self.receive(BlobKind::Layer, bytes).await?;
+        if kind == BlobKind::Layer {
+            self.check_room_for_layer(CHECK_EVERY_BYTES).await?;
+        }
+        let received = self.receive(kind, bytes).await?;
         let hash = received.hash.clone();
         if self.renew(&hash).await?.is_none() {
-            self.keep(BlobKind::Layer, received).await?;
+            self.keep(kind, received).await?;
         }
         Ok(hash)
     }

@@ -62,5 +62,5 @@ pub(crate) fn router(state: Arc<ApiState>) -> Router {
         .route("/sign-in", sign_in.get(session::form))
         .route("/openapi.json", get(reference::document))
         .route("/assets/{file}", get(assets::get));
-    signed_in.merge(open).route_layer(map_response(origin::protect)).with_state(state)
+    signed_in.merge(open).route_layer((map_response(origin::protect), from_fn(render::fill))).with_state(state)
 }

@@ -13,5 +13,5 @@ pub(super) async fn document() -> Response {
 }
 
 pub(super) async fn show(Extension(caller): Extension<Caller>) -> Answer {
-    page("reference.html", Some(&caller), &*DOCUMENT)
+    Ok(page("reference.html", Some(&caller), &*DOCUMENT))
 }

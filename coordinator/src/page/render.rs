@@ -3,12 +3,15 @@
 
 use std::sync::LazyLock;
 
-use axum::http::header::CACHE_CONTROL;
+use axum::Extension;
+use axum::extract::Request;
+use axum::http::header::{CACHE_CONTROL, HeaderValue, LOCATION};
+use axum::middleware::Next;
 use axum::response::{Html, IntoResponse, Response};
 use jiff::Timestamp;
 use longshore_protocol::version;
 use minijinja::value::Serde;
-use minijinja::{Environment, UndefinedBehavior, Value};
+use minijinja::{Environment, UndefinedBehavior, Value, context};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use serde_json::json;
@@ -56,6 +59,13 @@ pub(super) type Answer = Result<Response, ErrorPage>;
 
 pub(super) struct ErrorPage(ApiError);
 
+/// What an answer has in place of its body, until [`fill`].
+#[derive(Clone)]
+struct Unfilled {
+    template: &'static str,
+    context: Value,
+}
+
 /// What every page knows of who looks at it.
 #[derive(Serialize)]
 struct Viewer<'a> {
@@ -72,24 +82,40 @@ struct Context<'a, T> {
     page: &'a T,
 }
 
-pub(super) fn page<T: Serialize>(template: &str, caller: Option<&Caller>, page: &T) -> Answer {
+pub(super) fn page<T: Serialize>(template: &'static str, caller: Option<&Caller>, page: &T) -> Response {
     let viewer = caller.map(|Caller { grant, known_by, .. }| Viewer {
         tenant: &grant.tenant,
         signed_in: *known_by == KnownBy::Session,
         may: [Scope::Submit, Scope::Cancel, Scope::Admin].into_iter().filter(|scope| grant.allows(*scope)).collect(),
     });
-    render(template, Value::from(Serde(Context { viewer, page })))
+    let unfilled = Unfilled { template, context: Value::from(Serde(Context { viewer, page })) };
+    Extension(unfilled).into_response()
 }
 
-fn render(template: &str, context: Value) -> Answer {
-    let html = TEMPLATES.get_template(template).and_then(|template| template.render(context));
-    let html = html.map_err(|error| ApiError::Internal(format!("a page cannot be rendered: {error:#}")))?;
-    Ok(([(CACHE_CONTROL, "no-store")], Html(html)).into_response())
+/// Fills the template that a handler has chosen. Links and redirects are relative to the request's path, so the page
+/// works below any prefix that a proxy gives it.
+pub(super) async fn fill(request: Request, next: Next) -> Response {
+    let root = match request.uri().path().matches('/').count() {
+        0 | 1 => ".".to_owned(),
+        depth => vec![".."; depth - 1].join("/"),
+    };
+    let mut response = next.run(request).await;
+    if let Some(location) = response.headers_mut().get_mut(LOCATION).filter(|to| to.as_bytes().starts_with(b"/")) {
+        *location = HeaderValue::from_bytes(&[root.as_bytes(), location.as_bytes()].concat()).expect("it was a header");
+    }
+    let Some(Unfilled { template, context }) = response.extensions_mut().remove() else { return response };
+    let context = context! { root => Value::from_safe_string(root), ..context };
+    match TEMPLATES.get_template(template).and_then(|template| template.render(context)) {
+        Ok(html) => (response.status(), [(CACHE_CONTROL, "no-store")], Html(html)).into_response(),
+        Err(error) => ApiError::Internal(format!("a page cannot be rendered: {error:#}")).into_response(),
+    }
 }
 
 /// A text as one segment of a path, or as a value in a query.
 pub(super) fn encoded(text: &str) -> String {
-    utf8_percent_encode(text, RESERVED).to_string()
+    // Browsers resolve `..` in any spelling. A step is found with a space after its name too.
+    let end = if matches!(text, "." | "..") { "%20" } else { "" };
+    utf8_percent_encode(text, RESERVED).to_string() + end
 }
 
 impl<E: Into<ApiError>> From<E> for ErrorPage {
@@ -105,9 +131,6 @@ impl IntoResponse for ErrorPage {
             tracing::error!(message, "a page failed");
         }
         let shown = json!({ "title": status.canonical_reason(), "message": error.to_string(), "hint": error.hint() });
-        match page("error.html", None, &shown) {
-            Ok(page) => (status, page).into_response(),
-            Err(Self(error)) => error.into_response(),
-        }
+        (status, page("error.html", None, &shown)).into_response()
     }
 }

@@ -91,7 +91,7 @@ pub(super) async fn show(
         "grids": large.into_iter().map(|(name, steps)| Grid::of(name, steps)).collect::<Vec<_>>(),
         "outputs": with_files.take(OUTPUTS_MAX).collect::<Vec<_>>(),
     });
-    page("run.html", Some(&caller), &shown)
+    Ok(page("run.html", Some(&caller), &shown))
 }
 
 pub(super) async fn cancel(

@@ -73,7 +73,7 @@ pub(super) async fn list(
     let shown = json!({
         "filter": filter, "states": RunPhase::ALL, "rows": rows, "older": listed.next_cursor, "pipelines": pipelines(&recent),
     });
-    page("runs.html", Some(&caller), &shown)
+    Ok(page("runs.html", Some(&caller), &shown))
 }
 
 /// The one that ran last comes first.

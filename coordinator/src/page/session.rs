@@ -62,7 +62,7 @@ pub(super) async fn form(State(state): State<Arc<ApiState>>, query: Result<Query
     if state.tokens.is_empty() {
         return Ok(Redirect::to("/").into_response());
     }
-    page("sign-in.html", None, &json!({ "next": query?.next, "problem": null }))
+    Ok(page("sign-in.html", None, &json!({ "next": query?.next, "problem": null })))
 }
 
 pub(super) async fn sign_in(
@@ -80,7 +80,7 @@ pub(super) async fn sign_in(
         Some(_) => "This token lacks the scope read.",
         None => "This token is unknown, or it was revoked.",
     };
-    Ok((StatusCode::FORBIDDEN, page("sign-in.html", None, &json!({ "next": next, "problem": problem }))?)
+    Ok((StatusCode::FORBIDDEN, page("sign-in.html", None, &json!({ "next": next, "problem": problem })))
         .into_response())
 }
 
@@ -91,11 +91,12 @@ pub(super) async fn sign_out(State(state): State<Arc<ApiState>>, headers: Header
     Ok(([(SET_COOKIE, cookie("", 0, &headers))], Redirect::to("/sign-in")).into_response())
 }
 
-/// `Lax`, so that a link from a chat opens the run. TLS ends at a proxy, so only `Origin` tells of it.
+/// `Lax`, so that a link from a chat opens the run. TLS ends at a proxy, so only `Origin` tells of it. Without `Path`, it is
+/// for the directory of the form: a prefix, if the proxy has one.
 fn cookie(secret: &str, secs: u64, headers: &HeaderMap) -> String {
     let has_tls = headers.get(ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"https://"));
     let secure = if has_tls { "; Secure" } else { "" };
-    format!("{SESSION_COOKIE}={secret}; Path=/; Max-Age={secs}; HttpOnly; SameSite=Lax{secure}")
+    format!("{SESSION_COOKIE}={secret}; Max-Age={secs}; HttpOnly; SameSite=Lax{secure}")
 }
 
 /// A link to the form must not lead on to another host, as `//host` and `/\host` would.

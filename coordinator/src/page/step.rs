@@ -77,7 +77,7 @@ pub(super) async fn show(
         "usual_ms": usual,
         "history": history.collect::<Vec<_>>(),
     });
-    page("step.html", Some(&caller), &shown)
+    Ok(page("step.html", Some(&caller), &shown))
 }
 
 /// The step in the tenant's earlier runs of the same name, newest first.

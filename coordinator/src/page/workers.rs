@@ -33,7 +33,7 @@ pub(super) async fn list(State(state): State<Arc<ApiState>>, Extension(caller): 
         steps.retain(|step| caller.sees(&step.tenant));
         json!({ "worker": worker, "busy": busy, "steps": steps })
     });
-    page("workers.html", Some(&caller), &json!({ "rows": rows.collect::<Vec<_>>() }))
+    Ok(page("workers.html", Some(&caller), &json!({ "rows": rows.collect::<Vec<_>>() })))
 }
 
 pub(super) async fn drain<const DRAINING: bool>(

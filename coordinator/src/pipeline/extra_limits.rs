@@ -184,10 +184,18 @@ pub(super) fn services(services: &[Service]) -> Check {
 }
 
 pub(super) fn build(build: &Build) -> Check {
+    let all = build.with_parents();
+    if all.len() > Build::FROM_MAX + 1 {
+        return Err(format!("an image begins with more than {} other built images", Build::FROM_MAX));
+    }
+    all.into_iter().try_for_each(one_build)
+}
+
+fn one_build(build: &Build) -> Check {
     limits::source_path(&build.path)?;
     limits::plain("`file`", &build.file)?;
-    if build.file.starts_with('/') || build.file.split('/').any(|part| part == "..") {
-        return Err(format!("the file `{}` must be in the directory `{}`, and relative to it", build.file, build.path));
+    if build.file.starts_with('/') {
+        return Err(format!("the file `{}` must be relative to the directory `{}`", build.file, build.path));
     }
     build.target.as_deref().map_or(Ok(()), |target| limits::plain("`target`", target))?;
     count("bases", build.bases.len())?;

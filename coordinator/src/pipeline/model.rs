@@ -214,12 +214,19 @@ impl Pipeline {
         texts.chain(blobs.into_iter().map(|(_, bytes)| *bytes)).fold(0, u64::saturating_add)
     }
 
-    /// The images that its steps and their services build.
-    pub fn builds(&self) -> impl Iterator<Item = &Build> {
-        self.steps.iter().flat_map(|step| step.spec.extras.builds())
+    /// Whether it names files beside its own.
+    pub fn reads_files(&self) -> bool {
+        let has_cache_files = |step: &PlannedStep| step.cache.as_ref().is_some_and(|cache| !cache.files.is_empty());
+        self.builds().next().is_some()
+            || self.steps.iter().any(|step| !step.sources.is_empty() || has_cache_files(step))
     }
 
-    /// The same, to fill in their blobs.
+    /// The images that its steps and their services build, and those that these begin with.
+    pub fn builds(&self) -> impl Iterator<Item = &Build> {
+        self.steps.iter().flat_map(|step| step.spec.extras.builds()).flat_map(Build::with_parents)
+    }
+
+    /// Those of its steps and their services, to fill in their blobs.
     pub fn builds_mut(&mut self) -> impl Iterator<Item = &mut Build> {
         self.steps.iter_mut().flat_map(|step| step.spec.extras.builds_mut())
     }

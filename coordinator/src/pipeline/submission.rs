@@ -14,6 +14,8 @@ pub struct Submission {
     pub name: Option<String>,
     /// The values of parameters, as they were typed. Of two with one name the last counts.
     pub parameters: Vec<(String, String)>,
+    /// What the submitter writes before `NAME=VALUE`, for messages. `None`: `--set `.
+    pub parameter_flag: Option<&'static str>,
     /// The directory of the file, if it has one.
     pub checkout: Option<Arc<dyn Checkout>>,
 }

@@ -124,7 +124,7 @@ fn a_computed_matrix_has_an_instance_for_each_entry_of_a_list() {
          - {name: b, image: 'i:${{ matrix.v }}', run: x, \
             matrix: {v: '${{ steps.a.list }}', os: [x, y], exclude: [{v: 1, os: y}]}}",
     );
-    let b = step(&pipeline, "b");
+    let (b, long) = (step(&pipeline, "b"), format!("[{:?}]", "x".repeat(1025)));
     let instances = |list| {
         evaluate(b, &[("list", list)], |mut scope| {
             let instances = scope.instances(&b.name, b.deferred.as_ref().unwrap().matrix.as_ref().unwrap())?;
@@ -137,7 +137,7 @@ fn a_computed_matrix_has_an_instance_for_each_entry_of_a_list() {
     };
     assert_eq!(instances("[1, 3.10]").unwrap(), ["b[v=1,os=x] i:1", "b[v=3.10,os=x] i:3.10", "b[v=3.10,os=y] i:3.10"]);
     assert!(instances("[]").unwrap().is_empty());
-    for (list, reason) in [("a b", "not a list"), ("[2, 2]", "twice"), ("[\"a,b\"]", "part of the step's name")] {
+    for (list, reason) in [("a b", "not a list"), ("[2, 2]", "twice"), (&long, "limit is 1024")] {
         assert!(instances(list).unwrap_err().contains(reason), "{list}");
     }
 }
@@ -187,6 +187,7 @@ fn templates_know_the_submission() {
     let render = |template: &str, set: &[(&str, &str)]| {
         let parameters = set.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         let submission = Submission {
+            parameter_flag: None,
             run: Some(run),
             name: Some("named".to_owned()),
             parameters,

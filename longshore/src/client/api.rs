@@ -242,10 +242,12 @@ async fn read<T: DeserializeOwned>(response: Response) -> Result<T, ClientError>
 /// Encodes what a user typed as one segment of a path. Refuses `.` and `..`, which are resolved even when encoded:
 /// cancelling the step `..` would cancel the run.
 pub(super) fn path_segment(text: &str) -> Result<String, ClientError> {
-    if matches!(text, "" | "." | "..") {
-        return Err(ClientError::StepName { name: text.to_owned() });
+    match text {
+        "" => Err(ClientError::StepName { name: text.to_owned() }),
+        // A step is found with a space after its name too.
+        "." | ".." => Ok(format!("{text}%20")),
+        _ => Ok(percent_encoded(text)),
     }
-    Ok(percent_encoded(text))
 }
 
 /// Encodes a query value or a path segment: step names hold brackets, commas and equals signs.
@@ -267,11 +269,16 @@ mod tests {
 
     #[test]
     fn a_step_name_cannot_change_the_path() {
-        for name in ["", ".", ".."] {
-            assert!(path_segment(name).unwrap_err().is_users_fault(), "{name:?}");
-        }
+        assert!(path_segment("").unwrap_err().is_users_fault());
         // Encoded dots are plain text: their percent sign is encoded too.
-        for (name, segment) in [("%2E%2E", "%252E%252E"), ("../x", "..%2Fx"), ("...", "..."), ("a.b", "a.b")] {
+        for (name, segment) in [
+            (".", ".%20"),
+            ("..", "..%20"),
+            ("%2E%2E", "%252E%252E"),
+            ("../x", "..%2Fx"),
+            ("...", "..."),
+            ("a.b", "a.b"),
+        ] {
             assert_eq!(path_segment(name).unwrap(), segment);
         }
     }

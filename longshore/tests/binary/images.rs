@@ -94,3 +94,38 @@ fn an_image_is_built_again_on_a_new_base_and_once_for_a_run_without_cache() {
     assert!(ends_with(0, sandbox.with_docker(&["gc", "--keep", "0s"])).contains("2 built images"));
     tag.remove(&sandbox);
 }
+
+#[test]
+fn an_image_begins_with_another_built_one_and_copies_what_docker_build_would() {
+    let sandbox = Sandbox::new();
+    let base = |word| format!("FROM {BUSYBOX}\nRUN echo {word} > /word; cat /proc/sys/kernel/random/uuid > /id\n");
+    sandbox.file("tools/Dockerfile", &base("one"));
+    sandbox.file(
+        "docker/App",
+        "FROM tools\nCOPY . /all\nCOPY --from=tools /word /all/\nRUN --mount=target=/m ls -A /m > /seen\n",
+    );
+    sandbox.file("app/.dockerignore", ".*\nbuild\n!**/kept\n");
+    for name in ["app/src/main", "app/build/a/kept", "app/build/b/junk"] {
+        sandbox.file(name, "x\n");
+    }
+    sandbox.file(
+        "p.yaml",
+        "name: p\nsteps:\n\
+         - {name: app, cache: true, image: {build: app, file: ../docker/App}, \
+            run: 'cd /all; echo $(cat word src/main /seen; find . | sort; cat /id)'}\n\
+         - {name: tools, needs: [app], image: {build: tools, name: tools}, run: cat /id}",
+    );
+    let seen = |flags: &[&str]| {
+        ends_with(0, sandbox.with_docker(&[&["run", "p.yaml"], flags].concat()));
+        let last = |step| stdout(&finish(sandbox.longshore(&["logs", "last", step, "--tail", "1"])));
+        let id = last("tools");
+        (last("app").strip_suffix(&id).expect("one image of `tools` serves both").to_owned(), id)
+    };
+    let files = "x build src . ./build ./build/a ./build/a/kept ./src ./src/main ./word ";
+    let (first, forced) = (seen(&[]), seen(&["--no-cache"]));
+    assert_eq!([&first.0, &forced.0], [&format!("one {files}"); 2]);
+    assert_ne!(first.1, forced.1);
+    sandbox.file("tools/Dockerfile", &base("two"));
+    assert_eq!(seen(&[]).0, format!("two {files}"));
+    ends_with(0, sandbox.with_docker(&["gc", "--keep", "0s"]));
+}

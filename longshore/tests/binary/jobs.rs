@@ -343,3 +343,58 @@ fn a_child_can_write_where_its_parent_had_a_cache_or_a_tmpfs() {
     ends_with(0, sandbox.with_docker(&["run", "p.yaml"]));
     ends_with(0, sandbox.with_docker(&["gc", "--keep", "0s"]));
 }
+
+#[test]
+fn a_secret_takes_the_place_of_a_file_that_comes_back_afterwards() {
+    let sandbox = with_steps(
+        "
+- {name: first, run: 'echo own > conf; chown 7:8 conf; chmod 640 conf; touch -d @978307200 conf; ln -s conf link'}
+- name: uses
+  from: first
+  secrets: [{name: A, file: /w/conf}, {name: B, file: /w/link}]
+  run: test $(cat conf link) = first-secretsecond-secret; test $(ls -A | wc -l) = 2; rm conf
+- {name: after, from: uses, run: 'echo $(cat link; readlink link; stat -c \"%u:%g %a %Y\" conf)'}
+",
+    );
+    sandbox.file("secrets", "A=first-secret\nB=second-secret\n");
+    let printed = ends_with(0, sandbox.with_docker(&["run", "p.yaml", "--secrets-file", "secrets"]));
+    assert!(printed.contains("after | own conf 7:8 640 978307200\n"), "{printed}");
+}
+
+#[test]
+fn a_service_that_binds_to_its_hosts_name_is_reached_with_either_network() {
+    let sandbox = with_steps(&format!(
+        "
+- name: a
+  services: &own [{{name: web, image: '{BUSYBOX}', command: [sh, -c, 'set -- $(hostname -i); httpd -f -h /etc -p $1:80'], ready: {{port: 80, timeout: 30s}}}}]
+  run: wget -qO- http://web/hostname
+- {{name: b, network: bridge, services: *own, run: 'wget -qO- http://web/hostname'}}
+"
+    ));
+    ends_with(0, sandbox.with_docker(&["run", "p.yaml"]));
+}
+
+#[test]
+fn a_failed_lookup_without_a_network_ends_the_log_with_the_key() {
+    let sandbox = with_steps(
+        "
+- {name: looks, keep_going: true, run: 'wget -q http://example.invalid || { seq 50; exit 1; }'}
+- {name: passes, keep_going: true, run: 'wget -q http://example.invalid || true'}
+- {name: other, keep_going: true, run: echo wrong; exit 1}
+- {name: has, keep_going: true, network: bridge, run: echo Could not resolve host; exit 1}
+",
+    );
+    ends_with(1, sandbox.with_docker(&["run", "p.yaml"]));
+    let says_it =
+        |step| stdout(&finish(sandbox.longshore(&["logs", "last", step, "--tail", "1"]))).contains("`network: bridge`");
+    assert_eq!(["looks", "passes", "other", "has"].map(says_it), [true, false, false, false]);
+}
+
+#[test]
+fn a_step_whose_name_is_dots_is_reached_by_every_command() {
+    let sandbox = with_steps("\n- {name: '..', outputs: [f], run: echo up | tee f}");
+    ends_with(0, sandbox.with_docker(&["run", "p.yaml"]));
+    assert_eq!(ends_with(0, sandbox.longshore(&["logs", "last", ".."])), "up\n");
+    assert!(ends_with(0, sandbox.longshore(&["why", "last", ".."])).contains("passed"));
+    assert!(ends_with(0, sandbox.longshore(&["get", "last", "..", "-o", "out"])).contains("1 file"));
+}

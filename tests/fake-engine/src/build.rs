@@ -1,6 +1,7 @@
 //! The trait [`Keeps`]. A Dockerfile has one stage, and `FROM`, `ARG`, `RUN`, `COPY` of a file, and `ENTRYPOINT` and `CMD`
 //! as JSON.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use longshore_protocol::extras::Build;
@@ -17,6 +18,7 @@ impl Keeps for FakeEngine {
         &self,
         reference: &str,
         build: &Build,
+        parents: &BTreeMap<String, String>,
         mut context: impl AsyncRead + Send + Unpin + 'static,
         progress: mpsc::Sender<String>,
     ) -> Result<engine::Image, EngineError> {
@@ -25,7 +27,7 @@ impl Keeps for FakeEngine {
             let (mut tar, mut directory) = (Vec::new(), Files::default());
             context.read_to_end(&mut tar).await.map_err(|error| EngineError::Input { reason: error.to_string() })?;
             directory.inject("/", &tar)?;
-            let image = self.interpret(build, &directory, &progress).await?;
+            let image = self.interpret(build, parents, &directory, &progress).await?;
             let mut state = self.lock();
             if state.id_of(reference).is_none() || build.no_cache {
                 state.add_image(reference.to_owned(), image);
@@ -61,6 +63,7 @@ impl FakeEngine {
     async fn interpret(
         &self,
         build: &Build,
+        parents: &BTreeMap<String, String>,
         directory: &Files,
         progress: &mpsc::Sender<String>,
     ) -> Result<Image, EngineError> {
@@ -74,7 +77,7 @@ impl FakeEngine {
             let _ = progress.send(line.to_owned()).await; // nobody need listen
             match line.split_once(' ').unwrap_or((line, "")) {
                 ("FROM", image) => {
-                    let id = self.ensure_image(image).await?.id.0;
+                    let id = self.ensure_image(parents.get(image).map_or(image, String::as_str)).await?.id.0;
                     base = self.lock().images[&id].clone();
                     lock(&files).clone_from(&base.files);
                 }

@@ -2,7 +2,6 @@
 //! rebuild (P20), from the nearest snapshot or the image on.
 
 use longshore_protocol::debug::{DebugOrder, Lineage, PastStep};
-use longshore_protocol::job::Source;
 use longshore_protocol::output::Stream;
 use tokio::sync::mpsc;
 
@@ -79,8 +78,6 @@ async fn find_image<E: Engine>(context: &Context<E>, lineage: &Lineage, user: &U
     if let Some(image) = present.image {
         return Ok(image.id.0);
     }
-    let (blob, bytes) = build.blob.clone().ok_or_else(|| Failed(format!("`{}` was not uploaded", build.path)))?;
-    let source = Source { blob, bytes, target: String::new() };
     user.note(format!("building the image of `{}`", build.path)).await;
     let (progress, mut lines) = mpsc::channel::<String>(build::LINES_MAX);
     let shown = async {
@@ -88,7 +85,7 @@ async fn find_image<E: Engine>(context: &Context<E>, lineage: &Lineage, user: &U
             user.print(Stream::Stderr, (line + "\n").as_bytes()).await;
         }
     };
-    Ok(tokio::join!(build::run(context, &present.reference, build, &source, progress), shown).0?.id.0)
+    Ok(tokio::join!(build::run(context, &lineage.tenant, &present.reference, build, progress), shown).0?.id.0)
 }
 
 /// Why a step does not run again.

@@ -1,7 +1,9 @@
 //! Builds the image of a step or of a service, unless the Engine has it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use longshore_protocol::dockerfile::on_this_platform;
 use longshore_protocol::extras::{Build, ImageContents};
 use longshore_protocol::job::Source;
@@ -52,6 +54,15 @@ pub(crate) async fn find<E: Engine>(context: &Context<E>, tenant: &str, build: &
 }
 
 pub(super) async fn ensure<E: Engine>(context: &Context<E>, task: &mut Task, build: &Build) -> Result<Image, End> {
+    if build.no_cache {
+        for parent in build.from.iter().flat_map(Build::with_parents) {
+            ensure_one(context, task, &Build { no_cache: true, ..parent.clone() }).await?;
+        }
+    }
+    ensure_one(context, task, build).await
+}
+
+async fn ensure_one<E: Engine>(context: &Context<E>, task: &mut Task, build: &Build) -> Result<Image, End> {
     let mut stop = task.attempt.stop.clone();
     let found = unless_stopped(&mut stop, InfraStage::Prepare, find(context, &task.job.tenant, build)).await?;
     let Present { reference, bases, mut image } = found.map_err(End::unprepared)?;
@@ -75,14 +86,11 @@ pub(super) async fn ensure<E: Engine>(context: &Context<E>, task: &mut Task, bui
 
 /// The build may take as long as the step's command. Its progress goes to the step's log.
 async fn make<E: Engine>(context: &Context<E>, task: &mut Task, build: &Build, reference: &str) -> Result<Image, End> {
-    let Some((blob, bytes)) = build.blob.clone() else {
-        return Err(End::error(format!("the directory `{}` of the image was not uploaded", build.path)));
-    };
-    let source = Source { blob, bytes, target: String::new() };
     let (mut stop, limit) = (task.attempt.stop.clone(), Duration::from_millis(task.job.spec.timeout_ms));
     task.note(&format!("building the image of `{}`", build.path)).await;
     let (progress, lines) = mpsc::channel(LINES_MAX);
-    let building = timeout(limit, run(context, reference, build, &source, progress));
+    let tenant = task.job.tenant.clone();
+    let building = timeout(limit, run(context, &tenant, reference, build, progress));
     let (built, ()) = tokio::join!(unless_stopped(&mut stop, InfraStage::Prepare, building), show(task, lines));
     context.kept.note_use(&Kept::Image(reference.to_owned()));
     let failed = |reason| End::error(format!("the image of `{}` cannot be built: {reason}", build.path));
@@ -95,24 +103,48 @@ async fn make<E: Engine>(context: &Context<E>, task: &mut Task, build: &Build, r
     }
 }
 
-/// Builds it from its packed directory.
+/// Builds it from its packed directory, after the builds that it begins with.
 pub(crate) async fn run<E: Engine>(
     context: &Context<E>,
+    tenant: &str,
     reference: &str,
     build: &Build,
-    source: &Source,
     progress: mpsc::Sender<String>,
 ) -> Result<Image, EngineError> {
+    let Some((blob, bytes)) = build.blob.clone() else {
+        return Err(EngineError::BuildFailed { reason: format!("the directory `{}` was not uploaded", build.path) });
+    };
+    let source = &Source { blob, bytes, target: String::new() };
+    let mut parents = BTreeMap::new();
+    for parent in &build.from {
+        let Present { reference, image, .. } = find(context, tenant, parent).await?;
+        context.kept.note_use(&Kept::Image(reference.clone()));
+        if image.is_none() {
+            run_boxed(context, tenant, &reference, parent, progress.clone()).await?;
+        }
+        parents.insert(parent.name.clone().unwrap_or_default(), reference);
+    }
     let call = || async {
         let (sink, tar) = tokio::io::duplex(PIPE_BYTES);
         let copied = async {
             context.blobs.copy(source, sink).await.map_err(|error| EngineError::Input { reason: error.to_string() })
         };
         // A damaged blob ends the build.
-        tokio::try_join!(biased; copied, context.engine.build_image(reference, build, tar, progress.clone()))
+        tokio::try_join!(biased; copied, context.engine.build_image(reference, build, &parents, tar, progress.clone()))
             .map(|((), image)| image)
     };
     context.retrying("build_image", call).await
+}
+
+/// [`run`] calls itself through this.
+fn run_boxed<'a, E: Engine>(
+    context: &'a Context<E>,
+    tenant: &'a str,
+    reference: &'a str,
+    build: &'a Build,
+    progress: mpsc::Sender<String>,
+) -> BoxFuture<'a, Result<Image, EngineError>> {
+    Box::pin(run(context, tenant, reference, build, progress))
 }
 
 async fn show(task: &mut Task, mut lines: mpsc::Receiver<String>) {

@@ -60,7 +60,7 @@ pub(in crate::pipeline) struct RawBuild {
     pub(in crate::pipeline) args: IndexMap<String, Scalar>,
     /// The stage to build; the last one by default.
     pub(in crate::pipeline) target: Option<String>,
-    /// A name that other steps and services of this file can give as their `image`.
+    /// A name that other steps and services of this file can give as their `image`, and other Dockerfiles after `FROM`.
     pub(in crate::pipeline) name: Option<String>,
 }
 

@@ -70,16 +70,7 @@ impl Resolver<'_> {
         let target = self.optional(raw.target.as_ref(), node.get("target"), values, any);
         let args = self.variables(&raw.args, node.get("args"), values)?.into_iter().collect();
         let file = file?.unwrap_or_else(|| "Dockerfile".to_owned());
-        let build = Build {
-            path: path?,
-            blob: None,
-            content: None,
-            file,
-            args,
-            target: target?,
-            bases: Vec::new(),
-            no_cache: false,
-        };
+        let build = Build { path: path?, file, args, target: target?, name: raw.name.clone(), ..Build::default() };
         self.check(extra_limits::build(&build), Some(node))?;
         Some((format!("build {}", build.path), Some(Box::new(build))))
     }

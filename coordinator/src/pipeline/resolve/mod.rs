@@ -62,7 +62,7 @@ pub(super) fn resolve(
     }
     let nodes = root.get("steps")?.items();
     names::check(&raw.steps, nodes, diagnostics);
-    let parameters = parameters::values(&submission.parameters, raw, root, diagnostics)?;
+    let parameters = parameters::values(submission, raw, root, diagnostics)?;
     let templates = Templates::new(submission, &raw.name, parameters);
     let reader = MatrixReader { templates: &templates, text, errors: Vec::new() };
     let expansions = &expand::expand(&raw.steps, root, reader, diagnostics)?;

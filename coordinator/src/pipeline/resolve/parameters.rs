@@ -9,17 +9,19 @@ use crate::pipeline::diagnostic::{Diagnostic, Diagnostics};
 use crate::pipeline::file::extra_keys::{ParameterKind, RawParameter};
 use crate::pipeline::file::keys::RawPipeline;
 use crate::pipeline::file::tree::Node;
+use crate::pipeline::submission::Submission;
 
 /// `None` after an error.
 pub(super) fn values(
-    set: &[(String, String)],
+    submission: &Submission,
     raw: &RawPipeline,
     root: &Node,
     diagnostics: &mut Diagnostics,
 ) -> Option<BTreeMap<String, Json>> {
+    let (set, flag) = (&submission.parameters, submission.parameter_flag.unwrap_or("--set "));
     let mut errors = Vec::new();
     for (name, _) in set.iter().filter(|(name, _)| !raw.parameters.contains_key(name)) {
-        let error = Diagnostic::new(format!("--set {name}: the pipeline has no such parameter"));
+        let error = Diagnostic::new(format!("{flag}{name}: the pipeline has no such parameter"));
         errors.push(error.suggest(name, raw.parameters.keys().map(String::as_str)));
     }
     let mut values = BTreeMap::new();
@@ -35,13 +37,13 @@ pub(super) fn values(
                 .map_err(|why| wrong(why).at(entry.node.place("default"), "invalid value"))
         });
         let given = set.iter().rfind(|(other, _)| other == name).map(|(_, text)| {
-            let wrong = |why| Diagnostic::new(format!("--set {name}={text}: the value {why}"));
+            let wrong = |why| Diagnostic::new(format!("{flag}{name}={text}: the value {why}"));
             typed(text, kind, parameter).map_err(|why| wrong(why).at(entry.key_span.clone(), "declared here"))
         });
         if default.is_none() && given.is_none() {
             let label = parameter.description.as_deref().unwrap_or("no default");
             let error = Diagnostic::new(format!("the parameter `{name}` is not set")).at(entry.key_span.clone(), label);
-            errors.push(error.hint(format!("add `--set {name}=VALUE`")));
+            errors.push(error.hint(format!("add `{flag}{name}=VALUE`")));
         }
         for value in default.into_iter().chain(given) {
             values.extend(value.map(|value| (name.clone(), value)).map_err(|error| errors.push(error)));

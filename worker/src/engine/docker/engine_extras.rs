@@ -1,6 +1,6 @@
 //! The traits [`Services`] and [`Keeps`].
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use bollard::query_parameters::{ListVolumesOptionsBuilder, RemoveImageOptions, RemoveVolumeOptions};
@@ -42,11 +42,12 @@ impl Keeps for DockerEngine {
         &self,
         reference: &str,
         build: &Build,
+        parents: &BTreeMap<String, String>,
         context: impl AsyncRead + Send + Unpin + 'static,
         progress: mpsc::Sender<String>,
     ) -> Result<Image, EngineError> {
         let scratch = self.parts.supervisors.duty().map_or_else(std::env::temp_dir, |duty| duty.dir.clone());
-        Box::pin(self.parts.builds.build(reference, build, context, scratch, &progress)).await
+        Box::pin(self.parts.builds.build(reference, build, parents, context, scratch, &progress)).await
     }
 
     async fn kept(&self) -> Result<Vec<Kept>, EngineError> {

@@ -1,5 +1,6 @@
 //! Outputs, secrets, caches, shapes, services and builds, where only a kernel and a real Engine can show it.
 
+use std::collections::BTreeMap;
 use std::io::Cursor;
 use std::time::Duration;
 
@@ -188,9 +189,9 @@ async fn a_build_that_is_dropped_leaves_no_process() {
         while !lines.recv().await.unwrap().contains("42 is up") {}
         assert!(is_running(), "this test must see the Engine's processes");
     };
-    let reference = description.reference(tenant);
+    let (reference, parents) = (description.reference(tenant), BTreeMap::new());
     tokio::select! {
-        ended = bench.begun().await.build_image(&reference, &description, context, progress) => panic!("{ended:?}"),
+        ended = bench.begun().await.build_image(&reference, &description, &parents, context, progress) => panic!("{ended:?}"),
         begun = timeout(4 * PATIENCE, begun) => begun.expect("the build's command starts"),
     }
     // No event of the Engine tells of it.

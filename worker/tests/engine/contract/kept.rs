@@ -1,5 +1,6 @@
 //! Caches and built images. Each test has its worker's id as its tenant or key.
 
+use std::collections::BTreeMap;
 use std::io::Cursor;
 use std::time::Duration;
 
@@ -65,16 +66,7 @@ pub async fn an_exclusive_cache_has_one_command_at_a_time<E: Engine>(bench: Benc
 /// With the argument `WORD`, and a Dockerfile that does not have the usual name.
 pub fn description() -> Build {
     let args = [("WORD".to_owned(), "a&b c".to_owned())].into();
-    Build {
-        path: ".".to_owned(),
-        blob: None,
-        content: None,
-        file: "d/File".to_owned(),
-        args,
-        target: None,
-        bases: Vec::new(),
-        no_cache: false,
-    }
+    Build { path: ".".to_owned(), file: "d/File".to_owned(), args, ..Build::default() }
 }
 
 /// Builds a Dockerfile beside the file `copied`. Returns the progress too.
@@ -93,7 +85,8 @@ pub async fn build<E: Engine>(
         text
     };
     let reference = build.reference(bench.duty.worker.as_str());
-    tokio::join!(bench.begun().await.build_image(&reference, build, context, progress), reading)
+    let parents = BTreeMap::new();
+    tokio::join!(bench.begun().await.build_image(&reference, build, &parents, context, progress), reading)
 }
 
 pub async fn an_image_is_built_once_and_removed<E: Engine>(bench: Bench<E>) {

@@ -1,14 +1,15 @@
 //! Builds images with the Engine's own `BuildKit`.
 //!
-//! 1. [`dockerfile`] finds the images that a build begins with. They are pulled first: `BuildKit` gets a registry's login
+//! 1. [`context`] prepares the directory, and finds the images that a build begins with. They are pulled first: `BuildKit` gets a registry's login
 //!    only through a gRPC session, which the worker does not offer;
 //! 2. [`request`] sends the directory, and reads the answer;
 //! 3. [`progress`] turns `BuildKit`'s reports into lines.
 
+mod context;
 mod progress;
 mod request;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;
@@ -20,6 +21,7 @@ use longshore_protocol::process::blocking;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::mpsc;
 
+use self::context::Context;
 use super::api::{Api, ProxyEnvironment, errors};
 use super::images::Images;
 use crate::engine::{EngineError, ErrorClass, Image};
@@ -45,7 +47,8 @@ impl Builds {
         &self,
         reference: &str,
         build: &Build,
-        context: impl AsyncRead + Send + Unpin,
+        parents: &BTreeMap<String, String>,
+        packed: impl AsyncRead + Send + Unpin,
         scratch: PathBuf,
         progress: &mpsc::Sender<String>,
     ) -> Result<Image, EngineError> {
@@ -55,9 +58,9 @@ impl Builds {
             Ok(_) if build.no_cache => {}
             found => return found,
         }
-        let (tar, Build { file, args, .. }) = (spool(context, scratch).await?, build.clone());
-        let read = blocking(move || dockerfile::images_in(&tar, &file, &args).map(|bases| (tar, bases)));
-        let (tar, bases) = read.await.map_err(|error| disk(&error))?;
+        let (tar, description, parents) = (spool(packed, scratch).await?, build.clone(), parents.clone());
+        let prepared = blocking(move || context::prepare(tar, &description, &parents));
+        let Context { tar, file, bases } = prepared.await.map_err(|error| disk(&error))?;
 
         // A stage that is not built may name an image that cannot be pulled.
         let mut pull_failed = None;
@@ -69,7 +72,7 @@ impl Builds {
         }
         // `BuildKit` keeps the proxies' variables out of the image.
         let args = self.proxies.below(&build.args.clone().into_iter().collect::<Vec<_>>()).into_iter().collect();
-        match request::send(&self.api, request::path(reference, build, &args), tar, progress).await {
+        match request::send(&self.api, request::path(reference, build, &file, &args), tar, progress).await {
             Ok(()) => self.images.ensure(reference).await.map_err(|error| match error {
                 EngineError::NoImage { .. } => self.api.lost("the build ended without an image"),
                 error => error,

@@ -24,11 +24,11 @@ use crate::engine::docker::api::{Api, errors};
 const PATH_BYTES_MAX: usize = 60_000;
 
 /// The path of the call, with its query.
-pub(super) fn path(reference: &str, build: &Build, args: &BTreeMap<String, String>) -> String {
+pub(super) fn path(reference: &str, build: &Build, file: &str, args: &BTreeMap<String, String>) -> String {
     let args = serde_json::to_string(args).expect("a map of texts is JSON");
     let mut url = Url::parse("engine:/build").expect("it is an address");
     url.query_pairs_mut()
-        .extend_pairs([("version", "2"), ("t", reference), ("dockerfile", &build.file), ("buildargs", &args)])
+        .extend_pairs([("version", "2"), ("t", reference), ("dockerfile", file), ("buildargs", &args)])
         .extend_pairs(build.no_cache.then_some(("nocache", "1")))
         .extend_pairs(build.target.iter().map(|target| ("target", target)));
     format!("{}?{}", url.path(), url.query().unwrap_or_default())

@@ -11,13 +11,16 @@ use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
 use longshore_protocol::BlobHash;
+use longshore_protocol::dockerfile::Dockerfile;
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 use walkdir::{DirEntry, WalkDir};
 
-use super::docker_ignore::DockerIgnore;
+use super::directory::{Directory, ENTRY_COST};
+use super::docker_ignore::{DockerIgnore, Verdict};
 use super::error::SourceError;
 use super::ignore_file::IgnoreRules;
+use super::in_scratch;
 use super::tar_file::{BUFFER_BYTES, FileError, TarFile};
 
 /// A larger file that shrinks while it is read is read again. One that shrinks each time is written to all the time.
@@ -25,40 +28,38 @@ const READS_MAX: u32 = 5;
 
 /// A packed directory.
 #[derive(Debug)]
-pub(crate) struct Packed {
+pub struct Packed {
     /// The tar, positioned at its start. It has no name, so nothing is left if this process is killed.
-    pub(crate) file: File,
-    pub(crate) hash: BlobHash,
-    pub(crate) bytes: u64,
+    pub file: File,
+    /// Its name as a blob.
+    pub hash: BlobHash,
+    /// Its size.
+    pub bytes: u64,
     /// How many files, directories and links it holds.
-    pub(crate) entries: u64,
+    pub entries: u64,
     /// Sockets, pipes and devices, which are left out.
-    pub(crate) special: Vec<PathBuf>,
+    pub special: Vec<PathBuf>,
     /// What others removed before it was packed.
-    pub(crate) vanished: Vec<PathBuf>,
+    pub vanished: Vec<PathBuf>,
+    /// In a build context: the name of the Dockerfile.
+    pub(super) dockerfile: Option<String>,
 }
 
-/// Packs a directory in constant memory.
-pub(super) fn pack(dir: &Path) -> Result<Packed, SourceError> {
-    pack_without(dir, &DockerIgnore::default())
-}
-
-/// Packs a build context.
-pub(super) fn pack_without(dir: &Path, ignored: &DockerIgnore) -> Result<Packed, SourceError> {
-    let mut packer = Packer::new(dir)?;
+/// Packs a directory in constant memory. With a Dockerfile, which may be anywhere, it is a build context.
+pub(super) fn pack(base: &Directory, dir: &Path, dockerfile: Option<&str>) -> Result<Packed, SourceError> {
+    let mut packer = Packer::new(base, dir)?;
+    if let Some(file) = dockerfile {
+        (packer.context_rules, packer.dockerfile) = (DockerIgnore::read(base, dir, file)?, Some(dir.join(file)));
+    }
     let mut entries = walk(dir);
     while let Some(entry) = entries.next() {
-        let next = match &entry {
-            Ok(entry) if ignored.excludes(packer.name(entry.path()), entry.file_type().is_dir()) => {
-                if entry.file_type().is_dir() { Next::SkipDirectory } else { Next::Continue }
-            }
-            _ => packer.add(entry)?,
-        };
-        if next == Next::SkipDirectory {
+        if packer.add(entry)? == Next::SkipDirectory {
             entries.skip_current_dir();
         }
     }
-    packer.finish()
+    let set_aside = packer.set_dockerfile_aside()?;
+    let dockerfile = dockerfile.map(|file| if set_aside { Dockerfile::ASIDE } else { file }.to_owned());
+    Ok(Packed { dockerfile, ..packer.finish()? })
 }
 
 /// Every entry, sorted by name, a directory before its content.
@@ -84,9 +85,15 @@ enum Added {
 }
 
 struct Packer<'d> {
+    base: &'d Directory,
     dir: &'d Path,
     tar: TarFile,
     ignored: IgnoreRules,
+    context_rules: DockerIgnore,
+    /// Directories on the way to the current entry that are packed when something in them is.
+    pending: Vec<PathBuf>,
+    /// The Dockerfile, until it is packed as a plain file.
+    dockerfile: Option<PathBuf>,
     buffer: Vec<u8>,
     entries: u64,
     special: Vec<PathBuf>,
@@ -94,11 +101,15 @@ struct Packer<'d> {
 }
 
 impl<'d> Packer<'d> {
-    fn new(dir: &'d Path) -> Result<Self, SourceError> {
+    fn new(base: &'d Directory, dir: &'d Path) -> Result<Self, SourceError> {
         Ok(Self {
+            base,
             dir,
-            tar: TarFile::new().map_err(write_error)?,
+            tar: TarFile::new(base.scratch()).map_err(|error| in_scratch(base, error))?,
             ignored: IgnoreRules::default(),
+            context_rules: DockerIgnore::default(),
+            pending: Vec::new(),
+            dockerfile: None,
             buffer: Vec::new(),
             entries: 0,
             special: Vec::new(),
@@ -113,11 +124,20 @@ impl<'d> Packer<'d> {
         };
         let is_dir = entry.file_type().is_dir();
         let skip = if is_dir { Next::SkipDirectory } else { Next::Continue };
-        if self.ignored.ignore(&entry) {
+        self.base.spend(ENTRY_COST).map_err(|error| self.unreadable(entry.path(), error))?;
+        let verdict = self.context_rules.verdict(self.name(entry.path()), is_dir);
+        if self.ignored.ignore(&entry) || verdict == Verdict::Out {
             return Ok(skip);
         }
-        // Not the source directory itself: its target in the container has its own mode.
-        if entry.depth() > 0 {
+        self.pending.retain(|dir| entry.path().starts_with(dir));
+        if verdict == Verdict::InWithContent {
+            self.pending.push(entry.path().to_owned());
+        } else if entry.depth() > 0 {
+            // Not the source directory itself: its target in the container has its own mode.
+            for dir in std::mem::take(&mut self.pending) {
+                self.entries += u64::from(matches!(self.add_path(&dir)?, Added::Directory));
+            }
+            self.dockerfile.take_if(|file| file == entry.path() && entry.file_type().is_file());
             match self.add_path(entry.path())? {
                 Added::Directory => self.entries += 1,
                 Added::FileOrLink => {
@@ -133,9 +153,20 @@ impl<'d> Packer<'d> {
             }
         }
         if is_dir {
-            self.ignored.enter(&entry)?;
+            self.ignored.enter(self.base, &entry)?;
         }
         Ok(Next::Continue)
+    }
+
+    /// Adds a Dockerfile that is outside of the context, ignored, or a link. Returns whether there is one.
+    fn set_dockerfile_aside(&mut self) -> Result<bool, SourceError> {
+        let Some(path) = self.dockerfile.take() else { return Ok(false) };
+        let text = self.base.read(&path).map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound | io::ErrorKind::IsADirectory => SourceError::NoDockerfile { path: path.clone() },
+            _ => self.unreadable(&path, error),
+        })?;
+        self.tar.add_text(Dockerfile::ASIDE.as_ref(), &text).map_err(|error| in_scratch(self.base, error))?;
+        Ok(true)
     }
 
     /// The walk cannot list a directory, or cannot tell the kind of an entry.
@@ -164,11 +195,11 @@ impl<'d> Packer<'d> {
             }
             if kind.is_symlink() {
                 let Some(target) = self.unless_vanished(path, path.read_link())? else { return Ok(Added::Vanished) };
-                self.tar.add_link(name, &metadata, &target).map_err(write_error)?;
+                self.tar.add_link(name, &metadata, &target).map_err(|error| in_scratch(self.base, error))?;
                 return Ok(Added::FileOrLink);
             }
             if kind.is_dir() {
-                self.tar.add_dir(name, &metadata).map_err(write_error)?;
+                self.tar.add_dir(name, &metadata).map_err(|error| in_scratch(self.base, error))?;
                 return Ok(Added::Directory);
             }
             debug_assert!(kind.is_socket() || kind.is_fifo() || kind.is_block_device() || kind.is_char_device());
@@ -189,6 +220,7 @@ impl<'d> Packer<'d> {
         if !metadata.is_file() {
             return Ok(None);
         }
+        self.base.spend(metadata.len()).map_err(|error| self.unreadable(path, error))?;
         // A file that fits the buffer is read before its header is written: its size is right whatever others do.
         self.buffer.clear();
         let read = Read::by_ref(&mut file).take(BUFFER_BYTES as u64).read_to_end(&mut self.buffer);
@@ -200,14 +232,14 @@ impl<'d> Packer<'d> {
             Ok(()) => Ok(Some(Added::FileOrLink)),
             Err(FileError::Shrunk) => Ok(None),
             Err(FileError::Read(error)) => Err(self.unreadable(path, error)),
-            Err(FileError::Write(error)) => Err(write_error(error)),
+            Err(FileError::Write(error)) => Err(in_scratch(self.base, error)),
         }
     }
 
     fn finish(self) -> Result<Packed, SourceError> {
-        let (file, hash, bytes) = self.tar.finish().map_err(write_error)?;
+        let (file, hash, bytes) = self.tar.finish().map_err(|error| in_scratch(self.base, error))?;
         let Self { entries, special, vanished, .. } = self;
-        Ok(Packed { file, hash, bytes, entries, special, vanished })
+        Ok(Packed { file, hash, bytes, entries, special, vanished, dockerfile: None })
     }
 
     /// The path's name in the pack.
@@ -235,10 +267,6 @@ impl<'d> Packer<'d> {
 fn open(path: &Path) -> io::Result<File> {
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
     Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
-}
-
-fn write_error(error: io::Error) -> SourceError {
-    SourceError::Write { dir: std::env::temp_dir(), error }
 }
 
 #[cfg(test)]

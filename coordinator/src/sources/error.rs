@@ -6,10 +6,11 @@ use std::path::PathBuf;
 use longshore_protocol::StepName;
 
 use super::ignore_file::{IGNORE_FILE, IgnoreFileError, rule_for};
-use crate::failure::Failure;
 
+/// Why the directories of a pipeline cannot be packed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum SourceError {
+#[expect(missing_docs, reason = "each has its message")]
+pub enum SourceError {
     #[error("the source directory {} does not exist", path.display())]
     Missing { path: PathBuf },
     #[error("the source {} is not a directory", path.display())]
@@ -22,6 +23,8 @@ pub(crate) enum SourceError {
     CacheFiles { step: StepName, pattern: String, reason: String },
     #[error("the Dockerfile {} does not exist", path.display())]
     NoDockerfile { path: PathBuf },
+    #[error("the image of `{build}` cannot begin with the built image `{base}`: {reason}")]
+    Base { build: String, base: String, reason: String },
     #[error("{}: {reason}", path.display())]
     DockerIgnore { path: PathBuf, reason: String },
     #[error(transparent)]
@@ -32,18 +35,12 @@ pub(crate) enum SourceError {
 
 impl SourceError {
     /// The line of an ignore file that leaves the path out.
-    fn hint(&self) -> Option<String> {
+    pub fn hint(&self) -> Option<String> {
         let (Self::Unreadable { path, source_dir, .. } | Self::Shrinking { path, source_dir }) = self else {
             return None;
         };
         let name = path.strip_prefix(source_dir).ok().filter(|name| !name.as_os_str().is_empty())?;
         let ignore_file = source_dir.join(IGNORE_FILE);
         Some(format!("to leave it out, write `{}` into {}", rule_for(name), ignore_file.display()))
-    }
-}
-
-impl From<SourceError> for Failure {
-    fn from(error: SourceError) -> Self {
-        Self::input(format!("{error}; nothing was submitted")).maybe_hint(error.hint())
     }
 }

@@ -10,6 +10,10 @@ use tar::EntryType;
 use super::*;
 use crate::sources::ignore_file::IGNORE_FILE;
 
+fn pack(dir: &Path) -> Result<Packed, SourceError> {
+    super::pack(&Directory::own(dir.to_owned()), dir, None)
+}
+
 fn touch(path: &Path, content: &str) {
     fs::create_dir_all(path.parent().unwrap()).unwrap();
     fs::write(path, content).unwrap();
@@ -130,7 +134,8 @@ fn sockets_and_pipes_are_left_out_and_listed() {
 
 /// Packs a directory, and calls `act` when the walk reaches an entry of this name.
 fn pack_while(dir: &Path, at: &str, mut act: impl FnMut()) -> Result<Packed, SourceError> {
-    let mut packer = Packer::new(dir)?;
+    let base = Directory::own(dir.to_owned());
+    let mut packer = Packer::new(&base, dir)?;
     let mut entries = walk(dir);
     while let Some(entry) = entries.next() {
         if entry.as_ref().is_ok_and(|entry| entry.file_name() == at) {
@@ -226,4 +231,63 @@ fn a_wrong_line_of_an_ignore_file_is_refused() {
         touch(&dir.path().join(name), "");
     }
     assert_eq!(entries(&mut pack(dir.path()).unwrap()).keys().collect::<Vec<_>>(), [IGNORE_FILE, "e"]);
+}
+
+/// The names in a build context, and that of its Dockerfile.
+fn context(dir: &Path, file: &str) -> (String, String) {
+    let mut packed = super::pack(&Directory::own(dir.to_owned()), dir, Some(file)).unwrap();
+    let (found, dockerfile) = (entries(&mut packed), packed.dockerfile.unwrap());
+    assert_eq!(found[dockerfile.trim_start_matches("./")].1, "FROM x");
+    (found.into_keys().collect::<Vec<_>>().join(" "), dockerfile)
+}
+
+#[test]
+fn a_dockerfile_that_is_no_file_of_the_context_is_set_aside() {
+    let dir = tempfile::tempdir().unwrap();
+    let app = dir.path().join("app");
+    for name in ["Outside", "app/Plain", "app/ci/Ignored"] {
+        touch(&dir.path().join(name), "FROM x");
+    }
+    touch(&app.join(".dockerignore"), ".*\nci");
+    symlink("../Outside", app.join("Linked")).unwrap();
+    assert_eq!(context(&app, "./Plain"), ("Linked Plain".to_owned(), "./Plain".to_owned()));
+    for file in ["../Outside", "Linked", "ci/Ignored"] {
+        let aside = Dockerfile::ASIDE.to_owned();
+        assert_eq!(context(&app, file), (format!("{aside} Linked Plain"), aside), "{file}");
+    }
+}
+
+#[test]
+fn an_ignored_directory_is_packed_only_for_an_exception_in_it() {
+    let dir = tempfile::tempdir().unwrap();
+    for name in ["Dockerfile", "target/a/deep/x", "target/a/y", "target/b/y", "tmp/y"] {
+        touch(&dir.path().join(name), "FROM x");
+    }
+    touch(&dir.path().join(".dockerignore"), ".*\ntarget\ntmp\n!**/x");
+    assert_eq!(context(dir.path(), "Dockerfile").0, "Dockerfile target target/a target/a/deep target/a/deep/x");
+}
+
+#[test]
+fn clones_of_one_commit_have_the_same_content_whatever_their_umask() {
+    let dir = tempfile::tempdir().unwrap();
+    let content_after = |script: &str, clone: &str| {
+        let mut shell = std::process::Command::new("sh");
+        let git = "git() { command git -c user.name=test -c user.email=test@example.com \"$@\"; }";
+        let done = shell.args(["-ec", &format!("{git}; {script}")]).current_dir(dir.path()).output().unwrap();
+        assert!(done.status.success(), "{done:?}");
+        crate::sources::content::hash(&pack(&dir.path().join(clone)).unwrap().file).unwrap()
+    };
+    let make =
+        "git init -q a; cd a; mkdir d; echo 1 >d/f; echo 2 >run; chmod +x run; git add .; git commit -qm 1; git tag v1";
+    let first = content_after(make, "a");
+    assert_eq!(content_after("umask 077; git clone -q a b", "b"), first);
+    assert_eq!(content_after("umask 002; git clone -q --no-local a c; git -C c gc -q", "c"), first);
+    let changes =
+        ["git -C b commit -qm 2 --allow-empty", "git -C b tag v2", "git -C b switch -qc other", "chmod -x b/run"];
+    let mut seen = vec![first];
+    for change in changes {
+        let content = content_after(change, "b");
+        assert!(!seen.contains(&content), "{change}");
+        seen.push(content);
+    }
 }

@@ -27,8 +27,8 @@ pub(super) enum FileError {
 
 impl TarFile {
     /// The file has no name: nothing is left of it if this process is killed.
-    pub(super) fn new() -> io::Result<Self> {
-        let file = HashedFile { file: tempfile::tempfile()?, hasher: blake3::Hasher::new(), bytes: 0 };
+    pub(super) fn new(dir: &Path) -> io::Result<Self> {
+        let file = HashedFile { file: tempfile::tempfile_in(dir)?, hasher: blake3::Hasher::new(), bytes: 0 };
         Ok(Self { tar: Builder::new(BufWriter::with_capacity(BUFFER_BYTES, file)) })
     }
 
@@ -63,6 +63,17 @@ impl TarFile {
             (Some(Stopped::Failed(error)), _) => Err(FileError::Read(error)),
             _ => Err(FileError::Write(error)),
         }
+    }
+
+    /// Adds a file that is not on the disk under this name.
+    pub(super) fn add_text(&mut self, name: &Path, text: &[u8]) -> io::Result<()> {
+        let mut header = Header::new_gnu();
+        header.set_mode(0o644);
+        header.set_uid(0);
+        header.set_gid(0);
+        header.set_mtime(0);
+        header.set_size(text.len() as u64);
+        self.tar.append_data(&mut header, name, text)
     }
 
     /// The file, positioned at its start, with its hash and its size.
@@ -176,7 +187,7 @@ mod tests {
     fn a_file_that_shrinks_leaves_no_trace_and_one_that_grows_is_cut() {
         let metadata = tempfile::tempfile().unwrap().metadata().unwrap();
         let pack = |with_shrinking: bool| {
-            let mut tar = TarFile::new().unwrap();
+            let mut tar = TarFile::new(&std::env::temp_dir()).unwrap();
             if with_shrinking {
                 let shrunk = tar.add_file(Path::new("shrinks"), &metadata, 1_000_000, b"head", &b"rest"[..]);
                 assert!(matches!(shrunk, Err(FileError::Shrunk)), "{shrunk:?}");

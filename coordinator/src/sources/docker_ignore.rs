@@ -9,6 +9,7 @@ use std::path::{Component, Path, PathBuf};
 use globset::{GlobBuilder, GlobMatcher};
 use longshore_protocol::encoding::{SAVE_AS_UTF8, decode_lines};
 
+use super::directory::Directory;
 use super::error::SourceError;
 
 /// The default excludes nothing.
@@ -16,8 +17,15 @@ use super::error::SourceError;
 pub(super) struct DockerIgnore {
     /// The last one that matches decides.
     rules: Vec<Rule>,
-    /// The build needs it whatever the rules say.
-    dockerfile: PathBuf,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    In,
+    /// A directory that is packed only if something in it is.
+    InWithContent,
+    /// With all that is below it.
+    Out,
 }
 
 #[derive(Debug)]
@@ -28,24 +36,21 @@ struct Rule {
 }
 
 impl DockerIgnore {
-    /// Reads `DOCKERFILE.dockerignore`, else `.dockerignore`. Fails if there is no such Dockerfile.
-    pub(super) fn read(dir: &Path, dockerfile: &str) -> Result<Self, SourceError> {
-        if !dir.join(dockerfile).is_file() {
-            return Err(SourceError::NoDockerfile { path: dir.join(dockerfile) });
-        }
+    /// Reads `DOCKERFILE.dockerignore`, else `.dockerignore`.
+    pub(super) fn read(base: &Directory, dir: &Path, dockerfile: &str) -> Result<Self, SourceError> {
         for path in [dir.join(format!("{dockerfile}.dockerignore")), dir.join(".dockerignore")] {
-            let text = match std::fs::read(&path) {
+            let text = match base.read(&path) {
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
                 Err(error) => Err(error.to_string()),
                 Ok(bytes) => decode_lines(bytes).map_err(|error| format!("{error}; {SAVE_AS_UTF8}")),
             };
-            let rules = text.and_then(|text| Self::parse(&text, dockerfile));
+            let rules = text.and_then(|text| Self::parse(&text));
             return rules.map_err(|reason| SourceError::DockerIgnore { path, reason });
         }
         Ok(Self::default())
     }
 
-    fn parse(text: &str, dockerfile: &str) -> Result<Self, String> {
+    fn parse(text: &str) -> Result<Self, String> {
         let mut rules = Vec::new();
         for (index, line) in text.lines().enumerate() {
             if line.starts_with('#') || line.trim().is_empty() {
@@ -61,16 +66,17 @@ impl DockerIgnore {
             let glob = glob.map_err(|error| format!("line {}, `{}`: {}", index + 1, line.trim(), error.kind()))?;
             rules.push(Rule { glob: glob.compile_matcher(), exception_in });
         }
-        Ok(Self { rules, dockerfile: cleaned(dockerfile) })
+        Ok(Self { rules })
     }
 
-    /// Whether this path in the context stays out, with all that is below it.
-    pub(super) fn excludes(&self, name: &Path, is_dir: bool) -> bool {
+    /// What becomes of this path in the context.
+    pub(super) fn verdict(&self, name: &Path, is_dir: bool) -> Verdict {
         let matches = |rule: &Rule| name.ancestors().any(|path| path != Path::new("") && rule.glob.is_match(path));
-        let Some(last) = self.rules.iter().rposition(matches) else { return false };
+        let last = self.rules.iter().rposition(matches).filter(|last| self.rules[*last].exception_in.is_none());
+        let Some(last) = last else { return Verdict::In };
         let mut later = self.rules[last..].iter().filter_map(|rule| rule.exception_in.as_ref());
         let may_hold_exception = is_dir && later.any(|dir| dir.starts_with(name) || name.starts_with(dir));
-        self.rules[last].exception_in.is_none() && !may_hold_exception && !self.dockerfile.starts_with(name)
+        if may_hold_exception { Verdict::InWithContent } else { Verdict::Out }
     }
 }
 
@@ -94,10 +100,10 @@ mod tests {
     const NAMES: [&str; 7] = [".env", "a.log", "ci/", "ci/Dockerfile", "target/", "target/app", "target/b.log"];
 
     fn excluded(text: &str) -> String {
-        let ignore = DockerIgnore::parse(&decode_lines(text.into()).unwrap(), "./ci/Dockerfile").unwrap();
+        let ignore = DockerIgnore::parse(&decode_lines(text.into()).unwrap()).unwrap();
         NAMES
             .into_iter()
-            .filter(|name| ignore.excludes(name.trim_end_matches('/').as_ref(), name.ends_with('/')))
+            .filter(|name| ignore.verdict(name.trim_end_matches('/').as_ref(), name.ends_with('/')) == Verdict::Out)
             .collect::<Vec<_>>()
             .join(" ")
     }
@@ -108,8 +114,8 @@ mod tests {
         assert_eq!(excluded("**/*.log"), "a.log target/b.log");
         assert_eq!(excluded("**.log"), "a.log target/b.log");
         assert_eq!(excluded("/target/\r./.env"), ".env target/ target/app target/b.log");
-        assert_eq!(excluded("*\n!target/app"), ".env a.log target/b.log");
+        assert_eq!(excluded("*\n!target/app"), ".env a.log ci/ ci/Dockerfile target/b.log");
         assert_eq!(excluded("!target/app\ntarget"), "target/ target/app target/b.log");
-        assert!(DockerIgnore::parse("ok\n[a", "Dockerfile").unwrap_err().starts_with("line 2, `[a`"));
+        assert!(DockerIgnore::parse("ok\n[a").unwrap_err().starts_with("line 2, `[a`"));
     }
 }

@@ -8,16 +8,17 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use globset::GlobBuilder;
-use longshore_coordinator::pipeline::Pipeline;
 use longshore_protocol::BlobHash;
 use walkdir::WalkDir;
 
+use super::directory::{Directory, ENTRY_COST};
 use super::error::SourceError;
+use crate::pipeline::Pipeline;
 
 /// Fills in the hash of each step's files. Patterns are relative to `base`, and each is read once. Blocks on the disk.
 ///
 /// A second call fails if the files have changed since the first.
-pub(super) fn hash_all(pipeline: &mut Pipeline, base: &Path) -> Result<(), SourceError> {
+pub(super) fn hash_all(pipeline: &mut Pipeline, base: &Directory) -> Result<(), SourceError> {
     let mut known: BTreeMap<String, BlobHash> = BTreeMap::new();
     for step in &mut pipeline.steps {
         let Some(cache) = step.cache.as_mut().filter(|cache| !cache.files.is_empty()) else { continue };
@@ -41,7 +42,7 @@ pub(super) fn hash_all(pipeline: &mut Pipeline, base: &Path) -> Result<(), Sourc
 
 /// The hash of the files that match, and of those in directories that match. None is an error: after a typing error the
 /// step would never run again.
-pub(crate) fn hash(pattern: &str, base: &Path) -> Result<BlobHash, String> {
+pub fn hash(pattern: &str, base: &Directory) -> Result<BlobHash, String> {
     // Only the directory before the first wildcard is walked.
     let wildcard = pattern.find(['*', '?', '[', '{']);
     let (fixed, rest) =
@@ -53,25 +54,33 @@ pub(crate) fn hash(pattern: &str, base: &Path) -> Result<BlobHash, String> {
         .map_err(|error| error.kind().to_string())?
         .compile_matcher();
     let depth = if rest.contains("**") { usize::MAX } else { rest.split('/').count() };
-    let root = base.join(".").join(fixed);
+    let root = base.path().join(".").join(fixed);
     let below = |path: &Path| path.strip_prefix(&root).unwrap_or(path).to_owned();
     let matches = |path: &Path| {
         rest.is_empty() || below(path).ancestors().any(|path| path != Path::new("") && glob.is_match(path))
     };
     let is_wanted = |entry: &walkdir::DirEntry| {
-        entry.depth() == 0 || (entry.file_name() != ".git" && (entry.depth() < depth || matches(entry.path())))
+        let may_lead_outside = base.is_bounded() && (entry.depth() == 0 || entry.path_is_symlink());
+        let may_match = || entry.file_name() != ".git" && (entry.depth() < depth || matches(entry.path()));
+        // Also what does not match is paid for. The loop below reports that nothing is left.
+        base.spend(ENTRY_COST).is_err()
+            || ((entry.depth() == 0 || may_match()) && (!may_lead_outside || base.follow(entry.path()).is_ok()))
     };
 
     let mut hasher = blake3::Hasher::new();
     for entry in WalkDir::new(&root).follow_links(true).sort_by_file_name().into_iter().filter_entry(is_wanted) {
+        base.spend(ENTRY_COST).map_err(|error| error.to_string())?;
         let file = match entry {
+            // It is about a link that leads outside.
+            Err(_) if base.is_bounded() => continue,
             Err(error) if error.loop_ancestor().is_some() => continue,
             Err(error) if error.io_error().is_some_and(|error| error.kind() == io::ErrorKind::NotFound) => continue,
             entry => entry.map_err(|error| error.to_string())?.into_path(),
         };
         if matches(&file) && file.is_file() {
             hasher.update(fixed.as_bytes()).update(below(&file).as_os_str().as_bytes()).update(&[0]);
-            add_content(&file, &mut hasher).map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
+            add_content(base, &file, &mut hasher)
+                .map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
         }
     }
     match (hasher.count(), pattern.contains('\\')) {
@@ -81,9 +90,11 @@ pub(crate) fn hash(pattern: &str, base: &Path) -> Result<BlobHash, String> {
     }
 }
 
-fn add_content(file: &Path, hasher: &mut blake3::Hasher) -> io::Result<()> {
+fn add_content(base: &Directory, file: &Path, hasher: &mut blake3::Hasher) -> io::Result<()> {
     let file = File::open(file)?;
-    let is_executable = file.metadata()?.permissions().mode() & 0o100 != 0;
+    let metadata = file.metadata()?;
+    base.spend(metadata.len())?;
+    let is_executable = metadata.permissions().mode() & 0o100 != 0;
     hasher.update(&[u8::from(is_executable)]).update(blake3::Hasher::new().update_reader(file)?.finalize().as_bytes());
     Ok(())
 }
@@ -92,7 +103,11 @@ fn add_content(file: &Path, hasher: &mut blake3::Hasher) -> io::Result<()> {
 mod tests {
     use std::fs;
 
-    use super::hash;
+    use super::{BlobHash, Directory, Path};
+
+    fn hash(pattern: &str, base: &Path) -> Result<BlobHash, String> {
+        super::hash(pattern, &Directory::own(base.to_owned()))
+    }
 
     const FILES: [&str; 5] = ["a.lock", "b.txt", "sub/c.lock", "sub/deep/d.lock", ".git/e.lock"];
 

@@ -4,7 +4,6 @@
 //! We read the file ourselves: the crate `ignore` silently stops at the first line that is not UTF-8, and would upload
 //! what the other lines exclude.
 
-use std::fs;
 use std::io::ErrorKind::{IsADirectory, NotADirectory, NotFound};
 use std::path::{Path, PathBuf};
 
@@ -12,11 +11,14 @@ use ignore::gitignore::{Gitignore, GitignoreBuilder};
 use longshore_protocol::encoding::{SAVE_AS_UTF8, decode_lines};
 use walkdir::DirEntry;
 
+use super::directory::Directory;
+
 pub(super) const IGNORE_FILE: &str = ".longshoreignore";
 
+/// An ignore file cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {reason}", path.display())]
-pub(crate) struct IgnoreFileError {
+pub struct IgnoreFileError {
     path: PathBuf,
     reason: String,
 }
@@ -38,9 +40,9 @@ impl IgnoreRules {
     }
 
     /// Adds the rules of a directory. They hold for everything below it.
-    pub(super) fn enter(&mut self, dir: &DirEntry) -> Result<(), IgnoreFileError> {
+    pub(super) fn enter(&mut self, base: &Directory, dir: &DirEntry) -> Result<(), IgnoreFileError> {
         let path = dir.path().join(IGNORE_FILE);
-        let bytes = match fs::read(&path) {
+        let bytes = match base.read(&path) {
             Ok(bytes) => bytes,
             // There is no such file, or it is a directory of that name.
             Err(error) if matches!(error.kind(), NotFound | NotADirectory | IsADirectory) => return Ok(()),

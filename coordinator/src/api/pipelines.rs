@@ -1,0 +1,178 @@
+//! Takes a pipeline file as its author wrote it, and plans it here. The planner sees only the archive that came with it.
+
+use std::io;
+use std::sync::Arc;
+
+use axum::body::Bytes;
+use axum::extract::rejection::{BytesRejection, QueryRejection};
+use axum::extract::{Query, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::{Extension, Json};
+use longshore_protocol::encoding::{SAVE_AS_UTF8, decode};
+use longshore_protocol::process::blocking;
+use longshore_protocol::{BlobHash, RunId};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
+
+use super::auth::Caller;
+use super::error::ApiError;
+use super::state::ApiState;
+use super::submit::{Ticket, answer, hash};
+use super::types::SubmittedRun;
+use super::warnings::Warnings;
+use crate::blobs::BlobKind;
+use crate::core::view::RunSummary;
+use crate::pipeline::{FILE_BYTES_MAX, Git, Pipeline, Planned, Submission, normalized, parse_for};
+use crate::sources::{Archive, Sources, Uploaded};
+
+/// UTF-16 takes twice the bytes, and has a mark.
+pub(super) const BODY_BYTES_MAX: usize = 2 * FILE_BYTES_MAX + 2;
+
+/// One read of a pack.
+const PIECE_BYTES: usize = 256 * 1024;
+
+/// What `longshore submit` has as flags, or finds beside the file.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Options {
+    /// A UUID v7 that the client chooses. Without it, the coordinator does.
+    run: Option<RunId>,
+    /// The run's name, if that is not the pipeline's.
+    name: Option<String>,
+    /// Run cached steps and build images again.
+    #[serde(default)]
+    no_cache: bool,
+    /// The project, as `postArchive` named it. `sources`, `build`, `cache.files` and `hash()` need it.
+    archive: Option<BlobHash>,
+    /// The directory of the archive to which the file's paths are relative; by default its top.
+    directory: Option<String>,
+    /// The value of `git.commit`.
+    git_commit: Option<String>,
+    /// The value of `git.branch`.
+    git_branch: Option<String>,
+    /// The value of `git.tag`.
+    git_tag: Option<String>,
+}
+
+/// The parameters of the query that may come several times.
+#[derive(Debug, Default, Serialize, JsonSchema)]
+pub(crate) struct Lists {
+    /// `NAME=VALUE` for each parameter of the pipeline.
+    #[serde(default)]
+    parameter: Vec<String>,
+    /// `KEY=VALUE` for each label of the run.
+    #[serde(default)]
+    label: Vec<String>,
+}
+
+/// A file, and how to plan it.
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct PipelineFile {
+    text: String,
+    options: Options,
+    lists: Lists,
+}
+
+/// As [`submit`](super::submit::submit).
+pub(super) async fn submit(
+    State(state): State<Arc<ApiState>>,
+    Extension(caller): Extension<Caller>,
+    Extension(warnings): Extension<Warnings>,
+    options: Result<Query<Options>, QueryRejection>,
+    pairs: Result<Query<Vec<(String, String)>>, QueryRejection>,
+    headers: HeaderMap,
+    body: Result<Bytes, BytesRejection>,
+) -> Result<(StatusCode, Json<SubmittedRun>), ApiError> {
+    let (Query(mut options), Query(pairs)) = (options?, pairs?);
+    let all = |wanted: &str| pairs.iter().filter(|(name, _)| name == wanted).map(|(_, value)| value.clone()).collect();
+    let lists = Lists { parameter: all("parameter"), label: all("label") };
+    let unreadable = |error| ApiError::BadRequest(format!("the file cannot be read: {error}; {SAVE_AS_UTF8}"));
+    let text = decode(body?.into()).map_err(unreadable)?;
+    // With an `Idempotency-Key`, a repeat may have another id.
+    let ticket = Ticket::of(caller, options.run.take(), &headers)?;
+    let taken = state.submit_file(ticket, PipelineFile { text, options, lists }, &warnings).await?;
+    Ok(answer(taken, &warnings))
+}
+
+impl ApiState {
+    /// As [`submit`](Self::submit). A repeat is known by what was sent: planned again, it might differ in `run.id`.
+    pub(crate) async fn submit_file(
+        &self,
+        ticket: Ticket,
+        file: PipelineFile,
+        warnings: &Warnings,
+    ) -> Result<(bool, RunSummary), ApiError> {
+        let (request_hash, run) = (hash(&file)?, ticket.run);
+        if let Some(known) = self.repeated(&ticket).await? {
+            return Ok((false, self.summary_if_same(&ticket, known, request_hash).await?));
+        }
+        self.live.as_ref().ok_or(ApiError::ReadOnly)?;
+        let turn = Arc::clone(&self.planning).acquire_owned().await;
+        let archive = match &file.options.archive {
+            Some(hash) => {
+                self.blobs.renew(hash).await?;
+                let (pieces, _) = self.blobs.read(hash).await?.ok_or(ApiError::NotFound("archive"))?;
+                Some(SyncIoBridge::new(StreamReader::new(pieces)))
+            }
+            None => None,
+        };
+        let (scratch, bytes_max) = (self.blobs.scratch(), self.blobs.bytes_max());
+        let (planned, sources) = blocking(move || {
+            // The work goes on if the client goes away.
+            let _turn = turn;
+            let base = file.options.directory.as_deref().unwrap_or_default();
+            let archive = archive.map(|tar| Archive::unpack(tar, base, &scratch, bytes_max));
+            file.plan(run, archive.transpose().map_err(|error| unusable(&error))?)
+        })
+        .await?;
+        for packed in sources.into_packs() {
+            let pieces = ReaderStream::with_capacity(tokio::fs::File::from_std(packed.file), PIECE_BYTES);
+            self.blobs.put(&packed.hash, BlobKind::Source, pieces).await?;
+        }
+        planned.warnings.into_iter().for_each(|warning| warnings.add(warning));
+        self.submit(ticket, planned.pipeline, request_hash).await
+    }
+}
+
+impl PipelineFile {
+    /// One without files and parameters.
+    pub(crate) fn alone(text: String) -> Self {
+        Self { text, ..Self::default() }
+    }
+
+    fn plan(self, run: RunId, archive: Option<Archive>) -> Result<(Planned, Sources), ApiError> {
+        let Options { name, no_cache, git_commit: commit, git_branch: branch, git_tag: tag, .. } = self.options;
+        let has_git = commit.is_some() || branch.is_some() || tag.is_some();
+        let [commit, branch, tag] = [commit, branch, tag].map(Option::unwrap_or_default);
+        let uploaded = Arc::new(Uploaded { archive, git: has_git.then_some(Git { commit, branch, tag }) });
+        let submission = Submission {
+            run: Some(run),
+            name: name.map(|name| normalized(&name).into_owned()),
+            parameters: pairs("parameter", &self.lists.parameter)?,
+            parameter_flag: Some("parameter="),
+            checkout: Some(Arc::<Uploaded>::clone(&uploaded)),
+        };
+        let Planned { pipeline, warnings } = parse_for(&submission, "pipeline.yaml", &self.text)
+            .map_err(|errors| ApiError::InvalidFile(format!("{errors:#}")))?;
+        let (name, labels) = (submission.name.unwrap_or(pipeline.name), pairs("label", &self.lists.label)?);
+        let mut pipeline = Pipeline { name, labels: labels.into_iter().collect(), no_cache, ..pipeline };
+        let sources = uploaded.pack(&mut pipeline).map_err(ApiError::InvalidPipeline)?;
+        Ok((Planned { pipeline, warnings }, sources))
+    }
+}
+
+fn pairs(what: &str, texts: &[String]) -> Result<Vec<(String, String)>, ApiError> {
+    let pair = |text: &String| match text.split_once('=') {
+        Some((name, value)) => Ok((name.to_owned(), value.to_owned())),
+        None => Err(ApiError::BadRequest(format!("`{what}={text}` lacks a value: write `{what}=NAME=VALUE`"))),
+    };
+    texts.iter().map(pair).collect()
+}
+
+fn unusable(error: &io::Error) -> ApiError {
+    let message = format!("the archive cannot be used: {error}");
+    match error.kind() {
+        io::ErrorKind::StorageFull => ApiError::DiskFull(message),
+        _ => ApiError::InvalidArchive(message),
+    }
+}

@@ -1,0 +1,112 @@
+use std::io::Write as _;
+
+use super::*;
+
+const LIMIT: u64 = 1 << 24;
+
+/// A text that begins with `->` is the target of a link.
+fn tar(entries: &[(&str, &str)]) -> Vec<u8> {
+    let mut tar = tar::Builder::new(Vec::new());
+    for (name, text) in entries {
+        let mut header = tar::Header::new_gnu();
+        header.set_mode(0o644);
+        header.set_mtime(1_700_000_000);
+        header.set_size(0);
+        if let Some(target) = text.strip_prefix("->") {
+            header.set_entry_type(EntryType::Symlink);
+            tar.append_link(&mut header, name, target).unwrap();
+        } else {
+            header.set_size(text.len() as u64);
+            tar.append_data(&mut header, name, text.as_bytes()).unwrap();
+        }
+    }
+    tar.into_inner().unwrap()
+}
+
+fn gzip(bytes: &[u8]) -> Vec<u8> {
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    encoder.write_all(bytes).unwrap();
+    encoder.finish().unwrap()
+}
+
+fn plan(tar: &[u8], base: &str, scratch: &Path, keys: &str) -> Result<Pipeline, String> {
+    let archive = Archive::unpack(tar, base, scratch, LIMIT).map_err(|error| error.to_string())?;
+    let text = format!("{{name: p, defaults: {{image: i}}, steps: [{{name: a, run: x, {keys}}}]}}");
+    let mut pipeline = crate::pipeline::parse("p.yaml", &text).unwrap();
+    archive.pack(&mut pipeline).map(|_| pipeline)
+}
+
+#[test]
+fn the_same_archive_gives_the_same_packs_and_leaves_no_files() {
+    let (scratch, tar) = (tempfile::tempdir().unwrap(), tar(&[("src/deep/a", "a"), ("src/l", "->/usr"), ("ci/p", "")]));
+    let keys = "sources: [{path: ../src, target: /src}]";
+    let first = plan(&tar, "ci", scratch.path(), keys).unwrap();
+    assert!(first.steps[0].sources[0].blob.is_some());
+    assert_eq!(plan(&gzip(&tar), "/ci/", scratch.path(), keys).unwrap(), first);
+    assert_eq!(fs::read_dir(scratch.path()).unwrap().count(), 0);
+}
+
+#[test]
+fn no_path_and_no_link_reads_outside() {
+    let (scratch, mine) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    fs::write(mine.path().join("secret"), "a\\hidden [").unwrap();
+    let outside = mine.path().to_str().unwrap();
+    let (to_dir, to_file) = (format!("->{outside}"), format!("->{outside}/secret"));
+    let tar = tar(&[
+        ("out", &to_dir),
+        ("links/file", &to_file),
+        ("links/dir", &to_dir),
+        ("image/Dockerfile", "FROM x"),
+        ("image/Linked", &to_file),
+        ("image/.dockerignore", &to_file),
+        ("image/.longshoreignore", &to_file),
+    ]);
+    let up = format!("{}{outside}", "../".repeat(20));
+    for keys in [
+        "sources: [{path: out, target: /s}]".to_owned(),
+        "sources: [{path: .., target: /s}]".to_owned(),
+        format!("sources: [{{path: {up}, target: /s}}]"),
+        "cache: {files: [out/secret]}".to_owned(),
+        "cache: {files: [links]}".to_owned(),
+        "cache: {files: ['**/secret']}".to_owned(),
+        format!("cache: {{files: ['{up}/*']}}"),
+        "image: {build: image, file: Linked}".to_owned(),
+        format!("image: {{build: image, file: {up}/secret}}"),
+    ] {
+        let error = plan(&tar, "", scratch.path(), &keys).unwrap_err();
+        assert!(error.contains("does not exist") || error.contains("no file matches"), "{keys}: {error}");
+        assert!(!error.contains(scratch.path().to_str().unwrap()), "{error}");
+    }
+    // Read as rules, the secret would be quoted in an error.
+    plan(&tar, "", scratch.path(), "image: {build: image}").unwrap();
+    assert!(plan(&tar, "out", scratch.path(), "").unwrap_err().contains("no directory `out`"));
+}
+
+#[test]
+fn what_is_no_usable_archive_is_refused_with_its_cause() {
+    let (scratch, mine) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let large = "x".repeat(usize::try_from(LIMIT).unwrap());
+    for (archive, cause) in [
+        (tar(&[("out", &format!("->{}", mine.path().display())), ("out/written", "x")]), "leads outside"),
+        (gzip(&tar(&[("large", &large)])), "more than"),
+        (gzip(&tar(&[(&large[..2 << 20], "")])), "names is too long"),
+        (tar(&[("cut", &large[..4096])])[..1024].to_vec(), "ends in it"),
+        (b"PK\x03\x04".to_vec(), "a zip file"),
+        (large.as_bytes()[..4096].to_vec(), "no tar"),
+        (Vec::new(), "empty"),
+    ] {
+        let error = plan(&archive, "", scratch.path(), "").unwrap_err();
+        assert!(error.contains(cause), "{cause}: {error}");
+    }
+    assert_eq!(fs::read_dir(mine.path()).unwrap().count() + fs::read_dir(scratch.path()).unwrap().count(), 0);
+}
+
+#[test]
+fn links_that_multiply_end_the_walk() {
+    let links =
+        (0..12).flat_map(|level| (0..10).map(move |n| (format!("d{level}/{n}"), format!("->../d{}", level + 1))));
+    let links: Vec<_> = links.collect();
+    let tar = tar(&links.iter().map(|(name, target)| (&**name, &**target)).collect::<Vec<_>>());
+    let error = plan(&tar, "", tempfile::tempdir().unwrap().path(), "cache: {files: [d0]}").unwrap_err();
+    assert!(error.contains("too many times"), "{error}");
+}

@@ -1,0 +1,48 @@
+//! Links each build with the other builds of its pipeline that its Dockerfile names, as in `FROM tools`.
+
+use std::collections::BTreeMap;
+
+use longshore_protocol::extras::Build;
+
+use super::error::SourceError;
+use crate::pipeline::Pipeline;
+
+/// Moves the names of other builds from `bases` to `from`. Their own bases take their place.
+pub(super) fn link(pipeline: &mut Pipeline) -> Result<(), SourceError> {
+    let mut named: BTreeMap<String, Option<Build>> = BTreeMap::new();
+    for build in pipeline.builds() {
+        let Some(name) = &build.name else { continue };
+        let first = named.entry(name.clone()).or_insert_with(|| Some(build.clone()));
+        // The instances of a matrix may each have their own.
+        first.take_if(|first| first != build);
+    }
+    pipeline.builds_mut().try_for_each(|build| link_one(build, &named, &mut 0))
+}
+
+/// `count` is how many were linked below the outermost build.
+fn link_one(build: &mut Build, named: &BTreeMap<String, Option<Build>>, count: &mut usize) -> Result<(), SourceError> {
+    let mut bases = Vec::new();
+    for base in std::mem::take(&mut build.bases) {
+        // `python` may well be built `FROM python`.
+        let Some(other) = named.get(&base).filter(|_| build.name.as_ref() != Some(&base)) else {
+            bases.push(base);
+            continue;
+        };
+        let wrong = |reason| SourceError::Base { build: build.path.clone(), base: base.clone(), reason };
+        let mut other =
+            other.clone().ok_or_else(|| wrong("it differs between the instances of a matrix".to_owned()))?;
+        *count += 1;
+        if *count > Build::FROM_MAX {
+            return Err(wrong(format!("they begin with each other, or with more than {} others", Build::FROM_MAX)));
+        }
+        link_one(&mut other, named, count)?;
+        bases.extend(other.bases.iter().cloned());
+        build.from.push(other);
+    }
+    for base in bases {
+        if !build.bases.contains(&base) {
+            build.bases.push(base);
+        }
+    }
+    Ok(())
+}

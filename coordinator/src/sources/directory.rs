@@ -1,0 +1,88 @@
+//! The directory of a pipeline file, and how far its paths and links may lead.
+
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// What a look at one entry costs, counted as bytes: about as long as reading these.
+pub(super) const ENTRY_COST: u64 = 16 * 1024;
+
+/// The directory to which the paths of a pipeline are relative.
+#[derive(Debug)]
+pub struct Directory {
+    base: PathBuf,
+    /// Where packs are written.
+    scratch: PathBuf,
+    /// `None` on the submitter's own machine.
+    bounds: Option<Bounds>,
+}
+
+#[derive(Debug)]
+struct Bounds {
+    /// Without links. Nothing outside exists.
+    root: PathBuf,
+    /// Links to directories, and many paths into one tree, can ask for any amount of work.
+    bytes_left: AtomicU64,
+}
+
+impl Directory {
+    /// One of the user who runs this process: paths lead anywhere. The empty path is the working directory.
+    pub fn own(base: PathBuf) -> Self {
+        Self { base, scratch: std::env::temp_dir(), bounds: None }
+    }
+
+    /// One in somebody else's tree. At most `bytes_max` are read, and only below `root`.
+    pub(super) fn within(root: &Path, base: &Path, scratch: &Path, bytes_max: u64) -> io::Result<Self> {
+        let root = root.canonicalize()?;
+        let base = root.join(base);
+        Ok(Self { base, scratch: scratch.to_owned(), bounds: Some(Bounds { root, bytes_left: bytes_max.into() }) })
+    }
+
+    /// Where it is.
+    pub fn path(&self) -> &Path {
+        &self.base
+    }
+
+    pub(super) fn scratch(&self) -> &Path {
+        &self.scratch
+    }
+
+    pub(super) fn is_bounded(&self) -> bool {
+        self.bounds.is_some()
+    }
+
+    /// The path without links. Whatever may follow a link asks this first.
+    pub(super) fn follow(&self, path: &Path) -> io::Result<PathBuf> {
+        let real = path.canonicalize();
+        let Some(Bounds { root, .. }) = &self.bounds else { return real };
+        // One error for all: another one would tell what is outside.
+        real.ok().filter(|real| real.starts_with(root)).ok_or_else(|| ErrorKind::NotFound.into())
+    }
+
+    /// A file of settings, which is read whole.
+    pub(super) fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        /// `BuildKit` takes no larger Dockerfile.
+        const BYTES_MAX: u64 = 16 << 20;
+        let path = self.follow(path)?;
+        let bytes = path.metadata()?.len();
+        if bytes > BYTES_MAX {
+            return Err(io::Error::other(format!("it has {bytes} bytes, the limit is {BYTES_MAX}")));
+        }
+        self.spend(bytes)?;
+        std::fs::read(path)
+    }
+
+    /// Counts bytes that are about to be read.
+    pub(super) fn spend(&self, bytes: u64) -> io::Result<()> {
+        let Some(Bounds { bytes_left, .. }) = &self.bounds else { return Ok(()) };
+        let spent = bytes_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(bytes));
+        spent.map(drop).map_err(|_| io::Error::other("the pipeline reads its archive too many times over"))
+    }
+
+    /// A message without the place of the tree on this machine.
+    pub(super) fn shown(&self, message: &str) -> String {
+        let Some(Bounds { root, .. }) = &self.bounds else { return message.to_owned() };
+        let root = root.to_string_lossy();
+        message.replace(&format!("{root}/"), "").replace(&*root, ".")
+    }
+}

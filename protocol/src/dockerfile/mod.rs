@@ -1,0 +1,265 @@
+//! What Longshore must know of a Dockerfile: the images that it names, which count in cache keys and are pulled with the
+//! worker's logins, and where it copies the whole context.
+
+mod instructions;
+
+use std::collections::BTreeMap;
+use std::io::{self, Read, Seek};
+use std::path::{Component, Path};
+
+use self::instructions::{Instruction, directive, split};
+use crate::encoding::decode_lines;
+
+/// The variables that `BuildKit` sets, unless `args` do.
+const PLATFORM: [&str; 8] = [
+    "TARGETPLATFORM",
+    "TARGETOS",
+    "TARGETARCH",
+    "TARGETVARIANT",
+    "BUILDPLATFORM",
+    "BUILDOS",
+    "BUILDARCH",
+    "BUILDVARIANT",
+];
+
+/// `BuildKit` takes no larger one.
+const DOCKERFILE_BYTES_MAX: u64 = 16 << 20;
+
+/// The text of a Dockerfile.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Dockerfile(pub String);
+
+/// Values of variables, by name.
+type Variables = BTreeMap<String, String>;
+
+impl Dockerfile {
+    /// Where a packed context has a Dockerfile that is none of its files. An Engine takes only one tar.
+    pub const ASIDE: &str = ".longshore-build/Dockerfile";
+
+    /// Reads it from a packed context; `None` if it is missing. Leaves the tar at its start.
+    pub fn in_tar(mut tar: impl Read + Seek, file: &str) -> io::Result<Option<Self>> {
+        let is_name = |part: &Component<'_>| *part != Component::CurDir;
+        let mut found = None;
+        tar.rewind()?;
+        for entry in tar::Archive::new(&mut tar).entries_with_seek()? {
+            let entry = entry?;
+            if entry.path()?.components().filter(is_name).eq(Path::new(file).components().filter(is_name)) {
+                entry.take(DOCKERFILE_BYTES_MAX).read_to_end(found.insert(Vec::new()))?;
+                break;
+            }
+        }
+        tar.rewind()?;
+        // `BuildKit` does not mind a comment in an old code page.
+        let lossy = |bytes: &[u8]| String::from_utf8_lossy(bytes).replace("\r\n", "\n");
+        Ok(found.map(|bytes| Self(decode_lines(bytes.clone()).unwrap_or_else(|_| lossy(&bytes)))))
+    }
+
+    /// The images behind `# syntax=`, `FROM`, `--from=` and `--mount=from=`, each once. A name may still depend on
+    /// [the platform](on_this_platform).
+    pub fn images(&self, args: &Variables) -> Vec<String> {
+        let mut images = Vec::new();
+        for (_, image) in self.image_words(args) {
+            if !images.contains(&image) {
+                images.push(image);
+            }
+        }
+        images
+    }
+
+    /// With other names for some images.
+    #[must_use]
+    pub fn with_images(&self, args: &Variables, names: &BTreeMap<String, String>) -> Self {
+        let renamed =
+            self.image_words(args).into_iter().filter_map(|(word, image)| Some((word, names.get(&image)?.clone())));
+        self.replacing(renamed.collect())
+    }
+
+    /// Takes from `dir` whatever could be any entry at the top of the context: `.` and `*`, but not `src`.
+    #[must_use]
+    pub fn with_top_in(&self, args: &Variables, dir: &str) -> Self {
+        let (mut variables, mut changes) = (Variables::new(), Vec::new());
+        for instruction in split(&self.0) {
+            let is_top = |path: &&str| reads_top(&expand(path, &variables));
+            let moved = |path| (path, format!("{dir}/{path}"));
+            match &*instruction.name {
+                "ARG" => declare(&instruction, args, &mut variables),
+                "ENV" => declare(&instruction, &Variables::new(), &mut variables),
+                "COPY" | "ADD" if instruction.from().is_none() && !instruction.flags.contains(&"--parents") => {
+                    changes.extend(instruction.sources().into_iter().filter(is_top).map(moved));
+                }
+                "RUN" => {
+                    for options in instruction.mounts() {
+                        let value = |key| options.iter().find_map(|option| option.strip_prefix(key));
+                        match value("source=").or_else(|| value("src=")) {
+                            _ if value("from=").is_some() || value("type=").is_some_and(|kind| kind != "bind") => {}
+                            Some(source) => changes.extend(Some(source).filter(is_top).map(moved)),
+                            None => changes.push((options[0], format!("source={dir},{}", options[0]))),
+                        }
+                    }
+                }
+                _ => {}
+            }
+        }
+        self.replacing(changes)
+    }
+
+    /// Each word that names an image, with that name.
+    fn image_words(&self, args: &Variables) -> Vec<(&str, String)> {
+        let mut images = Vec::from_iter(directive(&self.0, "syntax").map(|image| (image, image.to_owned())));
+        // Only the `ARG`s before the first stage count in a `FROM`.
+        let of_platform =
+            |name: &str| (name.to_owned(), args.get(name).cloned().unwrap_or_else(|| format!("${{{name}}}")));
+        let mut variables = BTreeMap::from(PLATFORM.map(of_platform));
+        let (mut stages, mut is_global) = (vec!["scratch".to_owned()], true);
+        for instruction in split(&self.0) {
+            let (named, stage): (Vec<&str>, _) = match &*instruction.name {
+                "ARG" if is_global => {
+                    declare(&instruction, args, &mut variables);
+                    continue;
+                }
+                "FROM" => {
+                    is_global = false;
+                    (instruction.words.first().copied().into_iter().collect(), instruction.words.get(2))
+                }
+                "COPY" => (instruction.from().into_iter().collect(), None),
+                "RUN" => {
+                    (instruction.mounts().flatten().filter_map(|option| option.strip_prefix("from=")).collect(), None)
+                }
+                _ => continue,
+            };
+            for word in named {
+                let image = expand(word.trim_matches(['"', '\'']), &variables);
+                // As in `FROM build-${TARGETARCH}`.
+                let fixed =
+                    image.split_once('$').map(|(fixed, _)| fixed.to_ascii_lowercase()).filter(|it| !it.is_empty());
+                let is_it = |stage: &String| {
+                    fixed.as_ref().map_or_else(|| stage.eq_ignore_ascii_case(&image), |it| stage.starts_with(it))
+                };
+                if !stages.iter().any(is_it) && !image.bytes().all(|byte| byte.is_ascii_digit()) {
+                    images.push((word, image));
+                }
+            }
+            stages.extend(stage.map(|stage| stage.to_ascii_lowercase()));
+        }
+        images
+    }
+
+    /// Replaces slices of the text, which come in its order. Lines keep their numbers.
+    fn replacing(&self, changes: Vec<(&str, String)>) -> Self {
+        let (mut text, mut done) = (String::new(), 0);
+        for (old, new) in changes {
+            let at = old.as_ptr().addr() - self.0.as_ptr().addr();
+            text.extend([&self.0[done..at], &new]);
+            done = at + old.len();
+        }
+        Self(text + &self.0[done..])
+    }
+}
+
+/// Completes the name of an image on the host that needs it.
+pub fn on_this_platform(image: &str) -> String {
+    let arch = match std::env::consts::ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        "powerpc64" => "ppc64le",
+        other => other,
+    };
+    let values = [&format!("linux/{arch}"), "linux", arch, ""];
+    let variables = PLATFORM.into_iter().zip(values.into_iter().cycle());
+    expand(image, &variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+}
+
+/// `ARG NAME=default` or `ENV NAME=value`.
+fn declare(instruction: &Instruction<'_>, args: &Variables, variables: &mut Variables) {
+    for (name, default) in instruction.words.iter().map(|word| word.split_once('=').unwrap_or((word, ""))) {
+        let default = expand(default.trim_matches(['"', '\'']), variables);
+        // Without a value, it keeps the one that it has.
+        if !default.is_empty() || !variables.contains_key(name) {
+            variables.insert(name.to_owned(), args.get(name).cloned().unwrap_or(default));
+        }
+    }
+}
+
+fn reads_top(path: &str) -> bool {
+    let first = path.split('/').find(|part| !matches!(*part, "" | "."));
+    !path.is_empty() && first.is_none_or(|first| first.contains(['*', '?', '[']) && !first.contains(':'))
+}
+
+/// Replaces `$NAME`, `${NAME}` and `${NAME:-default}`.
+fn expand(text: &str, variables: &BTreeMap<String, String>) -> String {
+    let mut parts = text.split('$');
+    let mut expanded = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let bare = || part.split_at(part.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(part.len()));
+        let (name, rest) = part.strip_prefix('{').and_then(|part| part.split_once('}')).unwrap_or_else(bare);
+        let (name, default) = name.split_once(":-").unwrap_or((name, ""));
+        expanded.push_str(variables.get(name).filter(|value| !value.is_empty()).map_or(default, String::as_str));
+        expanded.push_str(rest);
+    }
+    expanded
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn images_are_found_and_stages_are_not_taken_for_them() {
+        let dockerfile = "# syntax=docker/dockerfile:1\nARG BASE=rust V=\"1\"\nARG SLIM\n\
+            from --platform=linux/amd64 \\\n  $BASE:${V}-${SLIM:-full} as Build\nARG BASE=late\nFROM build\n\
+            # FROM comment\nFROM scratch\nCOPY --from=build /a /a\nCOPY --from=0 /a /a\nCOPY a b\n\
+            COPY --link --from=tools:2 /t /t\nFROM ${BASE}\nFROM tools:2\n";
+        let args = BTreeMap::from([("V".to_owned(), "2".to_owned())]);
+        assert_eq!(
+            Dockerfile(dockerfile.to_owned()).images(&args),
+            ["docker/dockerfile:1", "rust:2-full", "tools:2", "rust"]
+        );
+    }
+
+    #[test]
+    fn mounts_and_platforms_are_found_in_a_file_that_windows_saved() {
+        let text = "\u{feff}ARG TARGETARCH\r\nFROM x:${TARGETARCH} AS build-amd64\r\nFROM build-$TARGETARCH\r\n\
+            RUN --mount=type=cache,target=/c \\ \r\n# why\r\n  --mount=from=tools:2,target=/t --mount=from=build-amd64 make";
+        let (mut tar, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+        header.set_size(text.len() as u64);
+        tar.append_data(&mut header, "ci/File", text.as_bytes()).unwrap();
+        let file = Dockerfile::in_tar(io::Cursor::new(tar.into_inner().unwrap()), "./ci/File").unwrap().unwrap();
+        let found = file.images(&BTreeMap::new());
+        assert_eq!(found, ["x:${TARGETARCH}", "tools:2"]);
+        assert!(["x:amd64", "x:arm64"].contains(&&*on_this_platform(&found[0])));
+    }
+
+    #[test]
+    fn a_here_document_has_no_instructions() {
+        let text =
+            "# escape=`\nFROM `\n x\nRUN python3 <<-'END'\n\tfrom os import path\n\tEND\nRUN echo $((1 <<2))\nFROM y";
+        assert_eq!(Dockerfile(text.to_owned()).images(&BTreeMap::new()), ["x", "y"]);
+    }
+
+    #[test]
+    fn images_get_other_names_in_place() {
+        let text = "ARG B=tools\nFROM $B AS a\nCOPY --from=tools tools tools\nRUN --mount=from=tools,target=/t tools\n";
+        let names = BTreeMap::from([("tools".to_owned(), "new".to_owned())]);
+        assert_eq!(
+            Dockerfile(text.to_owned()).with_images(&BTreeMap::new(), &names).0,
+            "ARG B=tools\nFROM new AS a\nCOPY --from=new tools tools\nRUN --mount=from=new,target=/t tools\n"
+        );
+    }
+
+    #[test]
+    fn only_what_reads_the_top_of_the_context_is_moved() {
+        for (before, after) in [
+            ("COPY --chown=1 . \\\n src ./* .", "COPY --chown=1 D/. \\\n src D/./* ."),
+            ("ARG A=./\nARG A\nADD $A /a", "ARG A=./\nARG A\nADD D/$A /a"),
+            (r#"COPY ["a b", ".", "."]"#, r#"COPY ["a b", "D/.", "."]"#),
+            ("RUN --mount=target=/s --mount=src=.,dst=/t x", "RUN --mount=source=D,target=/s --mount=src=D/.,dst=/t x"),
+            (
+                "COPY --from=a . .\nADD https://a/?b $URL /\nRUN --mount=type=cache,target=/c --mount=from=a,target=/a x",
+                "",
+            ),
+        ] {
+            let moved = Dockerfile(before.to_owned()).with_top_in(&BTreeMap::new(), "D");
+            assert_eq!(moved.0, if after.is_empty() { before } else { after });
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! Makes a packed directory into the tar that the Engine gets.
+//!
+//! Without a gRPC session an Engine takes the Dockerfile only from that tar, where `COPY .` would find it. So beside a
+//! Dockerfile that is none of the project's files, those files get second names, and it copies these.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, BufWriter, Seek as _, SeekFrom};
+use std::path::{Path, PathBuf};
+
+use longshore_protocol::dockerfile::Dockerfile;
+use longshore_protocol::extras::Build;
+use tar::{Archive, Builder, EntryType, Header};
+
+/// The directory of the second names.
+const SECOND: &str = ".longshore-build/context";
+
+/// What the Engine is asked to build.
+pub(super) struct Context {
+    /// At its start.
+    pub(super) tar: File,
+    /// The name of the Dockerfile in it.
+    pub(super) file: String,
+    /// The images that this names.
+    pub(super) bases: Vec<String>,
+}
+
+/// `parents` has the references of the builds that this one begins with, by their names. Blocks on the disk.
+pub(super) fn prepare(mut tar: File, build: &Build, parents: &BTreeMap<String, String>) -> io::Result<Context> {
+    // The Engine says that it is missing.
+    let Some(packed) = Dockerfile::in_tar(&tar, &build.file)? else {
+        return Ok(Context { tar, file: build.file.clone(), bases: Vec::new() });
+    };
+    let renamed = packed.with_images(&build.args, parents);
+    let bases = renamed.images(&build.args);
+    if renamed == packed && build.file != Dockerfile::ASIDE {
+        return Ok(Context { tar, file: build.file.clone(), bases });
+    }
+    let moved = renamed.with_top_in(&build.args, SECOND);
+    append(&tar, &moved, moved != renamed)?;
+    tar.rewind()?;
+    Ok(Context { tar, file: Dockerfile::ASIDE.to_owned(), bases })
+}
+
+/// Of two entries with one name, the later one counts.
+fn append(mut tar: &File, dockerfile: &Dockerfile, with_second_names: bool) -> io::Result<()> {
+    let (mut end, mut entries) = (0, Vec::new());
+    for entry in Archive::new(tar).entries_with_seek()? {
+        let entry = entry?;
+        end = (entry.raw_file_position() + entry.size()).next_multiple_of(512);
+        let name = entry.path()?.into_owned();
+        if with_second_names && name != Path::new(Dockerfile::ASIDE) {
+            entries.push((entry.header().clone(), name, entry.link_name()?.map(PathBuf::from)));
+        }
+    }
+    tar.seek(SeekFrom::Start(end))?;
+    let mut more = Builder::new(BufWriter::new(tar));
+    more.append_data(&mut header(EntryType::Regular, dockerfile.0.len()), Dockerfile::ASIDE, dockerfile.0.as_bytes())?;
+    if with_second_names {
+        more.append_data(&mut header(EntryType::Directory, 0), SECOND, io::empty())?;
+    }
+    for (mut header, name, target) in entries {
+        let second = Path::new(SECOND).join(name.strip_prefix("/").unwrap_or(&name));
+        header.set_size(0);
+        match (header.entry_type(), target) {
+            (EntryType::Directory, _) => more.append_data(&mut header, second, io::empty())?,
+            (EntryType::Symlink, Some(target)) => more.append_link(&mut header, second, target)?,
+            _ => {
+                header.set_entry_type(EntryType::Link);
+                more.append_link(&mut header, second, name)?;
+            }
+        }
+    }
+    more.into_inner()?.into_inner().map(drop).map_err(io::IntoInnerError::into_error)
+}
+
+fn header(kind: EntryType, bytes: usize) -> Header {
+    let mut header = Header::new_gnu();
+    header.set_entry_type(kind);
+    header.set_mode(0o755);
+    header.set_size(bytes as u64);
+    header
+}
