@@ -20,6 +20,7 @@
 
 pub mod accounts;
 pub mod api;
+pub mod backup;
 pub mod blobs;
 mod config;
 mod coordinator;

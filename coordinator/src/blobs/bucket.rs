@@ -99,6 +99,14 @@ impl Bucket {
         object.shutdown().await
     }
 
+    /// The name and size of every object, but for marks and second copies.
+    pub(crate) async fn objects(&self) -> io::Result<Vec<(String, u64)>> {
+        let all = self.store.list(None).map_ok(|object| (object.location.to_string(), object.size));
+        let mut all: Vec<_> = all.try_collect().await?;
+        all.retain(|(name, _)| !name.ends_with(RENEWED) && !name.ends_with(HELD));
+        Ok(all)
+    }
+
     pub(crate) async fn remove_folder(&self, folder: &str) -> io::Result<()> {
         let names = self.store.list(Some(&folder.into())).map_ok(|object| object.location).boxed();
         Ok(self.store.delete_stream(names).map_ok(drop).try_collect().await?)

@@ -11,6 +11,7 @@
 //! All databases share the SQL statements in `sql/`. Each has a folder of migrations.
 
 pub mod batch;
+pub mod contents;
 pub mod documents;
 pub mod epoch;
 pub mod local_cache;
@@ -18,6 +19,7 @@ pub mod log_rows;
 mod migrations;
 pub mod packed;
 pub mod postgres;
+pub(crate) mod postgres_dump;
 pub mod recover;
 pub mod runs;
 pub mod sqlite;

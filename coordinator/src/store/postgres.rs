@@ -84,6 +84,12 @@ const READER_SESSION: &str = "SET idle_in_transaction_session_timeout = '60s'; S
 pub struct PostgresAddress(Box<PgConnectOptions>);
 
 impl PostgresAddress {
+    /// One connection, without limits of time.
+    pub(crate) async fn connect(&self) -> Result<PgConnection, StoreError> {
+        let connected = PgConnection::connect_with(&self.0).await;
+        connected.map_err(|error| StoreError::Unusable { address: self.to_string(), error: Box::new(error.into()) })
+    }
+
     /// The address without user and password.
     fn shown(&self) -> String {
         let Self(options) = self;
@@ -134,9 +140,12 @@ impl PostgresStore {
         };
         let opened = tokio::time::timeout(MIGRATE_MAX, opening).await.unwrap_or(Err(StoreError::Silent(MIGRATE_MAX)));
         opened.map_err(|error| StoreError::Unusable { address: address.to_string(), error: Box::new(error) })?;
-        let writer = pool(address, WRITERS, WRITER_SESSION);
-        let readers = pool(address, READERS, READER_SESSION);
-        Ok(Self { writer, readers })
+        Ok(Self::as_it_is(address))
+    }
+
+    /// Connects with the first query, and migrates nothing.
+    pub(crate) fn as_it_is(address: &PostgresAddress) -> Self {
+        Self { writer: pool(address, WRITERS, WRITER_SESSION), readers: pool(address, READERS, READER_SESSION) }
     }
 
     /// The marker of the directory that the coordinators of this database share. The first coordinator sets it to

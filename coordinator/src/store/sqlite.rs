@@ -9,6 +9,7 @@ use sqlx::{Sqlite, SqlitePool};
 pub use sql::SqlStore as SqliteStore;
 
 use super::StoreError;
+use super::contents::{Adjustment, Contents};
 use super::migrations::{SQLITE, migrator};
 
 type Db = Sqlite;
@@ -83,6 +84,26 @@ impl SqliteStore {
         let options = SqliteConnectOptions::new().filename(file).read_only(true).busy_timeout(BUSY_TIMEOUT);
         let readers = pool(READERS).connect_lazy_with(options);
         Ok(Self { writer: readers.clone(), readers })
+    }
+
+    /// Writes all tables as of one moment to a new file, whatever their version. Others may go on writing.
+    pub(crate) async fn dump(&self, file: &Path) -> Result<(), StoreError> {
+        sqlx::query("VACUUM INTO $1").bind(file.to_string_lossy()).execute(&self.readers).await?;
+        Ok(())
+    }
+
+    /// Makes a copy of a [dump](Self::dump) fit for use. Returns what it had.
+    pub(crate) async fn restore(
+        file: &Path,
+        decide: impl FnOnce(&Contents) -> Adjustment,
+    ) -> Result<Contents, StoreError> {
+        let store = Self::open(file).await?;
+        let mut transaction = store.writer.begin_with(BEGIN).await?;
+        let contents = Self::adjust(&mut transaction, decide).await?;
+        transaction.commit().await?;
+        // The last connection moves the write-ahead log into the file.
+        store.writer.close().await;
+        Ok(contents)
     }
 }
 

@@ -77,6 +77,24 @@ pub(crate) enum LogFormat {
     Json,
 }
 
+/// Where a coordinator keeps its state.
+#[derive(Args, Debug)]
+pub(crate) struct PlaceArgs {
+    /// Directory of the journal and the blobs [default: coordinator/ in the state directory, see LONGSHORE_STATE]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) state: Option<PathBuf>,
+
+    /// Postgres for the journal, postgres://user:password@host/database; all its coordinators must share the directory
+    /// --state, or --blobs
+    #[arg(long, env = "LONGSHORE_DATABASE", hide_env_values = true, value_name = "URI")]
+    pub(crate) database: Option<String>,
+
+    /// Keep blobs and logs in s3://BUCKET/PREFIX; AWS_ENDPOINT, AWS_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY say
+    /// where and as whom [default: in --state]
+    #[arg(long, env = "LONGSHORE_BLOBS", value_name = "URL")]
+    pub(crate) blobs: Option<String>,
+}
+
 #[derive(Args, Debug)]
 pub(crate) struct CoordinatorArgs {
     #[command(flatten)]
@@ -86,14 +104,8 @@ pub(crate) struct CoordinatorArgs {
     #[arg(long, env = "LONGSHORE_LISTEN", value_name = "ADDRESS", default_value = "127.0.0.1:7420")]
     pub(crate) listen: SocketAddr,
 
-    /// Directory of the journal and the blobs [default: coordinator/ in the state directory, see LONGSHORE_STATE]
-    #[arg(long, value_name = "DIR")]
-    pub(crate) state: Option<PathBuf>,
-
-    /// Postgres for the journal, postgres://user:password@host/database; all its coordinators must share the directory
-    /// --state, or --blobs
-    #[arg(long, env = "LONGSHORE_DATABASE", hide_env_values = true, value_name = "URI")]
-    pub(crate) database: Option<String>,
+    #[command(flatten)]
+    pub(crate) place: PlaceArgs,
 
     /// URL at which other coordinators reach this one; needed with --database if --listen is every address [default:
     /// http:// and the address of --listen]
@@ -121,11 +133,6 @@ pub(crate) struct CoordinatorArgs {
     /// File with 32 or more random bytes that encrypt the secrets; the same for all coordinators [default: no secrets]
     #[arg(long, env = "LONGSHORE_SECRETS_KEY", value_name = "FILE", value_parser = OsStringValueParser::new().map(PathBuf::from))]
     pub(crate) secrets_key: Option<PathBuf>,
-
-    /// Keep blobs and logs in s3://BUCKET/PREFIX; AWS_ENDPOINT, AWS_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY say
-    /// where and as whom [default: in --state]
-    #[arg(long, env = "LONGSHORE_BLOBS", value_name = "URL")]
-    pub(crate) blobs: Option<String>,
 
     /// Delete runs that settled this long ago, for example 30d [default: never]
     #[arg(long, env = "LONGSHORE_KEEP", value_name = "DURATION", value_parser = duration_ms)]

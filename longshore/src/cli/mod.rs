@@ -3,6 +3,7 @@
 // A terminal shows these texts as they are: backticks and angle brackets would be noise.
 #![allow(clippy::doc_markdown)]
 
+mod backup;
 mod cleanup;
 mod daemons;
 mod secrets;
@@ -15,9 +16,10 @@ use clap::builder::TypedValueParser as _;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use longshore_protocol::RunId;
 
+pub(crate) use self::backup::{BackupArgs, RestoreArgs};
 pub(crate) use self::cleanup::{GcArgs, KeepArgs, PinArgs, SnapshotsArgs};
 use self::daemons::SLOTS_MAX;
-pub(crate) use self::daemons::{CoordinatorArgs, FleetArgs, HealthArgs, LogFormat, WorkerArgs};
+pub(crate) use self::daemons::{CoordinatorArgs, FleetArgs, HealthArgs, LogFormat, PlaceArgs, WorkerArgs};
 pub(crate) use self::secrets::{SecretArgs, SecretCommand};
 pub(crate) use self::service::{DebugArgs, DrainArgs, TokenArgs, TokenCommand, UpArgs};
 
@@ -100,6 +102,10 @@ pub(crate) enum Command {
     Doctor(DoctorArgs),
     /// Ask a coordinator or a worker whether it is ready; for health checks
     Health(HealthArgs),
+    /// Copy a coordinator's database, blobs and logs into a directory, while it runs
+    Backup(BackupArgs),
+    /// Put a backup in the place of a stopped coordinator's state, and say what came back
+    Restore(RestoreArgs),
     /// Start a fleet's coordinator
     Coordinator(CoordinatorArgs),
     /// Start a worker of a fleet, beside a Docker Engine

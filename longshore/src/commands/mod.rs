@@ -1,5 +1,6 @@
 //! A file for each command.
 
+mod backup;
 mod cancel;
 mod coordinator;
 mod debug;
@@ -61,6 +62,8 @@ pub(crate) async fn run(cli: Cli) -> Result<u8, Failure> {
         Command::Unpin(args) => pin::run(&args, false, output).await,
         Command::Doctor(args) => Box::pin(doctor::run(&args, output)).await,
         Command::Health(args) => health::run(&args, output).await,
+        Command::Backup(args) => Box::pin(backup::backup(&args, output)).await,
+        Command::Restore(args) => Box::pin(backup::restore(&args, output)).await,
         Command::Coordinator(args) => Box::pin(coordinator::run(args)).await,
         Command::Worker(args) => Box::pin(worker::run(args)).await,
     }

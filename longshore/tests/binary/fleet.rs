@@ -1,54 +1,16 @@
 //! Client commands with a coordinator and a worker over RabbitMQ.
 
-use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 use longshore_protocol::RunId;
 use longshore_protocol::metric::{MetricDoc, MetricKind};
 use longshore_test_kit::services;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
-use crate::harness::{BUSYBOX, Process, Sandbox, ends_with, exit_code, finish, objects, stderr, stdout};
+use crate::harness::{BUSYBOX, Daemon, Process, Sandbox, ends_with, exit_code, finish, objects, stderr, stdout};
 
 const TOKEN: &str = "s3cret";
-
-/// A daemon of the fleet. Stops when dropped.
-struct Daemon {
-    child: Child,
-    /// The text after `: ready`.
-    ready: String,
-    /// The lines before that.
-    said: String,
-}
-
-impl Daemon {
-    /// Waits until it is ready.
-    fn start(mut command: Command) -> Self {
-        let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
-        let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
-        let mut said = String::new();
-        let ready = loop {
-            let line = lines.next().unwrap_or_else(|| panic!("it never was ready:\n{said}")).unwrap();
-            if let Some((_, ready)) = line.split_once(": ready") {
-                break ready.to_owned();
-            }
-            said.push_str(&line);
-            said.push('\n');
-        };
-        // A full pipe would block it.
-        std::thread::spawn(move || lines.for_each(drop));
-        Self { child, ready, said }
-    }
-}
-
-impl Drop for Daemon {
-    fn drop(&mut self) {
-        let pid = Pid::from_raw(i32::try_from(self.child.id()).unwrap()).unwrap();
-        let _ = kill_process(pid, Signal::TERM);
-        let _ = self.child.wait();
-    }
-}
 
 struct Fleet {
     sandbox: Sandbox,

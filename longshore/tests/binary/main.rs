@@ -7,6 +7,7 @@ mod harness;
 
 mod cache;
 mod cli;
+mod credentials;
 mod docker_settings;
 mod embedded;
 mod fleet;

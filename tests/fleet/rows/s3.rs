@@ -3,6 +3,7 @@
 use longshore_coordinator::core::view::RunOutcome;
 use longshore_protocol::RunId;
 use longshore_tests::api::body_of;
+use longshore_tests::binary::longshore;
 use longshore_tests::fan_out::BUSYBOX;
 use longshore_tests::services;
 use reqwest::Method;
@@ -15,6 +16,8 @@ use crate::scenario::{HOSTS, Scenario, hosts, until};
 /// 5 MiB with 100 digits each: several sealed chunks.
 const LINES: usize = 52_000;
 
+const BLOBS: &str = "s3://longshore/fleet";
+
 pub(super) async fn fan_out() -> String {
     let mut scenario = start(&HOSTS).await;
     let (_, evidence) = thirty_on_three_hosts(&scenario, &[]).await;
@@ -25,6 +28,7 @@ pub(super) async fn fan_out() -> String {
     scenario.fleet.cli(&["pin", &long.to_string()]).await;
     scenario.fleet.kill_coordinator().await;
     std::fs::remove_dir_all(files::blob_dir(&scenario.fleet)).expect("it has a blob directory");
+    through_a_backup(&scenario).await;
     scenario.fleet.add_coordinator_args(&["--keep", "1s", "--keep-uploads", "1s"]);
     scenario.fleet.start_coordinator().await;
     scenario.fleet.cli(&["gc"]).await;
@@ -58,14 +62,33 @@ async fn start(names: &[&'static str]) -> Scenario {
     for name in objects().await.into_iter().chain(["fleet/owner".to_owned()]) {
         bucket(Method::DELETE, &format!("/{name}")).await;
     }
-    let fleet = hosts(&vec!["default"; names.len()], &[])
-        .coordinator_args(&["--blobs", "s3://longshore/fleet"])
-        .env("AWS_ENDPOINT", &services::env("LONGSHORE_TEST_S3"))
-        .env("AWS_REGION", "us-east-1")
-        // Without keys, the coordinator would ask a cloud's metadata service for some.
-        .env("AWS_ACCESS_KEY_ID", "tester")
-        .env("AWS_SECRET_ACCESS_KEY", "secret");
+    let fleet = hosts(&vec!["default"; names.len()], &[]).coordinator_args(&["--blobs", BLOBS]);
+    let fleet = variables().iter().fold(fleet, |fleet, (name, value)| fleet.env(name, value));
     Scenario::start(fleet.prepare(), names).await
+}
+
+/// Without keys, the coordinator would ask a cloud's metadata service for some.
+fn variables() -> [(&'static str, String); 4] {
+    [
+        ("AWS_ENDPOINT", services::env("LONGSHORE_TEST_S3")),
+        ("AWS_REGION", "us-east-1".to_owned()),
+        ("AWS_ACCESS_KEY_ID", "tester".to_owned()),
+        ("AWS_SECRET_ACCESS_KEY", "secret".to_owned()),
+    ]
+}
+
+/// Empties the bucket of a coordinator that was killed, between a backup and its restore.
+async fn through_a_backup(scenario: &Scenario) {
+    let run = |args: &[&str]| {
+        let mut command = std::process::Command::new(longshore());
+        command.args(args).arg(scenario.fleet.dir().join("backup")).args(["--blobs", BLOBS]).envs(variables());
+        command.arg("--state").arg(scenario.fleet.coordinator_state()).output().is_ok_and(|done| done.status.success())
+    };
+    assert!(run(&["backup"]));
+    for name in objects().await {
+        bucket(Method::DELETE, &format!("/{name}")).await;
+    }
+    until("its epoch has lapsed, and the backup is restored", || async { run(&["restore", "--replace"]) }).await;
 }
 
 /// A run whose log is in the bucket.

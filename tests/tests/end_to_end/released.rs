@@ -7,21 +7,46 @@ use std::process::Command;
 use longshore_coordinator::core::view::{RunOutcome, RunView};
 use longshore_protocol::Outcome;
 use longshore_tests::Fleet;
+use longshore_tests::binary::longshore;
 use longshore_tests::pair::CoordinatorPair;
 use longshore_tests::postgres::Database;
+use tempfile::TempDir;
 
 /// The run in the dump, as `released/make.sh` names it.
 const RUN: &str = "01a34d00-0000-7000-8000-000000000001";
 
 #[tokio::test]
 async fn a_run_of_the_first_release_is_shown_and_retried() {
+    let (database, state) = of_the_first_release().await;
+    show_and_retry(database, state).await;
+}
+
+/// Before an upgrade, people have the new program and the old tables.
+#[tokio::test]
+async fn a_backup_of_the_first_release_changes_nothing_and_is_restored() {
+    let ((old, old_state), backup) = (of_the_first_release().await, tempfile::tempdir().unwrap());
+    let (database, state) = (Database::create().await, tempfile::tempdir().unwrap());
+    for (verb, database, state) in [("backup", &old, &old_state), ("restore", &database, &state)] {
+        let mut command = Command::new(longshore());
+        command.arg(verb).arg(backup.path()).args(["--database", database.address(), "--state"]).arg(state.path());
+        assert!(command.status().unwrap().success());
+    }
+    let migrations = sqlx::query_scalar::<_, i64>("SELECT COUNT(*) FROM _sqlx_migrations");
+    assert_eq!(migrations.fetch_one(&mut old.connect().await).await.unwrap(), 1);
+    show_and_retry(database, state).await;
+}
+
+async fn of_the_first_release() -> (Database, TempDir) {
     let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
     let database = Database::create().await;
     database.load(std::fs::read_to_string(released.join("database.sql")).unwrap()).await;
     let state = tempfile::tempdir().unwrap();
     let copied = Command::new("cp").arg("-r").arg(released.join("state/.")).arg(state.path()).status().unwrap();
     assert!(copied.success());
+    (database, state)
+}
 
+async fn show_and_retry(database: Database, state: TempDir) {
     let coordinators = CoordinatorPair::restore(database, state).await;
     let fleet = Fleet::new().worker("one", 1).coordinated_by(&coordinators).start().await;
     let run = fleet.run(RUN.parse().unwrap());

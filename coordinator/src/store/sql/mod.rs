@@ -7,6 +7,7 @@
 //! (`docs/decisions/store.md`).
 
 mod cache;
+mod contents;
 mod documents;
 mod epoch;
 mod log_rows;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use longshore_coordinator::accounts::TenantLimits;
+use longshore_coordinator::backup::{BLOB_DIR, Place, SQLITE_FILE};
 use longshore_coordinator::blobs::Bucket;
 use longshore_coordinator::core::CoreConfig;
 use longshore_coordinator::retention::Retention;
@@ -21,7 +22,7 @@ use longshore_protocol::topology::Topology;
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::time::timeout;
 
-use crate::cli::CoordinatorArgs;
+use crate::cli::{CoordinatorArgs, PlaceArgs};
 use crate::daemon::{self, coordinator_failure, metrics};
 use crate::failure::Failure;
 use crate::render::screen;
@@ -68,18 +69,9 @@ fn config(args: &CoordinatorArgs, metrics: PrometheusHandle) -> Result<Config, F
         limits.add(rule).map_err(|reason| Failure::input(format!("--limit: {reason}")))?;
     }
     let secrets = secrets::stored(args.secrets_key.as_deref())?;
-    let dir = match &args.state {
-        Some(dir) => dir.clone(),
-        None => StateDir::path()?.join("coordinator"),
-    };
-    let database = args.database.as_deref().filter(|uri| !uri.is_empty());
-    let advertise = advertised_url(args.advertise.clone(), args.listen, database.is_some())?;
-    let store = match database {
-        Some(uri) => StateLocation::Postgres(postgres_address(uri)?),
-        None => StateLocation::Sqlite(dir.join("coordinator.db")),
-    };
-    let bucket = args.blobs.as_deref().filter(|url| !url.is_empty()).map(Bucket::from_url).transpose();
-    let bucket = bucket.map_err(|reason| Failure::input(format!("--blobs: {reason}")))?;
+    let Place { dir, postgres, bucket } = place(&args.place)?;
+    let advertise = advertised_url(args.advertise.clone(), args.listen, postgres.is_some())?;
+    let store = postgres.map_or_else(|| StateLocation::Sqlite(dir.join(SQLITE_FILE)), StateLocation::Postgres);
     create_private_dir(&dir).map_err(|error| unusable(&dir, &error))?;
     Ok(Config {
         listen: Some(args.listen),
@@ -99,8 +91,18 @@ fn config(args: &CoordinatorArgs, metrics: PrometheusHandle) -> Result<Config, F
             uploads_ms: args.keep_uploads,
             queues_ms: args.keep_queues,
         }),
-        ..Config::new(args.fleet.prefix.clone(), store, dir.join("blobs"))
+        ..Config::new(args.fleet.prefix.clone(), store, dir.join(BLOB_DIR))
     })
+}
+
+pub(super) fn place(args: &PlaceArgs) -> Result<Place, Failure> {
+    let dir = match &args.state {
+        Some(dir) => dir.clone(),
+        None => StateDir::path()?.join("coordinator"),
+    };
+    let postgres = args.database.as_deref().filter(|uri| !uri.is_empty()).map(postgres_address).transpose()?;
+    let bucket = args.blobs.as_deref().filter(|url| !url.is_empty()).map(Bucket::from_url).transpose();
+    Ok(Place { dir, postgres, bucket: bucket.map_err(|reason| Failure::input(format!("--blobs: {reason}")))? })
 }
 
 /// Returns the details once this coordinator leads and its queues exist, as `/readyz` does. Until then it may be a

@@ -1,5 +1,6 @@
 //! Runs the binary with a state directory of its own.
 
+mod daemon;
 pub mod engine_proxy;
 
 use std::collections::BTreeSet;
@@ -12,6 +13,8 @@ use longshore_worker::engine::docker::DockerEngine;
 use longshore_worker::engine::{ContainerName, Engine};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+
+pub use self::daemon::Daemon;
 
 /// Every Engine of the tests has this image.
 pub const BUSYBOX: &str = "longshore-test/busybox:latest";

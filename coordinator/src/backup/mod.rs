@@ -1,0 +1,174 @@
+//! A copy of all that a coordinator has stored, in one directory: its [`Manifest`], its database, and its [`files`].
+//!
+//! The database is copied first. So the files include all that it names, except for runs that were deleted in between.
+//! [`restore()`] puts a copy back.
+
+mod files;
+mod restore;
+
+use std::io::{self, Write as _};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::{fmt, fs};
+
+use longshore_protocol::process::wall_ms;
+use serde::{Deserialize, Serialize};
+
+pub use self::files::Copied;
+pub use self::restore::{Credential, RestoreOptions, Restored, restore};
+use crate::blobs::{Bucket, unless_missing};
+use crate::store::postgres::PostgresAddress;
+use crate::store::sqlite::SqliteStore;
+use crate::store::{Store as _, StoreError, postgres_dump};
+
+/// The name of a coordinator's SQLite file in its directory.
+pub const SQLITE_FILE: &str = "coordinator.db";
+
+/// The name of its blob directory there.
+pub const BLOB_DIR: &str = "blobs";
+
+const MANIFEST: &str = "backup.json";
+
+/// The layout of a backup's directory.
+const LAYOUT: u32 = 1;
+
+/// Where a coordinator keeps its state.
+#[derive(Clone, Debug)]
+pub struct Place {
+    /// `--state`
+    pub dir: PathBuf,
+    /// `--database`
+    pub postgres: Option<PostgresAddress>,
+    /// `--blobs`
+    pub bucket: Option<Bucket>,
+}
+
+/// Why a backup or a restore did not happen.
+#[derive(Debug, thiserror::Error)]
+pub enum BackupError {
+    /// It was asked for something that would be wrong. Nothing was changed.
+    #[error("{reason}")]
+    Refused {
+        /// What is wrong.
+        reason: String,
+        /// What to do.
+        hint: &'static str,
+    },
+    /// The database failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// A disk or the bucket failed.
+    #[error("{0}")]
+    Files(#[from] io::Error),
+}
+
+/// It is replaced last, in one step. So a backup that breaks off leaves the one before it.
+#[derive(Debug, Serialize, Deserialize)]
+struct Manifest {
+    layout: u32,
+    /// `None` until the first backup is complete.
+    database: Option<Dump>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Dump {
+    at_ms: u64,
+    /// The version of its tables; `None` for SQLite, whose file says it.
+    postgres: Option<usize>,
+}
+
+/// Writes a backup to a new or empty directory, or brings the one that is there up to date. The coordinator may run.
+pub async fn backup(from: &Place, to: &Path) -> Result<Copied, BackupError> {
+    let sqlite = from.dir.join(SQLITE_FILE);
+    if from.postgres.is_none() && !sqlite.is_file() {
+        return Err(refused(
+            format!("{} does not exist", sqlite.display()),
+            "give the coordinator's --state and --database",
+        ));
+    }
+    if from.bucket.is_none() && !from.dir.join(BLOB_DIR).is_dir() {
+        return Err(refused(
+            format!("{} has no blobs", from.dir.display()),
+            "give the coordinator's --state and --blobs",
+        ));
+    }
+    begin(to, &from.dir)?;
+    let mut dump = Dump { at_ms: wall_ms(), postgres: None };
+    let dir = dump.dir(to);
+    fs::create_dir(&dir).map_err(at(&dir))?;
+    if let Some(address) = &from.postgres {
+        dump.postgres = Some(postgres_dump::dump(address, &dir).await?);
+    } else {
+        let store = SqliteStore::open_to_read(&sqlite)?;
+        store.dump(&dir.join(SQLITE_FILE)).await?;
+        store.close().await;
+    }
+    let (copied, names) = files::save(from, &to.join(BLOB_DIR)).await?;
+    files::sync(to)?;
+    Manifest { layout: LAYOUT, database: Some(dump) }.write(to)?;
+    files::remove_others(&to.join(BLOB_DIR), &names)?;
+    for entry in fs::read_dir(to)? {
+        let old = entry?.path();
+        if old != dir && old.file_name().is_some_and(|name| name.to_string_lossy().starts_with(Dump::PREFIX)) {
+            fs::remove_dir_all(&old).map_err(at(&old))?;
+        }
+    }
+    Ok(copied)
+}
+
+/// Makes sure that the directory is ours: files in it will be deleted.
+fn begin(dir: &Path, state: &Path) -> Result<(), BackupError> {
+    // It has logs, sources and the keys of webhooks.
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(at(dir))?;
+    if state.join(BLOB_DIR).canonicalize().is_ok_and(|blobs| dir.canonicalize().is_ok_and(|dir| dir.starts_with(blobs)))
+    {
+        return Err(refused(
+            format!("{} is among the files to copy", dir.display()),
+            "name a directory on another disk",
+        ));
+    }
+    if Manifest::read(dir)?.is_some() {
+        return Ok(());
+    }
+    if fs::read_dir(dir)?.flatten().any(|entry| entry.file_name() != "lost+found") {
+        return Err(refused(format!("{} has files, and is no backup", dir.display()), "name a new directory"));
+    }
+    Ok(Manifest { layout: LAYOUT, database: None }.write(dir)?)
+}
+
+impl Manifest {
+    fn read(dir: &Path) -> Result<Option<Self>, BackupError> {
+        let file = dir.join(MANIFEST);
+        let Some(json) = unless_missing(fs::read(&file)).map_err(at(&file))? else { return Ok(None) };
+        let known = serde_json::from_slice(&json).ok().filter(|manifest: &Self| manifest.layout == LAYOUT);
+        let unknown = || {
+            refused(format!("{} is damaged, or of a newer Longshore", file.display()), "use the version that wrote it")
+        };
+        known.map(Some).ok_or_else(unknown)
+    }
+
+    fn write(&self, dir: &Path) -> io::Result<()> {
+        let mut file = tempfile::NamedTempFile::new_in(dir).map_err(at(dir))?;
+        file.write_all(&serde_json::to_vec(self)?)?;
+        file.as_file().sync_all()?;
+        file.persist(dir.join(MANIFEST))?;
+        fs::File::open(dir)?.sync_all()
+    }
+}
+
+impl Dump {
+    const PREFIX: &str = "database-";
+
+    fn dir(self, backup: &Path) -> PathBuf {
+        backup.join(format!("{}{}", Self::PREFIX, self.at_ms))
+    }
+}
+
+fn refused(reason: impl fmt::Display, hint: &'static str) -> BackupError {
+    BackupError::Refused { reason: reason.to_string(), hint }
+}
+
+/// Names the file in an error.
+fn at(path: &Path) -> impl Fn(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+}

@@ -1,0 +1,85 @@
+//! Copies our tables of a Postgres database to files and back, by `COPY`. `pg_dump` would have to be installed, and as new
+//! as the server.
+
+use std::path::Path;
+
+use futures_util::TryStreamExt as _;
+use sqlx::{AssertSqlSafe, Connection as _, PgConnection};
+use tokio::fs::File;
+use tokio::io::{AsyncWriteExt as _, BufWriter};
+
+use super::StoreError;
+use super::contents::{Adjustment, Contents};
+use super::migrations::{POSTGRES, migrator};
+use super::postgres::{PostgresAddress, PostgresStore};
+
+/// How many migrations the tables have had; `None` if there are none.
+pub(crate) async fn version(database: &mut PgConnection) -> Result<Option<usize>, StoreError> {
+    let exists = sqlx::query_scalar("SELECT to_regclass('_sqlx_migrations') IS NOT NULL");
+    if !exists.fetch_one(&mut *database).await? {
+        return Ok(None);
+    }
+    let taken: i64 = sqlx::query_scalar("SELECT COUNT(*) FROM _sqlx_migrations").fetch_one(database).await?;
+    Ok(usize::try_from(taken).ok().filter(|taken| *taken > 0))
+}
+
+/// Writes a file for each table into `dir`, as of one moment. Returns their [`version`].
+pub(crate) async fn dump(address: &PostgresAddress, dir: &Path) -> Result<usize, StoreError> {
+    let mut connection = address.connect().await?;
+    let mut database = connection.begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY").await?;
+    let version = version(&mut database).await?.ok_or_else(|| failed("no coordinator has used this database"))?;
+    for table in tables(migrations(version)?) {
+        let mut rows = database.copy_out_raw(&format!("COPY {table} TO STDOUT")).await?;
+        let mut file = BufWriter::new(File::create(dir.join(table)).await.map_err(sqlx::Error::Io)?);
+        while let Some(row) = rows.try_next().await? {
+            file.write_all(&row).await.map_err(sqlx::Error::Io)?;
+        }
+        file.flush().await.map_err(sqlx::Error::Io)?;
+    }
+    Ok(version)
+}
+
+/// Replaces our tables by those of a [`dump`], all or nothing. Returns what the dump had.
+pub(crate) async fn restore(
+    address: &PostgresAddress,
+    dir: &Path,
+    version: usize,
+    decide: impl FnOnce(&Contents) -> Adjustment,
+) -> Result<Contents, StoreError> {
+    let mut connection = address.connect().await?;
+    let mut database = connection.begin().await?;
+    let all = tables(POSTGRES).collect::<Vec<_>>().join(", ");
+    sqlx::raw_sql(AssertSqlSafe(format!("DROP TABLE IF EXISTS {all}, _sqlx_migrations")))
+        .execute(&mut *database)
+        .await?;
+    migrator(migrations(version)?).run(&mut *database).await?;
+    for table in tables(migrations(version)?) {
+        sqlx::raw_sql(AssertSqlSafe(format!("TRUNCATE {table}"))).execute(&mut *database).await?;
+        let file = File::open(dir.join(table)).await.map_err(sqlx::Error::Io)?;
+        let mut rows = database.copy_in_raw(&format!("COPY {table} FROM STDIN")).await?;
+        rows.read_from(file).await?;
+        rows.finish().await?;
+    }
+    migrator(POSTGRES).run(&mut *database).await?;
+    // The files may be in another place now. The first coordinator says where.
+    sqlx::query("DELETE FROM directory").execute(&mut *database).await?;
+    let contents = PostgresStore::adjust(&mut database, decide).await?;
+    database.commit().await?;
+    Ok(contents)
+}
+
+fn migrations(version: usize) -> Result<&'static [(&'static str, &'static str)], StoreError> {
+    POSTGRES.get(..version).ok_or_else(|| failed("its tables are those of a newer Longshore"))
+}
+
+/// The database may have others, which are not ours.
+fn tables(migrations: &'static [(&str, &str)]) -> impl Iterator<Item = &'static str> {
+    migrations
+        .iter()
+        .flat_map(|(_, sql)| sql.lines())
+        .filter_map(|line| line.strip_prefix("CREATE TABLE ")?.split(' ').next())
+}
+
+fn failed(reason: &str) -> StoreError {
+    StoreError::Failed(reason.into())
+}

@@ -1,0 +1,53 @@
+//! Reads a whole database in short, and adjusts one that is being restored.
+
+use super::{Connection, SqlStore};
+use crate::store::contents::{Adjustment, Contents, Credentials};
+use crate::store::{StoreError, count, from_json, sql};
+
+macro_rules! credentials {
+    () => {
+        "FROM documents WHERE kind IN ('token', 'session', 'webhook')"
+    };
+}
+
+impl SqlStore {
+    /// As of one moment.
+    pub(crate) async fn contents(&self) -> Result<Contents, StoreError> {
+        Self::contents_in(&mut *self.reading().await?).await
+    }
+
+    /// Changes a restored database by what `decide` makes of its contents, and returns those. Call it in a transaction.
+    pub(in crate::store) async fn adjust(
+        database: &mut Connection,
+        decide: impl FnOnce(&Contents) -> Adjustment,
+    ) -> Result<Contents, StoreError> {
+        let contents = Self::contents_in(database).await?;
+        let Adjustment { epoch, credentials } = decide(&contents);
+        sqlx::query("UPDATE epoch SET epoch = $1, renewed_at_ms = 0").bind(sql(epoch)).execute(&mut *database).await?;
+        sqlx::query(concat!("DELETE ", credentials!())).execute(&mut *database).await?;
+        sqlx::query("DELETE FROM secrets").execute(&mut *database).await?;
+        for (kind, id, expires_at_ms, json) in credentials.documents {
+            let insert = sqlx::query("INSERT INTO documents (kind, id, expires_at_ms, json) VALUES ($1, $2, $3, $4)");
+            insert.bind(kind).bind(id).bind(expires_at_ms).bind(json).execute(&mut *database).await?;
+        }
+        for (tenant, name, set_at_ms, sealed) in credentials.secrets {
+            let insert = sqlx::query("INSERT INTO secrets (tenant, name, set_at_ms, sealed) VALUES ($1, $2, $3, $4)");
+            insert.bind(tenant).bind(name).bind(set_at_ms).bind(sealed).execute(&mut *database).await?;
+        }
+        Ok(contents)
+    }
+
+    async fn contents_in(database: &mut Connection) -> Result<Contents, StoreError> {
+        let numbers = sqlx::query_as("SELECT store_id.id, epoch, (SELECT COUNT(*) FROM runs) FROM store_id, epoch");
+        let (id, epoch, runs): (String, i64, i64) = numbers.fetch_one(&mut *database).await?;
+        let open = sqlx::query_scalar("SELECT summary FROM runs WHERE state = 'open' ORDER BY submitted_at_ms");
+        let open: Vec<String> = open.fetch_all(&mut *database).await?;
+        let open = open.iter().map(|json| from_json("run", json)).collect::<Result<_, _>>()?;
+        let documents =
+            sqlx::query_as(concat!("SELECT kind, id, expires_at_ms, json ", credentials!(), " ORDER BY 1, 2"));
+        let documents = documents.fetch_all(&mut *database).await?;
+        let secrets = sqlx::query_as("SELECT tenant, name, set_at_ms, sealed FROM secrets ORDER BY 1, 2");
+        let credentials = Credentials { documents, secrets: secrets.fetch_all(&mut *database).await? };
+        Ok(Contents { id, epoch: count(epoch), runs: count(runs), open, credentials })
+    }
+}
