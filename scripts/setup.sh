@@ -63,11 +63,12 @@ END
     if [[ $1 =~ ^(test|fleet|bench|compose)$ ]]; then echo 'have docker-registry| docker-registry'; fi
     if [[ $1 =~ ^(fleet|bench|web|charts|dashboards)$ ]]; then echo 'python_venv         | python3-venv'; fi
     if [[ $1 =~ ^(bench|web)$ ]]; then echo 'have chromium       | chromium fonts-dejavu-core'; fi
-    if [ "$1" = web ]; then printf '%s\n' 'have nginx          | nginx' 'have openssl        | openssl'; fi
+    if [ "$1" = web ]; then printf '%s\n' 'have nginx          | nginx' 'have openssl        | openssl' 'have git            | git'; fi
     if [[ $1 =~ ^(charts|dashboards|compose)$ ]]; then echo 'have prometheus     | prometheus'; fi
     if [ "$1" = packages ]; then echo 'have systemd-analyze| systemd'; fi
     if [ "$1" = test ]; then cat <<'END'
 have pgbouncer      | pgbouncer
+have git            | git
 have openssl        | openssl
 END
     fi

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 import uuid
@@ -145,6 +146,28 @@ def test_a_file_is_planned_without_the_coordinators_files_and_a_repeat_is_the_sa
     assert (first.status_code, again.status_code, again.json()["run"]) == (201, 200, first.json()["run"])
     assert (first.json()["name"], first.json()["labels"]) == ("Über", {"a": "b", "c": "d"})
     assert send(step, key="file", name="other").json()["error"]["code"] == "key_reused"
+
+
+def test_the_examples_of_the_docs_work_as_they_stand(fleet):
+    project, archive = fleet.home / "project", ""
+    (project / "ci").mkdir(parents=True)
+    step = {"name": "a", "image": "i", "run": "echo ${{ parameters.version }}"}
+    (project / "pipeline.yaml").write_text(json.dumps({"name": "p", "parameters": {"version": {}}, "steps": [step]}))
+    step = {"name": "a", "run": "echo ${{ git.commit }}", "sources": [{"path": "..", "target": "/src"}]}
+    (project / "ci/pipeline.yaml").write_text(pipeline("p", [step]))
+
+    def shell(script):
+        env = os.environ | {"TOKEN": ADMIN, "ADMIN": ADMIN}
+        return subprocess.run(["bash", "-ec", script], cwd=project, env=env, stdout=subprocess.PIPE, check=True).stdout
+
+    shell("git init -q; git add .; git -c user.name=test -c user.email=test@example.com commit -qm first")
+    page = (Path(__file__).parents[2] / "docs/api.md").read_text()
+    examples = [command for command in re.findall(r"^\$ (.*(?:\n {4}.*)*)", page, re.MULTILINE) if "curl" in command]
+    assert len(examples) == 4
+    for example in examples:
+        answer = json.loads(shell(example.replace("http://coordinator:7420", fleet.url).replace("9f2c…", archive)))
+        assert not answer.keys() & {"error", "warnings"}, example
+        archive = answer.get("archive", archive)
 
 
 def test_schemathesis_finds_no_server_error(fleet):

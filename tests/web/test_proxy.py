@@ -100,7 +100,7 @@ def test_a_generated_client_submits_a_file_follows_it_and_reads_values_log_and_a
     assert [line.text for line in generated("logs.get_log_lines", run, test.step).events] == ["in a/b"]
     with tarfile.open(fileobj=generated("steps.get_outputs", run, "build").payload) as outputs:
         assert outputs.extractfile("dist/large").read() == LARGE
-    assert generated("steps.explain_step", run, test.step).timeline
+    assert generated("steps.explain_step", run, test.step).told
     assert generated("fleet.list_workers").workers[0].alive
     assert "parameter=greeting=VALUE" in generated("runs.submit_file", body=FILE.encode()).error.message
 

@@ -411,9 +411,36 @@ pub(crate) struct DoctorArgs {
 #[cfg(test)]
 mod tests {
     use clap::CommandFactory;
+    use clap::error::ErrorKind;
 
     #[test]
     fn the_command_line_is_consistent() {
         super::Cli::command().debug_assert();
+    }
+
+    /// In a console block it must be whole. In a sentence it may lack arguments.
+    #[test]
+    fn every_command_in_the_docs_is_one() {
+        let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let docs = walkdir::WalkDir::new(root.join("docs")).into_iter().map(|entry| entry.unwrap().into_path());
+        let pages = docs.filter(|path| path.extension().is_some_and(|end| end == "md"));
+        let pages = pages.chain(["README.md", "examples/README.md"].map(|page| root.join(page)));
+        let text: String = pages.map(|page| std::fs::read_to_string(page).unwrap()).collect();
+        let whole = text.lines().filter_map(|line| line.strip_prefix("$ longshore ")).map(|line| (line, true));
+        let named = text.split("`longshore ").skip(1).filter_map(|rest| Some((rest.split_once('`')?.0, false)));
+        let mut count = 0;
+        for (line, is_whole) in whole.chain(named).filter(|(line, _)| !line.starts_with("COMMAND")) {
+            // Quotes hold one word.
+            let line: String =
+                line.split('\'').enumerate().map(|(n, part)| if n % 2 == 0 { part } else { "x" }).collect();
+            let words = line.split_whitespace().take_while(|word| !matches!(*word, "#" | "|" | "<" | ">" | "..."));
+            let parsed = super::Cli::command().try_get_matches_from(["longshore"].into_iter().chain(words));
+            match parsed.map_err(|error| (error.kind(), error)) {
+                Ok(_) | Err((ErrorKind::DisplayVersion, _)) => count += 1,
+                Err((ErrorKind::MissingRequiredArgument, _)) if !is_whole => {}
+                Err((_, error)) => panic!("longshore {line}: {error}"),
+            }
+        }
+        assert!(count > 50, "{count}");
     }
 }

@@ -3,6 +3,7 @@
 use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
 
 use longshore_coordinator::api::types::SecretInfo;
+use longshore_protocol::encoding::decode;
 use longshore_protocol::secret::{SECRET_BYTES_MAX, SecretValue, check_secret_name};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use serde_json::json;
@@ -86,8 +87,10 @@ fn prompt(name: &str, bytes: &mut Vec<u8>) -> io::Result<usize> {
 
 /// `echo` and editors end a line that is no part of a token. A key of several lines needs its last one.
 fn value_of(bytes: Vec<u8>) -> Result<SecretValue, String> {
-    let text = String::from_utf8(bytes).map_err(|_| "the value is not UTF-8 text; encode it with base64")?;
-    let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
+    // Only a mark tells UTF-16 from a key that is no text.
+    let is_marked = matches!(*bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0xef, 0xbb, 0xbf, ..]);
+    let text = if is_marked { decode(bytes).ok() } else { String::from_utf8(bytes).ok() };
+    let text = &*text.ok_or("the value is not UTF-8 text; encode it with base64")?;
     let line = text.strip_suffix("\r\n").or_else(|| text.strip_suffix('\n')).filter(|line| !line.contains('\n'));
     let value = SecretValue(line.unwrap_or(text).to_owned());
     value.check().map(|()| value)
@@ -104,6 +107,7 @@ mod tests {
         {
             assert_eq!(value_of(given.into()).unwrap().0, kept);
         }
+        assert_eq!(value_of(b"\xff\xfea\0\r\0\n\0".to_vec()).unwrap().0, "a", "as PowerShell writes it");
         for (given, reason) in [(&b"\n"[..], "empty"), (b"a\0", "NUL"), (b"\xff", "UTF-8")] {
             assert!(value_of(given.to_vec()).unwrap_err().contains(reason), "{reason}");
         }

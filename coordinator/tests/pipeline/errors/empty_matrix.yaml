@@ -8,7 +8,7 @@ steps:
     matrix: {cc: []}
     run: make
   - name: c
-    matrix: {cc: [gcc, gcc], "my key": [1], opt: [[O2, g]]}
+    matrix: {cc: [gcc, gcc], "my key": [1], opt: [O2]}
     run: make
   - name: d
     needs: ["c[cc=gcc]"]
