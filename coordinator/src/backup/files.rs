@@ -6,6 +6,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use longshore_protocol::BlobHash;
 use serde::Serialize;
 use tokio::io::{AsyncWriteExt as _, BufReader};
 use tokio_util::io::StreamReader;
@@ -13,6 +14,7 @@ use walkdir::WalkDir;
 
 use super::{BLOB_DIR, Place, at};
 use crate::blobs::unless_missing;
+use crate::store::packed;
 
 /// Unfinished uploads, and what ties one directory to its database.
 const LEFT_OUT: [&str; 2] = ["incoming", "shared-by"];
@@ -21,7 +23,7 @@ const LEFT_OUT: [&str; 2] = ["incoming", "shared-by"];
 const HELD: &str = "held";
 
 /// The only file whose content may change.
-const OWNER: &str = "owner";
+pub(super) const OWNER: &str = "owner";
 
 /// One read for an upload.
 const PIECE_BYTES: usize = 256 * 1024;
@@ -67,10 +69,15 @@ pub(super) async fn save(from: &Place, to: &Path) -> io::Result<(Copied, BTreeSe
     Ok((copied, names))
 }
 
-/// Writes every file, since those that are there may be damaged. Others stay: a cleanup deletes what nothing refers to.
+/// Writes every file that is intact, since those that are there may be damaged. Others stay: a cleanup deletes what nothing
+/// refers to.
 pub(super) async fn restore(from: &Path, to: &Place) -> io::Result<Copied> {
     let mut copied = Copied::default();
     for (name, bytes) in list(from)? {
+        if !is_intact(&from.join(&name)).map_err(at(&name))? {
+            tracing::warn!(file = %name.display(), "a file of the backup is damaged, and is left out");
+            continue;
+        }
         match &to.bucket {
             Some(_) if name.starts_with(HELD) => {}
             Some(bucket) => {
@@ -82,6 +89,14 @@ pub(super) async fn restore(from: &Path, to: &Place) -> io::Result<Copied> {
         copied.count(&name, bytes, true);
     }
     Ok(copied)
+}
+
+/// A blob has the hash in its name, and a part of a log its checksum.
+fn is_intact(file: &Path) -> io::Result<bool> {
+    if let Some(hash) = file.file_name().and_then(|name| name.to_str()?.parse::<BlobHash>().ok()) {
+        return Ok(BlobHash::finish(blake3::Hasher::new().update_reader(File::open(file)?)?) == hash);
+    }
+    Ok(file.extension().is_none_or(|end| end != "zst") || packed::count(&fs::read(file)?).is_ok_and(|lines| lines > 0))
 }
 
 pub(super) fn remove_others(dir: &Path, kept: &BTreeSet<PathBuf>) -> io::Result<()> {

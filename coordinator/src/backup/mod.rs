@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 pub use self::files::Copied;
 pub use self::restore::{Credential, RestoreOptions, Restored, restore};
 use crate::blobs::{Bucket, unless_missing};
-use crate::store::postgres::PostgresAddress;
+use crate::store::postgres::{PostgresAddress, PostgresStore};
 use crate::store::sqlite::SqliteStore;
 use crate::store::{Store as _, StoreError, postgres_dump};
 
@@ -28,6 +28,7 @@ pub const SQLITE_FILE: &str = "coordinator.db";
 pub const BLOB_DIR: &str = "blobs";
 
 const MANIFEST: &str = "backup.json";
+const LOCK: &str = "backup.lock";
 
 /// The layout of a backup's directory.
 const LAYOUT: u32 = 1;
@@ -68,6 +69,15 @@ struct Manifest {
     layout: u32,
     /// `None` until the first backup is complete.
     database: Option<Dump>,
+    source: Source,
+}
+
+/// Whose backup it is.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Source {
+    /// The database's id. Those of 0.1.0 have none.
+    id: Option<String>,
+    bucket: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -75,6 +85,8 @@ struct Dump {
     at_ms: u64,
     /// The version of its tables; `None` for SQLite, whose file says it.
     postgres: Option<usize>,
+    /// How many files came with it.
+    files: u64,
 }
 
 /// Writes a backup to a new or empty directory, or brings the one that is there up to date. The coordinator may run.
@@ -86,14 +98,17 @@ pub async fn backup(from: &Place, to: &Path) -> Result<Copied, BackupError> {
             "give the coordinator's --state and --database",
         ));
     }
-    if from.bucket.is_none() && !from.dir.join(BLOB_DIR).is_dir() {
+    let source = Source::of(from).await?;
+    // With a bucket, the directory is there too, but has no owner.
+    let blobs = from.dir.join(BLOB_DIR);
+    if from.bucket.is_none() && !(if source.id.is_some() { blobs.join(files::OWNER) } else { blobs }).exists() {
         return Err(refused(
             format!("{} has no blobs", from.dir.display()),
             "give the coordinator's --state and --blobs",
         ));
     }
-    begin(to, &from.dir)?;
-    let mut dump = Dump { at_ms: wall_ms(), postgres: None };
+    let _only_one = begin(to, &from.dir, &source)?;
+    let mut dump = Dump { at_ms: wall_ms(), postgres: None, files: 0 };
     let dir = dump.dir(to);
     fs::create_dir(&dir).map_err(at(&dir))?;
     if let Some(address) = &from.postgres {
@@ -105,7 +120,8 @@ pub async fn backup(from: &Place, to: &Path) -> Result<Copied, BackupError> {
     }
     let (copied, names) = files::save(from, &to.join(BLOB_DIR)).await?;
     files::sync(to)?;
-    Manifest { layout: LAYOUT, database: Some(dump) }.write(to)?;
+    dump.files = copied.files;
+    Manifest { layout: LAYOUT, database: Some(dump), source }.write(to)?;
     files::remove_others(&to.join(BLOB_DIR), &names)?;
     for entry in fs::read_dir(to)? {
         let old = entry?.path();
@@ -116,8 +132,8 @@ pub async fn backup(from: &Place, to: &Path) -> Result<Copied, BackupError> {
     Ok(copied)
 }
 
-/// Makes sure that the directory is ours: files in it will be deleted.
-fn begin(dir: &Path, state: &Path) -> Result<(), BackupError> {
+/// Makes sure that the directory is this database's: files in it will be deleted. Returns its lock.
+fn begin(dir: &Path, state: &Path, source: &Source) -> Result<fs::File, BackupError> {
     // It has logs, sources and the keys of webhooks.
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(at(dir))?;
     if state.join(BLOB_DIR).canonicalize().is_ok_and(|blobs| dir.canonicalize().is_ok_and(|dir| dir.starts_with(blobs)))
@@ -127,13 +143,45 @@ fn begin(dir: &Path, state: &Path) -> Result<(), BackupError> {
             "name a directory on another disk",
         ));
     }
-    if Manifest::read(dir)?.is_some() {
-        return Ok(());
-    }
-    if fs::read_dir(dir)?.flatten().any(|entry| entry.file_name() != "lost+found") {
+    let is_foreign = |entry: fs::DirEntry| ![LOCK, "lost+found"].iter().any(|name| entry.file_name() == *name);
+    if !dir.join(MANIFEST).exists() && fs::read_dir(dir)?.flatten().any(is_foreign) {
         return Err(refused(format!("{} has files, and is no backup", dir.display()), "name a new directory"));
     }
-    Ok(Manifest { layout: LAYOUT, database: None }.write(dir)?)
+    let locked = lock(dir, fs::File::try_lock)?;
+    if let Some(Manifest { database, source: earlier, .. }) = Manifest::read(dir)? {
+        // As after a lost disk, when the coordinator has begun anew and this is the only copy.
+        if database.is_some() && earlier.id.is_some() && earlier != *source {
+            let reason = format!("{} has the backup of another database or bucket", dir.display());
+            return Err(refused(reason, "restore it, or name a new directory"));
+        }
+        return Ok(locked);
+    }
+    Manifest { layout: LAYOUT, database: None, source: source.clone() }.write(dir)?;
+    Ok(locked)
+}
+
+fn lock(dir: &Path, how: fn(&fs::File) -> Result<(), fs::TryLockError>) -> Result<fs::File, BackupError> {
+    let unusable = |error| refused(at(dir)(error), "name the directory of `longshore backup`");
+    // A file: NFS locks only what is open for writing. A backup that cannot be written is not being written.
+    let file = fs::File::options().read(true).append(true).create(true).open(dir.join(LOCK));
+    let file = file.or_else(|_| fs::File::open(dir)).map_err(unusable)?;
+    match how(&file) {
+        Ok(()) => Ok(file),
+        Err(fs::TryLockError::Error(error)) => Err(unusable(error)),
+        Err(fs::TryLockError::WouldBlock) => {
+            Err(refused(format!("another backup or restore uses {}", dir.display()), "wait until it has ended"))
+        }
+    }
+}
+
+impl Source {
+    async fn of(place: &Place) -> Result<Self, StoreError> {
+        let id = match &place.postgres {
+            Some(address) => PostgresStore::as_it_is(address).id_if_any().await,
+            None => SqliteStore::open_to_read(&place.dir.join(SQLITE_FILE))?.id_if_any().await,
+        };
+        Ok(Self { id: id?, bucket: place.bucket.as_ref().map(|bucket| bucket.url().to_owned()) })
+    }
 }
 
 impl Manifest {

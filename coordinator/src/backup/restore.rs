@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde_json::Value;
 use walkdir::WalkDir;
 
-use super::{BLOB_DIR, BackupError, Copied, Manifest, Place, SQLITE_FILE, at, files, refused};
+use super::{BLOB_DIR, BackupError, Copied, Manifest, Place, SQLITE_FILE, at, files, lock, refused};
 use crate::blobs::unless_missing;
 use crate::core::view::RunSummary;
 use crate::store::contents::{Adjustment, Contents, Credentials};
@@ -44,6 +44,8 @@ pub struct Restored {
     /// Blobs and logs.
     #[serde(flatten)]
     pub copied: Copied,
+    /// How many files of the backup are damaged or gone. They stay as they were.
+    pub lost_files: u64,
     /// Whether the credentials are still those of the replaced database.
     pub kept_credentials: bool,
     /// Those that count again, and may have been revoked or changed since the backup.
@@ -71,6 +73,8 @@ pub struct Credential {
 pub async fn restore(from: &Path, to: &Place, options: RestoreOptions) -> Result<Restored, BackupError> {
     let no_backup =
         || refused(format!("{} has no complete backup", from.display()), "name the directory of `longshore backup`");
+    Manifest::read(from)?.ok_or_else(no_backup)?;
+    let _unchanged = lock(from, fs::File::try_lock_shared)?;
     let dump = Manifest::read(from)?.and_then(|manifest| manifest.database).ok_or_else(no_backup)?;
     match (dump.postgres, &to.postgres) {
         (Some(_), None) => return Err(refused("this is a backup of Postgres", "give --database")),
@@ -104,7 +108,18 @@ pub async fn restore(from: &Path, to: &Place, options: RestoreOptions) -> Result
     let kept_credentials = newer(&backup).is_some() && !options.old_credentials;
     let (revived, not_revived) = if kept_credentials { (Vec::new(), differing) } else { (differing, Vec::new()) };
     let Contents { runs, open: open_runs, .. } = backup;
-    Ok(Restored { backup_at_ms: dump.at_ms, runs, open_runs, copied, kept_credentials, revived, not_revived, replaced })
+    let lost_files = dump.files.saturating_sub(copied.files);
+    Ok(Restored {
+        backup_at_ms: dump.at_ms,
+        runs,
+        open_runs,
+        copied,
+        lost_files,
+        kept_credentials,
+        revived,
+        not_revived,
+        replaced,
+    })
 }
 
 /// The database that is about to be replaced. `None` if there is none, or it cannot be read.

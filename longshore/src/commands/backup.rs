@@ -6,7 +6,7 @@ use longshore_coordinator::backup::{self, BackupError, Credential, RestoreOption
 
 use super::coordinator::place;
 use crate::cli::{BackupArgs, Output, RestoreArgs};
-use crate::failure::Failure;
+use crate::failure::{EXIT_INFRA, Failure};
 use crate::render::format::{bytes, counted, local_time};
 use crate::render::{json, screen};
 
@@ -34,14 +34,27 @@ pub(super) async fn restore(args: &RestoreArgs, output: Output) -> Result<u8, Fa
         Output::Text => report(&restored),
     };
     screen::print(text.as_bytes())?;
-    Ok(0)
+    Ok(if restored.lost_files > 0 { EXIT_INFRA } else { 0 })
 }
 
 fn report(restored: &Restored) -> String {
-    let Restored { backup_at_ms, runs, open_runs, copied, kept_credentials, revived, not_revived, replaced } = restored;
+    let Restored {
+        backup_at_ms,
+        runs,
+        open_runs,
+        copied,
+        lost_files,
+        kept_credentials,
+        revived,
+        not_revived,
+        replaced,
+    } = restored;
     let (runs, files) = (counted(*runs, "run"), counted(copied.files, "file"));
     let mut text =
         format!("restored {runs} and {files} ({}), as of {}\n", bytes(copied.bytes), local_time(*backup_at_ms));
+    if *lost_files > 0 {
+        let _ = writeln!(text, "{} of the backup could not be restored: damaged or gone", counted(*lost_files, "file"));
+    }
     if let Some(file) = replaced {
         let _ = writeln!(text, "the replaced database is now {}", file.display());
     }

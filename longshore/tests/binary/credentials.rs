@@ -150,8 +150,23 @@ fn backup_and_restore(mut site: Site, empty_database: String) {
     // All is lost but the backup, and nobody knows what was revoked.
     std::fs::remove_dir_all(site.sandbox.state()).unwrap();
     site.database = empty_database;
+    drop(site.coordinator());
+    assert!(site.run(2, "backup copy").contains("the backup of another database"));
     let said = site.run(0, "restore copy");
     assert!(said.contains(&format!("changed since:\n  {credentials}")), "{said}");
+    check(&mut site, &leaked, 0, "11");
+
+    let lock = std::fs::File::open(site.sandbox.path("copy/backup.lock")).unwrap();
+    lock.lock_shared().unwrap();
+    assert!(site.run(2, "backup copy").contains("another backup or restore"));
+    for file in walkdir::WalkDir::new(site.sandbox.path("copy/blobs")).min_depth(2).into_iter().flatten() {
+        if file.file_type().is_file() {
+            std::fs::write(file.path(), "cut").unwrap();
+        }
+    }
+    assert!(
+        site.run(3, "restore copy --replace").contains(&format!("{} files of the backup could not", again["files"]))
+    );
     check(&mut site, &leaked, 0, "11");
 }
 

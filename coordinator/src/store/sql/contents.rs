@@ -11,6 +11,15 @@ macro_rules! credentials {
 }
 
 impl SqlStore {
+    /// Its id, unless its tables are older than that. Closes the store.
+    pub(crate) async fn id_if_any(self) -> Result<Option<String>, StoreError> {
+        let has_id = sqlx::query_scalar("SELECT COUNT(*) FROM _sqlx_migrations WHERE description = 'cache and pins'");
+        let has_id: i64 = has_id.fetch_one(&self.readers).await?;
+        let id = if has_id > 0 { Some(self.id().await?) } else { None };
+        crate::store::Store::close(&self).await;
+        Ok(id)
+    }
+
     /// As of one moment.
     pub(crate) async fn contents(&self) -> Result<Contents, StoreError> {
         Self::contents_in(&mut *self.reading().await?).await
