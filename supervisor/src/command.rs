@@ -16,7 +16,7 @@ use crate::cgroup::MemoryGroup;
 use crate::clock;
 use crate::directory::Owner;
 use crate::prepare;
-use crate::provide::{self, Provided};
+use crate::provide::{self, Provided, SECRET_FAILED};
 use crate::ring::Ring;
 use crate::sys;
 
@@ -88,6 +88,8 @@ pub(crate) struct Command {
     oom_before: Option<u64>,
     /// Until its processes are gone.
     provided: Option<Provided>,
+    /// Why its files are not as they should be, now that its secrets are gone.
+    damage: Option<String>,
     /// Set when both streams have ended and nothing runs any more.
     pub(crate) exit: Option<Exit>,
     /// Whether the worker was told on this connection.
@@ -135,6 +137,7 @@ impl Command {
             sample_at_ms: oom_before.map(|_| now + SAMPLE_MS.start()),
             oom_before,
             provided,
+            damage: None,
             exit: None,
             exit_sent: false,
         })
@@ -276,15 +279,21 @@ impl Command {
         }
         if !self.processes_gone {
             self.processes_gone = !sys::signal_all(libc::SIGKILL);
-            self.provided.take_if(|_| self.processes_gone);
+            self.damage = self.provided.take_if(|_| self.processes_gone).and_then(|mut it| it.withdraw().err());
         }
-        let Some(status) = self.main_status else { return };
+        let Some(mut status) = self.main_status else { return };
         if self.exit.is_none() && self.processes_gone && self.sources.iter().all(|source| source.pipe.is_none()) {
             let grew = matches!((self.oom_before, memory.oom_kills()), (Some(before), Some(now)) if now > before);
             if self.sample_at_ms.is_some() {
                 // The kernel knows the peak of a single process, also between two samples.
                 let seen = self.usage.peak_memory_bytes.max(memory.used_bytes());
                 self.usage.peak_memory_bytes = seen.max(Some(self.usage.max_rss_bytes));
+            }
+            if let Some(damage) = self.damage.take() {
+                self.sources[1].push(format!("longshore: {damage}\n").as_bytes());
+                if status == Status::Code(0) {
+                    status = Status::Code(SECRET_FAILED);
+                }
             }
             let [stdout, stderr] = &self.sources;
             self.exit = Some(Exit {

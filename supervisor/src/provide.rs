@@ -15,6 +15,9 @@ use rustix::io::Errno;
 use crate::directory::{Directory, Owner};
 use crate::displaced::Displaced;
 
+/// The exit code of a step whose secret's file cannot be made, or taken away: a shell's for "cannot execute".
+pub(crate) const SECRET_FAILED: u8 = 126;
+
 /// Dropping it unlocks the caches and removes the secrets.
 #[derive(Default)]
 pub(crate) struct Provided {
@@ -46,7 +49,8 @@ impl Provided {
         }
         for (n, secret) in start.secrets.iter().enumerate() {
             let Some(link) = &secret.file else { continue };
-            let failed = |error| cannot(Some(126), Fault::Request, format!("the secret's file {link}: {error}"));
+            let failed =
+                |error| cannot(Some(SECRET_FAILED), Fault::Request, format!("the secret's file {link}: {error}"));
             provided.add_secret(n, &secret.value, Path::new(link), owner).map_err(failed)?;
         }
         Ok(provided)
@@ -68,15 +72,28 @@ impl Provided {
         self.remove.push((parent, name.to_owned(), displaced));
         Ok(linked?)
     }
+
+    /// Removes the secrets. Fails if a file that one had displaced is lost.
+    pub(crate) fn withdraw(&mut self) -> Result<(), String> {
+        let mut result = Ok(());
+        // Also a file in a link's place: `sed -i` and many other programs put a changed copy there.
+        for (directory, name, displaced) in self.remove.drain(..).rev() {
+            let _ = unlinkat(&directory.opened, &name, AtFlags::empty()); // the command may have removed it
+            match displaced.map(|file| file.put_back(&directory.opened, &name)) {
+                // Or its directory.
+                Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => {
+                    result = Err(format!("the file {} cannot be put back after its secret: {error}", name.display()));
+                }
+                _ => {}
+            }
+        }
+        result
+    }
 }
 
 impl Drop for Provided {
     fn drop(&mut self) {
-        // Also a file in a link's place: `sed -i` and many other programs put a changed copy there.
-        for (directory, name, displaced) in self.remove.drain(..).rev() {
-            let _ = unlinkat(&directory.opened, &name, AtFlags::empty()); // the command may have removed it
-            let _ = displaced.map(|file| file.put_back(&directory.opened, &name)); // or its directory
-        }
+        let _ = self.withdraw(); // after a start that failed, which is the error
     }
 }
 

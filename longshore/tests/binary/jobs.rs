@@ -359,6 +359,11 @@ fn a_secret_takes_the_place_of_a_file_that_comes_back_afterwards() {
     sandbox.file("secrets", "A=first-secret\nB=second-secret\n");
     let printed = ends_with(0, sandbox.with_docker(&["run", "p.yaml", "--secrets-file", "secrets"]));
     assert!(printed.contains("after | own conf 7:8 640 978307200\n"), "{printed}");
+
+    let file = fs::read_to_string(sandbox.path("p.yaml")).unwrap();
+    sandbox.file("p.yaml", &file.replace("rm conf", "rm conf; mkdir conf"));
+    let printed = ends_with(1, sandbox.with_docker(&["run", "p.yaml", "--secrets-file", "secrets"]));
+    assert!(printed.contains("uses | longshore: the file conf cannot be put back"), "{printed}");
 }
 
 #[test]
