@@ -63,6 +63,13 @@ works_with_todays_coordinator() {
     fails_as_planned "$old" submit "$pipeline" --watch
     shows_the_run "$old"
     prints alive "$old" workers
+    # It would pull an image called `tools`.
+    mkdir "$state/app"
+    echo 'FROM tools' >"$state/app/Dockerfile"
+    echo 'FROM scratch' >"$state/app/Tools"
+    echo '{name: p, defaults: {image: {build: app}}, steps: [{name: a, run: x},
+        {name: b, run: x, image: {build: app, file: Tools, name: tools}}]}' >"$state/p.yaml"
+    { "$new" submit "$state/p.yaml" 2>&1 || true; } | grep -F 'is too old for'
 }
 
 # fleet_is_upgraded ARGUMENTS...: those of the coordinator.

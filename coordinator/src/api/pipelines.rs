@@ -23,7 +23,7 @@ use super::types::SubmittedRun;
 use super::warnings::Warnings;
 use crate::blobs::BlobKind;
 use crate::core::view::RunSummary;
-use crate::pipeline::{FILE_BYTES_MAX, Git, Pipeline, Planned, Submission, normalized, parse_for};
+use crate::pipeline::{FILE_BYTES_MAX, Git, Pipeline, Planned, Submission, normalized, parse_for, validate};
 use crate::sources::{Archive, Sources, Uploaded};
 
 /// UTF-16 takes twice the bytes, and has a mark.
@@ -125,6 +125,9 @@ impl ApiState {
             file.plan(run, archive.transpose().map_err(|error| unusable(&error))?)
         })
         .await?;
+        // Before its packs take room.
+        validate(&planned.pipeline).map_err(ApiError::InvalidPipeline)?;
+        self.admit(&ticket.tenant, &planned.pipeline)?;
         for packed in sources.into_packs() {
             let pieces = ReaderStream::with_capacity(tokio::fs::File::from_std(packed.file), PIECE_BYTES);
             self.blobs.put(&packed.hash, BlobKind::Source, pieces).await?;

@@ -1,6 +1,6 @@
 //! Takes a run, once per id and per idempotency key.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::extract::State;
@@ -72,9 +72,7 @@ impl ApiState {
         let limits = self.limits.of(tenant);
         // A repeat succeeds even if the run's blobs are gone.
         if self.repeated(&ticket).await?.is_none() {
-            // Waiting would not help, so this is no 429.
-            let alone = |exceeded| ApiError::TooLarge(format!("this run alone gives tenant {tenant} {exceeded}"));
-            limits.check(Usage::of(&pipeline)).map_err(alone)?;
+            self.admit(tenant, &pipeline)?;
             check_blobs(self, &pipeline).await?;
         }
         let (key, hash) = (ticket.key.clone(), pipeline_hash.clone());
@@ -87,6 +85,26 @@ impl ApiState {
             }
         };
         Ok((is_new, self.summary_if_same(&ticket, taken, pipeline_hash).await?))
+    }
+
+    /// Refuses a run that could never run as it should.
+    pub(super) fn admit(&self, tenant: &str, pipeline: &Pipeline) -> Result<(), ApiError> {
+        // Waiting would not help, so this is no 429.
+        let alone = |exceeded| ApiError::TooLarge(format!("this run alone gives tenant {tenant} {exceeded}"));
+        self.limits.of(tenant).check(Usage::of(pipeline)).map_err(alone)?;
+        let linked = pipeline.steps.iter().filter(|step| step.spec.extras.builds().any(|build| !build.from.is_empty()));
+        let pools: BTreeSet<_> = linked.map(|step| &step.spec.pool).collect();
+        if pools.is_empty() {
+            return Ok(());
+        }
+        // Both releases call themselves 0.1.0. They would pull an image of that name.
+        match self.workers().iter().find(|it| it.alive && it.version.starts_with("0.1.") && pools.contains(&it.pool)) {
+            Some(old) => Err(ApiError::InvalidPipeline(format!(
+                "an image begins with another built image, which worker {} is too old for; upgrade it",
+                old.worker
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// The run that has this key or id already.

@@ -214,19 +214,25 @@ fn no_value() -> Failure {
 /// Writes `matrix.python-version` as `matrix["python-version"]`. It stays a subtraction if `has` knows `python` of
 /// `matrix`, and no longer name.
 pub(super) fn with_dashed_names(code: &str, has: impl Fn(&str, &str) -> bool) -> String {
-    let is_in_name = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-');
     let (mut written, mut rest, mut quote) = (String::new(), code, None);
     while let Some(next) = rest.chars().next() {
         let begins_word =
             quote.is_none() && !written.ends_with(|c: char| c.is_alphanumeric() || matches!(c, '_' | '.'));
         let after = |group: &'static str| Some((group, rest.strip_prefix(group)?.strip_prefix('.')?));
         if let Some((group, tail)) = ["matrix", "parameters"].into_iter().find_map(after).filter(|_| begins_word) {
-            let whole = tail.split(|c| !is_in_name(c)).next().unwrap_or_default().trim_end_matches('-');
+            let whole = name_at(tail);
             let mut names = [whole].into_iter().chain(whole.rmatch_indices('-').map(|(at, _)| &whole[..at]));
             let name = names.find(|name| has(group, name)).unwrap_or(whole);
-            if name.contains('-') {
-                written.extend([group, "[\"", name, "\"]"]);
-                rest = &tail[name.len()..];
+            // The field of an object.
+            let field =
+                tail[name.len()..].strip_prefix('.').filter(|_| group == "matrix").map(name_at).unwrap_or_default();
+            if name.contains('-') || field.contains('-') {
+                written.push_str(group);
+                rest = &rest[group.len()..];
+                for part in [name, field].into_iter().filter(|part| !part.is_empty()) {
+                    written.extend(if part.contains('-') { ["[\"", part, "\"]"] } else { [".", part, ""] });
+                    rest = &rest[1 + part.len()..];
+                }
                 continue;
             }
         }
@@ -240,6 +246,12 @@ pub(super) fn with_dashed_names(code: &str, has: impl Fn(&str, &str) -> bool) ->
         rest = &rest[length..];
     }
     written
+}
+
+/// The name with which a text begins.
+fn name_at(text: &str) -> &str {
+    let name = text.split(|c: char| !c.is_alphanumeric() && !matches!(c, '_' | '-')).next();
+    name.unwrap_or_default().trim_end_matches('-')
 }
 
 /// The beginning of a result, for a message.
@@ -266,6 +278,7 @@ mod tests {
         let spelled = |code| with_dashed_names(code, |_, name| matches!(name, "n" | "py-version"));
         assert_eq!(spelled("matrix.py-version ~ parameters.a-b"), r#"matrix["py-version"] ~ parameters["a-b"]"#);
         assert_eq!(spelled("matrix.py-version-1"), r#"matrix["py-version"]-1"#);
+        assert_eq!(spelled("matrix.n.py-version | int"), r#"matrix.n["py-version"] | int"#);
         for same in ["matrix.n-1", r"'\'matrix.a-b'", "steps.matrix.a-b", "matrix.a - b"] {
             assert_eq!(spelled(same), same);
         }

@@ -21,6 +21,9 @@ use crate::pipeline::{Checkout, Git, Pipeline};
 /// The header of an entry with its long names, which are read into memory.
 const HEADER_BYTES_MAX: u64 = 1 << 20;
 
+/// Linux takes no longer path.
+const NAME_BYTES_MAX: usize = 4096;
+
 /// How often a pipeline may read all files: as sources, as build contexts, and twice for each `cache.files`.
 const READS_MAX: u64 = 16;
 
@@ -144,6 +147,9 @@ fn unpack(tar: impl Read, root: &Path, bytes_max: u64) -> io::Result<u64> {
 
 fn name_of(entry: &Entry<'_, impl Read>) -> io::Result<PathBuf> {
     let name = entry.path()?;
+    if name.as_os_str().len() > NAME_BYTES_MAX {
+        return Err(too_long());
+    }
     if name.components().any(|part| part == Component::ParentDir) {
         return Err(io::Error::other(format!("`{}` is outside of it", name.display())));
     }
@@ -190,10 +196,13 @@ fn without_paths(name: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("`{}` cannot be unpacked: {reason}", name.display()))
 }
 
+fn too_long() -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, "one of its names is too long")
+}
+
 impl<R: Read> Read for Limited<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.reader.read(buffer)?;
-        let too_long = || io::Error::new(io::ErrorKind::InvalidData, "one of its names is too long");
         self.left.set(self.left.get().checked_sub(read as u64).ok_or_else(too_long)?);
         Ok(read)
     }

@@ -90,6 +90,7 @@ fn what_is_no_usable_archive_is_refused_with_its_cause() {
         (tar(&[("out", &format!("->{}", mine.path().display())), ("out/written", "x")]), "leads outside"),
         (gzip(&tar(&[("large", &large)])), "more than"),
         (gzip(&tar(&[(&large[..2 << 20], "")])), "names is too long"),
+        (tar(&[(&"a/".repeat(60_000), "")]), "names is too long"),
         (tar(&[("cut", &large[..4096])])[..1024].to_vec(), "ends in it"),
         (b"PK\x03\x04".to_vec(), "a zip file"),
         (large.as_bytes()[..4096].to_vec(), "no tar"),
@@ -108,5 +109,19 @@ fn links_that_multiply_end_the_walk() {
     let links: Vec<_> = links.collect();
     let tar = tar(&links.iter().map(|(name, target)| (&**name, &**target)).collect::<Vec<_>>());
     let error = plan(&tar, "", tempfile::tempdir().unwrap().path(), "cache: {files: [d0]}").unwrap_err();
-    assert!(error.contains("too many times"), "{error}");
+    assert!(error.contains("too much work"), "{error}");
+}
+
+#[test]
+fn small_files_that_ask_for_much_work_are_refused() {
+    for (name, text) in [
+        ("Dockerfile", "RUN a <<b\n".repeat(500_000)),
+        (".dockerignore", "a*b\n".repeat(100_000)),
+        (".dockerignore", "?".repeat(1_000_000)),
+        (".longshoreignore", "a*b\n".repeat(100_000)),
+    ] {
+        let tar = tar(&[("Dockerfile", "FROM x"), (name, &text)]);
+        let error = plan(&tar, "", tempfile::tempdir().unwrap().path(), "image: {build: .}").unwrap_err();
+        assert!(error.contains("too much work"), "{name}: {error}");
+    }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use longshore_protocol::dockerfile::Dockerfile;
 use longshore_protocol::extras::Build;
 
 use super::error::SourceError;
@@ -24,7 +25,8 @@ fn link_one(build: &mut Build, named: &BTreeMap<String, Option<Build>>, count: &
     let mut bases = Vec::new();
     for base in std::mem::take(&mut build.bases) {
         // `python` may well be built `FROM python`.
-        let Some(other) = named.get(&base).filter(|_| build.name.as_ref() != Some(&base)) else {
+        let other = named.get_key_value(&base).or_else(|| named.get_key_value(Dockerfile::as_built(&base)));
+        let Some((_, other)) = other.filter(|(name, _)| build.name.as_ref() != Some(name)) else {
             bases.push(base);
             continue;
         };

@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use globset::GlobBuilder;
+use globset::{GlobBuilder, GlobSet};
 use longshore_protocol::BlobHash;
 use walkdir::WalkDir;
 
@@ -51,8 +51,8 @@ pub fn hash(pattern: &str, base: &Directory) -> Result<BlobHash, String> {
     let glob = GlobBuilder::new(rest)
         .literal_separator(true)
         .build()
-        .map_err(|error| error.kind().to_string())?
-        .compile_matcher();
+        .and_then(|glob| GlobSet::new([glob]))
+        .map_err(|error| error.kind().to_string())?;
     let depth = if rest.contains("**") { usize::MAX } else { rest.split('/').count() };
     let root = base.path().join(".").join(fixed);
     let below = |path: &Path| path.strip_prefix(&root).unwrap_or(path).to_owned();

@@ -7,6 +7,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// What a look at one entry costs, counted as bytes: about as long as reading these.
 pub(super) const ENTRY_COST: u64 = 16 * 1024;
 
+/// What a byte of a Dockerfile or of an ignore file costs, and a line of the latter: each becomes an automaton.
+pub(super) const PARSED_BYTE_COST: u64 = 256;
+const PATTERN_BYTE_COST: u64 = 4096;
+const PATTERN_COST: u64 = 64 * 1024;
+
 /// The directory to which the paths of a pipeline are relative.
 #[derive(Debug)]
 pub struct Directory {
@@ -72,11 +77,18 @@ impl Directory {
         std::fs::read(path)
     }
 
+    /// An ignore file.
+    pub(super) fn read_patterns(&self, path: &Path) -> io::Result<Vec<u8>> {
+        let bytes = self.read(path)?;
+        let lines = memchr::memchr2_iter(b'\n', b'\r', &bytes).count();
+        self.spend(lines as u64 * PATTERN_COST + bytes.len() as u64 * PATTERN_BYTE_COST).map(|()| bytes)
+    }
+
     /// Counts bytes that are about to be read.
     pub(super) fn spend(&self, bytes: u64) -> io::Result<()> {
         let Some(Bounds { bytes_left, .. }) = &self.bounds else { return Ok(()) };
         let spent = bytes_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(bytes));
-        spent.map(drop).map_err(|_| io::Error::other("the pipeline reads its archive too many times over"))
+        spent.map(drop).map_err(|_| io::Error::other("the pipeline and its archive ask for too much work"))
     }
 
     /// A message without the place of the tree on this machine.

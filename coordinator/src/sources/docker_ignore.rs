@@ -6,7 +6,7 @@
 use std::io::ErrorKind;
 use std::path::{Component, Path, PathBuf};
 
-use globset::{GlobBuilder, GlobMatcher};
+use globset::{GlobBuilder, GlobSet};
 use longshore_protocol::encoding::{SAVE_AS_UTF8, decode_lines};
 
 use super::directory::Directory;
@@ -30,7 +30,7 @@ pub(super) enum Verdict {
 
 #[derive(Debug)]
 struct Rule {
-    glob: GlobMatcher,
+    glob: GlobSet,
     /// For a line with `!`: the directories before its first wildcard.
     exception_in: Option<PathBuf>,
 }
@@ -39,7 +39,7 @@ impl DockerIgnore {
     /// Reads `DOCKERFILE.dockerignore`, else `.dockerignore`.
     pub(super) fn read(base: &Directory, dir: &Path, dockerfile: &str) -> Result<Self, SourceError> {
         for path in [dir.join(format!("{dockerfile}.dockerignore")), dir.join(".dockerignore")] {
-            let text = match base.read(&path) {
+            let text = match base.read_patterns(&path) {
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
                 Err(error) => Err(error.to_string()),
                 Ok(bytes) => decode_lines(bytes).map_err(|error| format!("{error}; {SAVE_AS_UTF8}")),
@@ -62,11 +62,16 @@ impl DockerIgnore {
             let exception_in = exception.map(|_| pattern.components().take_while(is_fixed).collect());
             // Braces mean nothing to Docker, and `**.log` is `**/*.log`.
             let pattern = pattern.to_string_lossy().replace('{', "[{]").replace('}', "[}]").replace("**.", "**/*.");
-            let glob = GlobBuilder::new(&pattern).literal_separator(true).build();
+            let glob = GlobBuilder::new(&pattern).literal_separator(true).build().and_then(|glob| GlobSet::new([glob]));
             let glob = glob.map_err(|error| format!("line {}, `{}`: {}", index + 1, line.trim(), error.kind()))?;
-            rules.push(Rule { glob: glob.compile_matcher(), exception_in });
+            rules.push(Rule { glob, exception_in });
         }
         Ok(Self { rules })
+    }
+
+    /// How many patterns a path is compared with.
+    pub(super) fn len(&self) -> usize {
+        self.rules.len()
     }
 
     /// What becomes of this path in the context.

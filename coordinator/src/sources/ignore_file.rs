@@ -42,7 +42,7 @@ impl IgnoreRules {
     /// Adds the rules of a directory. They hold for everything below it.
     pub(super) fn enter(&mut self, base: &Directory, dir: &DirEntry) -> Result<(), IgnoreFileError> {
         let path = dir.path().join(IGNORE_FILE);
-        let bytes = match base.read(&path) {
+        let bytes = match base.read_patterns(&path) {
             Ok(bytes) => bytes,
             // There is no such file, or it is a directory of that name.
             Err(error) if matches!(error.kind(), NotFound | NotADirectory | IsADirectory) => return Ok(()),

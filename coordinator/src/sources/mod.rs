@@ -1,7 +1,7 @@
 //! Directories of a project that go into steps: [packed](pack) once, and named by their hash. The command line does that
 //! with the user's own [`Directory`], the API with an uploaded [`archive`].
 //!
-//! [`ignore_file`] says what stays out, and of a build context [`docker_ignore`] too. [`content`] and [`cache_files`]
+//! [`ignore_file`] says what stays out, and of a build context [`docker_ignore`] too. [`content`], [`git`] and [`cache_files`]
 //! are what counts in cache keys; [`builds`] links images that begin with each other.
 
 mod archive;
@@ -11,6 +11,7 @@ mod content;
 mod directory;
 mod docker_ignore;
 mod error;
+mod git;
 mod ignore_file;
 mod pack;
 mod tar_file;
@@ -22,13 +23,17 @@ use std::path::{Path, PathBuf};
 
 use longshore_protocol::BlobHash;
 use longshore_protocol::dockerfile::Dockerfile;
+use longshore_protocol::extras::Build;
 
 pub(crate) use self::archive::{Archive, Uploaded};
 pub use self::cache_files::hash as hash_files;
 pub use self::directory::Directory;
+use self::directory::PARSED_BYTE_COST;
 pub use self::error::SourceError;
 pub use self::pack::Packed;
 use crate::pipeline::{Pipeline, PlannedStep};
+
+const TAR_HEADER_BYTES: u64 = 512;
 
 /// A pipeline's source directories and build contexts, each packed once, however many steps name it.
 #[derive(Debug, Default)]
@@ -55,11 +60,7 @@ impl Sources {
             build.file = packed.dockerfile.clone().unwrap_or_default();
             build.bases = match bases.entry(build.reference("")) {
                 Entry::Occupied(known) => known.get().clone(),
-                Entry::Vacant(new) => {
-                    let file =
-                        Dockerfile::in_tar(&packed.file, &build.file).map_err(|error| in_scratch(base, error))?;
-                    new.insert(file.map(|file| file.images(&build.args)).unwrap_or_default()).clone()
-                }
+                Entry::Vacant(new) => new.insert(bases_of(base, packed, build)?).clone(),
             };
         }
         builds::link(pipeline)?;
@@ -80,7 +81,7 @@ impl Sources {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
                 let packed = pack::pack(base, &new.key().0, dockerfile)?;
-                let content = with_content.then(|| content::hash(&packed.file)).transpose();
+                let content = with_content.then(|| content::hash(&packed.file, dockerfile.is_some())).transpose();
                 new.insert((packed, content.map_err(|error| in_scratch(base, error))?))
             }
         })
@@ -95,6 +96,15 @@ impl Sources {
     pub fn into_packs(self) -> impl Iterator<Item = Packed> {
         self.packed.into_values().map(|(packed, _)| packed)
     }
+}
+
+fn bases_of(base: &Directory, packed: &Packed, build: &Build) -> Result<Vec<String>, SourceError> {
+    let file = Dockerfile::in_tar(&packed.file, &build.file).map_err(|error| in_scratch(base, error))?;
+    let Some(file) = file else { return Ok(Vec::new()) };
+    let path = base.path().join(&build.path);
+    let paid = base.spend(file.0.len() as u64 * PARSED_BYTE_COST + packed.entries * TAR_HEADER_BYTES);
+    paid.map_err(|error| SourceError::Unreadable { path: path.clone(), source_dir: path, error })?;
+    Ok(file.images(&build.args))
 }
 
 fn in_scratch(base: &Directory, error: io::Error) -> SourceError {

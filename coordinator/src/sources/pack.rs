@@ -26,6 +26,9 @@ use super::tar_file::{BUFFER_BYTES, FileError, TarFile};
 /// A larger file that shrinks while it is read is read again. One that shrinks each time is written to all the time.
 const READS_MAX: u32 = 5;
 
+/// What comparing one name with one pattern costs, in the terms of [`ENTRY_COST`].
+const COMPARISON_COST: u64 = 32;
+
 /// A packed directory.
 #[derive(Debug)]
 pub struct Packed {
@@ -124,7 +127,10 @@ impl<'d> Packer<'d> {
         };
         let is_dir = entry.file_type().is_dir();
         let skip = if is_dir { Next::SkipDirectory } else { Next::Continue };
-        self.base.spend(ENTRY_COST).map_err(|error| self.unreadable(entry.path(), error))?;
+        let compared = self.context_rules.len() * entry.depth();
+        self.base
+            .spend(ENTRY_COST + compared as u64 * COMPARISON_COST)
+            .map_err(|error| self.unreadable(entry.path(), error))?;
         let verdict = self.context_rules.verdict(self.name(entry.path()), is_dir);
         if self.ignored.ignore(&entry) || verdict == Verdict::Out {
             return Ok(skip);

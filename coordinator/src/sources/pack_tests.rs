@@ -275,19 +275,43 @@ fn clones_of_one_commit_have_the_same_content_whatever_their_umask() {
         let git = "git() { command git -c user.name=test -c user.email=test@example.com \"$@\"; }";
         let done = shell.args(["-ec", &format!("{git}; {script}")]).current_dir(dir.path()).output().unwrap();
         assert!(done.status.success(), "{done:?}");
-        crate::sources::content::hash(&pack(&dir.path().join(clone)).unwrap().file).unwrap()
+        crate::sources::content::hash(&pack(&dir.path().join(clone)).unwrap().file, false).unwrap()
     };
     let make =
         "git init -q a; cd a; mkdir d; echo 1 >d/f; echo 2 >run; chmod +x run; git add .; git commit -qm 1; git tag v1";
     let first = content_after(make, "a");
     assert_eq!(content_after("umask 077; git clone -q a b", "b"), first);
-    assert_eq!(content_after("umask 002; git clone -q --no-local a c; git -C c gc -q", "c"), first);
-    let changes =
-        ["git -C b commit -qm 2 --allow-empty", "git -C b tag v2", "git -C b switch -qc other", "chmod -x b/run"];
+    assert_eq!(
+        content_after(
+            "umask 002; git clone -q --no-local a c; git -C c gc -q; git -C c update-index --index-version 4",
+            "c"
+        ),
+        first
+    );
+    let changes = [
+        "git -C b commit -qm 2 --allow-empty",
+        "git -C b tag v2",
+        "git -C b switch -qc other",
+        "chmod -x b/run",
+        "touch b/new",
+        "git -C b add new",
+    ];
     let mut seen = vec![first];
     for change in changes {
         let content = content_after(change, "b");
         assert!(!seen.contains(&content), "{change}");
         seen.push(content);
     }
+}
+
+#[test]
+fn a_file_that_only_its_owner_reads_makes_another_image_but_the_same_sources() {
+    let dir = tempfile::tempdir().unwrap();
+    touch(&dir.path().join("a"), "");
+    let content = |mode, is_build| {
+        fs::set_permissions(dir.path().join("a"), fs::Permissions::from_mode(mode)).unwrap();
+        crate::sources::content::hash(&pack(dir.path()).unwrap().file, is_build).unwrap()
+    };
+    assert_eq!([content(0o600, false), content(0o664, true)], [content(0o644, false), content(0o644, true)]);
+    assert_ne!(content(0o600, true), content(0o644, true));
 }

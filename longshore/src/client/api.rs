@@ -239,7 +239,7 @@ async fn read<T: DeserializeOwned>(response: Response) -> Result<T, ClientError>
     serde_json::from_slice(&body).map_err(|error| ClientError::BadResponse { reason: error.to_string() })
 }
 
-/// Encodes what a user typed as one segment of a path. Refuses `.` and `..`, which are resolved even when encoded:
+/// Encodes what a user typed as one segment of a path. `.` and `..` alone are resolved even when encoded:
 /// cancelling the step `..` would cancel the run.
 pub(super) fn path_segment(text: &str) -> Result<String, ClientError> {
     match text {

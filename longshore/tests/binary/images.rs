@@ -102,7 +102,7 @@ fn an_image_begins_with_another_built_one_and_copies_what_docker_build_would() {
     sandbox.file("tools/Dockerfile", &base("one"));
     sandbox.file(
         "docker/App",
-        "FROM tools\nCOPY . /all\nCOPY --from=tools /word /all/\nRUN --mount=target=/m ls -A /m > /seen\n",
+        "FROM tools\nCOPY . /all\nCOPY --from=tools:latest /word /all/\nRUN --mount=target=/m ls -A /m > /seen\n",
     );
     sandbox.file("app/.dockerignore", ".*\nbuild\n!**/kept\n");
     for name in ["app/src/main", "app/build/a/kept", "app/build/b/junk"] {

@@ -1,5 +1,7 @@
 //! Splits a Dockerfile into instructions. Every word is a slice of the text, so that it can be replaced in place.
 
+use std::collections::BTreeMap;
+
 /// One instruction, without its here-documents.
 #[derive(Debug)]
 pub(super) struct Instruction<'a> {
@@ -18,18 +20,21 @@ pub(super) fn directive<'a>(text: &'a str, name: &str) -> Option<&'a str> {
 
 pub(super) fn split(text: &str) -> Vec<Instruction<'_>> {
     let escape = directive(text, "escape").unwrap_or("\\");
-    let (mut all, mut lines, mut words) = (Vec::new(), text.lines(), Vec::new());
-    while let Some(line) = lines.next().map(str::trim) {
+    // Where each text stands alone for the last time, in case it ends a here-document.
+    let has_documents = text.contains("<<");
+    let last: BTreeMap<&str, usize> = text.lines().map(str::trim).zip(0..).filter(|_| has_documents).collect();
+    let (mut all, mut lines, mut words) = (Vec::new(), text.lines().map(str::trim).zip(0..), Vec::new());
+    while let Some((line, mut at)) = lines.next() {
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
         let continued = line.strip_suffix(escape);
         words.extend(continued.unwrap_or(line).split_whitespace());
         if continued.is_none() {
-            for end in words.iter().filter_map(|word| end_of_document(word)) {
-                // Otherwise it was a shift, or in quotes.
-                if let Some(length) = lines.clone().position(|line| line.trim() == end) {
-                    lines.nth(length);
+            for end in unquoted(&words).filter_map(end_of_document) {
+                // Otherwise it was a shift.
+                if last.get(end).is_some_and(|last| *last > at) {
+                    at = lines.find(|(line, _)| *line == end).map_or(at, |(_, at)| at);
                 }
             }
             all.extend(instruction(&std::mem::take(&mut words)));
@@ -43,6 +48,18 @@ fn instruction<'a>(words: &[&'a str]) -> Option<Instruction<'a>> {
     let (name, words) = words.split_first()?;
     let (flags, words) = words.split_at(words.iter().take_while(|word| word.starts_with("--")).count());
     Some(Instruction { name: name.to_ascii_uppercase(), flags: flags.to_vec(), words: words.to_vec() })
+}
+
+/// The words that do not begin within quotes.
+fn unquoted<'a>(words: &[&'a str]) -> impl Iterator<Item = &'a str> {
+    let mut quote = None;
+    words.iter().copied().filter(move |word| {
+        let is_outside = quote.is_none();
+        for c in word.chars().filter(|c| matches!(c, '"' | '\'')) {
+            quote = if quote == Some(c) { None } else { quote.or(Some(c)) };
+        }
+        is_outside
+    })
 }
 
 /// `EOF` for `<<EOF`, `<<-EOF` and `3<<"EOF"`.

@@ -2,35 +2,26 @@
 //! worker's logins, and where it copies the whole context.
 
 mod instructions;
+mod variables;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Seek};
 use std::path::{Component, Path};
 
-use self::instructions::{Instruction, directive, split};
+use self::instructions::{directive, split};
+pub use self::variables::on_this_platform;
+use self::variables::{ARCHITECTURES, Variables, declare, expand, of_platform, on_platform};
 use crate::encoding::decode_lines;
-
-/// The variables that `BuildKit` sets, unless `args` do.
-const PLATFORM: [&str; 8] = [
-    "TARGETPLATFORM",
-    "TARGETOS",
-    "TARGETARCH",
-    "TARGETVARIANT",
-    "BUILDPLATFORM",
-    "BUILDOS",
-    "BUILDARCH",
-    "BUILDVARIANT",
-];
 
 /// `BuildKit` takes no larger one.
 const DOCKERFILE_BYTES_MAX: u64 = 16 << 20;
 
+/// More than a pipeline may have.
+const IMAGES_MAX: usize = 10_000;
+
 /// The text of a Dockerfile.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Dockerfile(pub String);
-
-/// Values of variables, by name.
-type Variables = BTreeMap<String, String>;
 
 impl Dockerfile {
     /// Where a packed context has a Dockerfile that is none of its files. An Engine takes only one tar.
@@ -57,20 +48,21 @@ impl Dockerfile {
     /// The images behind `# syntax=`, `FROM`, `--from=` and `--mount=from=`, each once. A name may still depend on
     /// [the platform](on_this_platform).
     pub fn images(&self, args: &Variables) -> Vec<String> {
-        let mut images = Vec::new();
-        for (_, image) in self.image_words(args) {
-            if !images.contains(&image) {
-                images.push(image);
-            }
-        }
-        images
+        let mut seen = BTreeSet::new();
+        self.image_words(args).into_iter().map(|(_, image)| image).filter(|image| seen.insert(image.clone())).collect()
     }
 
-    /// With other names for some images.
+    /// The name that a pipeline would give this image, if it builds it.
+    pub fn as_built(image: &str) -> &str {
+        image.strip_suffix(":latest").unwrap_or(image)
+    }
+
+    /// With other names for the images that a pipeline [builds](Self::as_built).
     #[must_use]
     pub fn with_images(&self, args: &Variables, names: &BTreeMap<String, String>) -> Self {
-        let renamed =
-            self.image_words(args).into_iter().filter_map(|(word, image)| Some((word, names.get(&image)?.clone())));
+        let renamed = self.image_words(args).into_iter().filter_map(|(word, image)| {
+            Some((word, names.get(&image).or_else(|| names.get(Self::as_built(&image)))?.clone()))
+        });
         self.replacing(renamed.collect())
     }
 
@@ -79,20 +71,19 @@ impl Dockerfile {
     pub fn with_top_in(&self, args: &Variables, dir: &str) -> Self {
         let (mut variables, mut changes) = (Variables::new(), Vec::new());
         for instruction in split(&self.0) {
-            let is_top = |path: &&str| reads_top(&expand(path, &variables));
-            let moved = |path| (path, format!("{dir}/{path}"));
+            let moved = |path| moved(path, &variables, dir);
             match &*instruction.name {
                 "ARG" => declare(&instruction, args, &mut variables),
                 "ENV" => declare(&instruction, &Variables::new(), &mut variables),
                 "COPY" | "ADD" if instruction.from().is_none() && !instruction.flags.contains(&"--parents") => {
-                    changes.extend(instruction.sources().into_iter().filter(is_top).map(moved));
+                    changes.extend(instruction.sources().into_iter().filter_map(moved));
                 }
                 "RUN" => {
                     for options in instruction.mounts() {
                         let value = |key| options.iter().find_map(|option| option.strip_prefix(key));
                         match value("source=").or_else(|| value("src=")) {
                             _ if value("from=").is_some() || value("type=").is_some_and(|kind| kind != "bind") => {}
-                            Some(source) => changes.extend(Some(source).filter(is_top).map(moved)),
+                            Some(source) => changes.extend(moved(source)),
                             None => changes.push((options[0], format!("source={dir},{}", options[0]))),
                         }
                     }
@@ -107,10 +98,8 @@ impl Dockerfile {
     fn image_words(&self, args: &Variables) -> Vec<(&str, String)> {
         let mut images = Vec::from_iter(directive(&self.0, "syntax").map(|image| (image, image.to_owned())));
         // Only the `ARG`s before the first stage count in a `FROM`.
-        let of_platform =
-            |name: &str| (name.to_owned(), args.get(name).cloned().unwrap_or_else(|| format!("${{{name}}}")));
-        let mut variables = BTreeMap::from(PLATFORM.map(of_platform));
-        let (mut stages, mut is_global) = (vec!["scratch".to_owned()], true);
+        let mut variables = of_platform(args);
+        let (mut stages, mut is_global) = (BTreeSet::from(["scratch".to_owned()]), true);
         for instruction in split(&self.0) {
             let (named, stage): (Vec<&str>, _) = match &*instruction.name {
                 "ARG" if is_global => {
@@ -130,12 +119,11 @@ impl Dockerfile {
             for word in named {
                 let image = expand(word.trim_matches(['"', '\'']), &variables);
                 // As in `FROM build-${TARGETARCH}`.
-                let fixed =
-                    image.split_once('$').map(|(fixed, _)| fixed.to_ascii_lowercase()).filter(|it| !it.is_empty());
-                let is_it = |stage: &String| {
-                    fixed.as_ref().map_or_else(|| stage.eq_ignore_ascii_case(&image), |it| stage.starts_with(it))
-                };
-                if !stages.iter().any(is_it) && !image.bytes().all(|byte| byte.is_ascii_digit()) {
+                let is_stage = |arch| stages.contains(&on_platform(&image, arch).to_ascii_lowercase());
+                if images.len() < IMAGES_MAX
+                    && !ARCHITECTURES.into_iter().any(is_stage)
+                    && !image.bytes().all(|byte| byte.is_ascii_digit())
+                {
                     images.push((word, image));
                 }
             }
@@ -156,47 +144,27 @@ impl Dockerfile {
     }
 }
 
-/// Completes the name of an image on the host that needs it.
-pub fn on_this_platform(image: &str) -> String {
-    let arch = match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        "powerpc64" => "ppc64le",
-        other => other,
-    };
-    let values = [&format!("linux/{arch}"), "linux", arch, ""];
-    let variables = PLATFORM.into_iter().zip(values.into_iter().cycle());
-    expand(image, &variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
-}
-
-/// `ARG NAME=default` or `ENV NAME=value`.
-fn declare(instruction: &Instruction<'_>, args: &Variables, variables: &mut Variables) {
-    for (name, default) in instruction.words.iter().map(|word| word.split_once('=').unwrap_or((word, ""))) {
-        let default = expand(default.trim_matches(['"', '\'']), variables);
-        // Without a value, it keeps the one that it has.
-        if !default.is_empty() || !variables.contains_key(name) {
-            variables.insert(name.to_owned(), args.get(name).cloned().unwrap_or(default));
+/// The parts of a source, without `.` and `..`.
+fn parts_of(path: &str) -> Vec<&str> {
+    let mut parts = Vec::new();
+    for part in path.split('/') {
+        match part {
+            "" | "." => {}
+            ".." => drop(parts.pop()),
+            part => parts.push(part),
         }
     }
+    parts
 }
 
-fn reads_top(path: &str) -> bool {
-    let first = path.split('/').find(|part| !matches!(*part, "" | "."));
-    !path.is_empty() && first.is_none_or(|first| first.contains(['*', '?', '[']) && !first.contains(':'))
-}
-
-/// Replaces `$NAME`, `${NAME}` and `${NAME:-default}`.
-fn expand(text: &str, variables: &BTreeMap<String, String>) -> String {
-    let mut parts = text.split('$');
-    let mut expanded = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let bare = || part.split_at(part.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(part.len()));
-        let (name, rest) = part.strip_prefix('{').and_then(|part| part.split_once('}')).unwrap_or_else(bare);
-        let (name, default) = name.split_once(":-").unwrap_or((name, ""));
-        expanded.push_str(variables.get(name).filter(|value| !value.is_empty()).map_or(default, String::as_str));
-        expanded.push_str(rest);
-    }
-    expanded
+/// `written` below `dir`, if it reads the top of the context.
+fn moved<'a>(written: &'a str, variables: &Variables, dir: &str) -> Option<(&'a str, String)> {
+    let path = expand(written, variables);
+    let parts = parts_of(&path);
+    let reads_top =
+        !path.is_empty() && parts.first().is_none_or(|it| it.contains(['*', '?', '[']) && !it.contains(':'));
+    let below = if path.contains("..") { parts.join("/") } else { written.to_owned() };
+    reads_top.then(|| (written, format!("{dir}/{below}")))
 }
 
 #[cfg(test)]
@@ -251,6 +219,7 @@ mod tests {
         for (before, after) in [
             ("COPY --chown=1 . \\\n src ./* .", "COPY --chown=1 D/. \\\n src D/./* ."),
             ("ARG A=./\nARG A\nADD $A /a", "ARG A=./\nARG A\nADD D/$A /a"),
+            ("COPY .. src/../* a/../b /x", "COPY D/ D/* a/../b /x"),
             (r#"COPY ["a b", ".", "."]"#, r#"COPY ["a b", "D/.", "."]"#),
             ("RUN --mount=target=/s --mount=src=.,dst=/t x", "RUN --mount=source=D,target=/s --mount=src=D/.,dst=/t x"),
             (
@@ -260,6 +229,23 @@ mod tests {
         ] {
             let moved = Dockerfile(before.to_owned()).with_top_in(&BTreeMap::new(), "D");
             assert_eq!(moved.0, if after.is_empty() { before } else { after });
+        }
+    }
+
+    #[test]
+    fn names_are_expanded_as_buildkit_does() {
+        let doubling = format!("ARG A=xxxxxxxx\n{}FROM x", "ARG A=$A$A\n".repeat(60));
+        for (text, expected) in [
+            ("ARG V=1\nFROM base${V:+-slim}${W:+-no}", "base-slim"),
+            ("ARG R=reg.example\nFROM ${R:+$R/}debian", "reg.example/debian"),
+            ("ARG A=b\nFROM ${B:-${A}}:${A:?needed}", "b:b"),
+            ("ARG R\nARG E=\nFROM ${R-docker.io}/debian${E-no}${E+:1}", "docker.io/debian:1"),
+            ("FROM x AS node-deps\nFROM node${TARGETVARIANT:+-v}:22", "x node:22"),
+            ("FROM x\nRUN echo \"a <<EOF b\"\nFROM tools\nRUN <<EOF\nfrom y\nEOF", "x tools"),
+            (&doubling, "x"),
+        ] {
+            let images = Dockerfile(text.to_owned()).images(&BTreeMap::new());
+            assert_eq!(images.iter().map(|image| on_this_platform(image)).collect::<Vec<_>>().join(" "), expected);
         }
     }
 }
