@@ -129,3 +129,16 @@ fn an_image_begins_with_another_built_one_and_copies_what_docker_build_would() {
     assert_eq!(seen(&[]).0, format!("two {files}"));
     ends_with(0, sandbox.with_docker(&["gc", "--keep", "0s"]));
 }
+
+#[test]
+fn a_dockerfile_is_built_however_it_was_saved() {
+    let (sandbox, text) = (Sandbox::new(), format!("FROM {BUSYBOX}\nCOPY . /all\n"));
+    sandbox.file("cr/Dockerfile", &text.replace('\n', "\r"));
+    let utf16: Vec<u8> = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    std::fs::write(sandbox.file("utf16/Dockerfile", ""), utf16).unwrap();
+    let step =
+        "matrix: {dir: [cr, utf16]}, image: {build: '${{ matrix.dir }}'}, run: 'test $(ls -A /all) = Dockerfile'";
+    sandbox.file("p.yaml", &format!("{{name: p, steps: [{{name: a, {step}}}]}}"));
+    ends_with(0, sandbox.with_docker(&["run", "p.yaml"]));
+    ends_with(0, sandbox.with_docker(&["gc", "--keep", "0s"]));
+}

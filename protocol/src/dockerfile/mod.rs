@@ -28,7 +28,12 @@ impl Dockerfile {
     pub const ASIDE: &str = ".longshore-build/Dockerfile";
 
     /// Reads it from a packed context; `None` if it is missing. Leaves the tar at its start.
-    pub fn in_tar(mut tar: impl Read + Seek, file: &str) -> io::Result<Option<Self>> {
+    pub fn in_tar(tar: impl Read + Seek, file: &str) -> io::Result<Option<Self>> {
+        Ok(Self::bytes_in_tar(tar, file)?.map(|bytes| Self::decode(&bytes)))
+    }
+
+    /// The same as it was saved.
+    pub fn bytes_in_tar(mut tar: impl Read + Seek, file: &str) -> io::Result<Option<Vec<u8>>> {
         let is_name = |part: &Component<'_>| *part != Component::CurDir;
         let mut found = None;
         tar.rewind()?;
@@ -39,10 +44,18 @@ impl Dockerfile {
                 break;
             }
         }
-        tar.rewind()?;
-        // `BuildKit` does not mind a comment in an old code page.
-        let lossy = |bytes: &[u8]| String::from_utf8_lossy(bytes).replace("\r\n", "\n");
-        Ok(found.map(|bytes| Self(decode_lines(bytes.clone()).unwrap_or_else(|_| lossy(&bytes)))))
+        tar.rewind().map(|()| found)
+    }
+
+    /// `BuildKit` does not mind a comment in an old code page.
+    pub fn decode(bytes: &[u8]) -> Self {
+        Self(decode_lines(bytes.to_vec()).unwrap_or_else(|_| {
+            String::from_utf8_lossy(bytes).replace(
+                "
+", "
+",
+            )
+        }))
     }
 
     /// The images behind `# syntax=`, `FROM`, `--from=` and `--mount=from=`, each once. A name may still depend on

@@ -19,6 +19,8 @@ pub(crate) fn parse(file: &[u8]) -> Result<BTreeMap<String, String>, String> {
     if text.contains('\0') {
         return Err("it has a NUL character".to_owned());
     }
+    // In a file with other line ends, a CR is part of its value.
+    let text = if text.contains('\n') { text } else { text.replace('\r', "\n") };
     let mut values = BTreeMap::new();
     let mut lines = (1..).zip(text.lines());
     while let Some((number, line)) = lines.next() {
@@ -67,7 +69,7 @@ mod tests {
         let unix = "a=old\n\nurl=x?y=1<<2 \nnotes<<E=1\none\n\nb=2\nE=1\nnone<<E\nE\nempty=\n\u{feff}a=new";
         let expected = [("a", "new"), ("url", "x?y=1<<2 "), ("notes", "one\n\nb=2"), ("none", ""), ("empty", "")];
         let expected = BTreeMap::from(expected.map(|(key, value)| (key.to_owned(), value.to_owned())));
-        for file in [unix.to_owned(), format!("\u{feff}{}\r\n", unix.replace('\n', "\r\n"))] {
+        for file in [unix.to_owned(), unix.replace('\n', "\r"), format!("\u{feff}{}\r\n", unix.replace('\n', "\r\n"))] {
             assert_eq!(parse(file.as_bytes()).as_ref(), Ok(&expected), "{file:?}");
         }
         let utf16: Vec<u8> = format!("\u{feff}{unix}").encode_utf16().flat_map(u16::to_le_bytes).collect();

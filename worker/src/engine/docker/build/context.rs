@@ -28,12 +28,15 @@ pub(super) struct Context {
 /// `parents` has the references of the builds that this one begins with, by their names. Blocks on the disk.
 pub(super) fn prepare(mut tar: File, build: &Build, parents: &BTreeMap<String, String>) -> io::Result<Context> {
     // The Engine says that it is missing.
-    let Some(packed) = Dockerfile::in_tar(&tar, &build.file)? else {
+    let Some(saved) = Dockerfile::bytes_in_tar(&tar, &build.file)? else {
         return Ok(Context { tar, file: build.file.clone(), bases: Vec::new() });
     };
+    let packed = Dockerfile::decode(&saved);
+    // `BuildKit` reads neither UTF-16 nor lines that end with CR alone.
+    let is_readable = !saved.contains(&0) && (saved.contains(&b'\n') || !saved.contains(&b'\r'));
     let renamed = packed.with_images(&build.args, parents);
     let bases = renamed.images(&build.args);
-    if renamed == packed && build.file != Dockerfile::ASIDE {
+    if is_readable && renamed == packed && build.file != Dockerfile::ASIDE {
         return Ok(Context { tar, file: build.file.clone(), bases });
     }
     let moved = renamed.with_top_in(&build.args, SECOND);
