@@ -53,7 +53,9 @@ fn refused(error: EngineError, container: &ContainerName) -> EngineError {
 /// What must change to get from one to the other.
 fn change(from: &Resources, to: &Resources) -> ContainerUpdateBody {
     let mut change = ContainerUpdateBody::default();
-    if from.memory_bytes != to.memory_bytes {
+    // A memory limit is sent even if it stays. At each update systemd writes all limits that it knows, and runc 1.1 does
+    // not tell it of "no swap": the container would get all of the host's.
+    if from.memory_bytes.is_some() || to.memory_bytes.is_some() {
         let memory = to.memory_bytes.map(|bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
         change.memory = Some(memory.unwrap_or(NO_LIMIT_BYTES));
         // Memory and swap together, as when a container is created.
@@ -99,8 +101,16 @@ mod tests {
         let on = change(&FREE, &TIGHT);
         assert_eq!((on.memory, on.memory_swap), (Some(64 << 20), Some(64 << 20)));
         assert_eq!((on.cpu_period, on.cpu_quota, on.pids_limit), (Some(100_000), Some(50_000), Some(7)));
-        let pids = change(&TIGHT, &Resources { pids: Some(8), ..TIGHT });
+        let pids = change(&FREE, &Resources { pids: Some(8), ..FREE });
         assert_eq!((pids.memory, pids.cpu_quota, pids.pids_limit), (None, None, Some(8)));
+    }
+
+    #[test]
+    fn swap_stays_off_when_another_limit_changes() {
+        for to in [Resources { pids: Some(8), ..TIGHT }, Resources { cpus: None, ..TIGHT }] {
+            let other = change(&TIGHT, &to);
+            assert_eq!((other.memory, other.memory_swap), (Some(64 << 20), Some(64 << 20)));
+        }
     }
 
     #[test]
