@@ -3,7 +3,7 @@
 # cache directory. The command sees the checkout, cargo's target directory and the cache at their own paths. It has no
 # network, and all that it starts ends with it.
 #
-#   debian-root.sh SUITE COMMAND...     SUITE is trixie or sid
+#   debian-root.sh SUITE COMMAND...     SUITE is trixie, sid, or bootable: a trixie with a kernel, systemd and AppArmor
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"
@@ -11,6 +11,9 @@ set -euo pipefail
 . "$(dirname "$0")/lib/apt.sh"
 
 packages=(docker.io docker-cli docker-registry rabbitmq-server iptables iproute2 procps busybox-static xz-utils bzip2)
+# No registry: systemd would start it. The checks of test-kernel.sh need jq.
+bootable_packages=(linux-image-amd64 initramfs-tools systemd-sysv udev dbus kmod apparmor
+    docker.io docker-cli rabbitmq-server iptables iproute2 procps busybox-static jq)
 
 # Not by debootstrap's --include, which resolves no alternatives.
 install_debian() {
@@ -19,7 +22,7 @@ install_debian() {
     as_root rm -rf --one-file-system "$debian"
     mkdir -p "$debian"
     {
-        as_root debootstrap --variant=minbase "$suite" "$debian" "$(debian_mirror)" &&
+        as_root debootstrap --variant=minbase "${suite/bootable/trixie}" "$debian" "$(debian_mirror)" &&
             printf '#!/bin/sh\nexit 101\n' | as_root install /dev/stdin "$debian/usr/sbin/policy-rc.d" &&
             as_root env DEBIAN_FRONTEND=noninteractive LC_ALL=C unshare --pid --fork --mount-proc="$debian/proc" \
                 chroot "$debian" apt-get -qy install --no-install-recommends "${packages[@]}" &&
@@ -48,9 +51,10 @@ enter() {
     "$@"
 }
 
-[[ $# -ge 2 && $1 =~ ^(trixie|sid)$ ]] || usage
+[[ $# -ge 2 && $1 =~ ^(trixie|sid|bootable)$ ]] || usage
 suite=$1 debian=$cache/debian-$1
 shift
+[ "$suite" != bootable ] || packages=("${bootable_packages[@]}")
 if [ $$ = 1 ]; then enter "$@"; exit; fi
 take_turn "debian-$suite"
 [ "$(cat "$debian.packages" 2>/dev/null)" = "${packages[*]}" ] || install_debian

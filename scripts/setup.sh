@@ -11,6 +11,7 @@
 #   setup.sh charts, setup.sh dashboards
 #                    what demo needs, postgres, prometheus, the Python packages of that suite, and helm for charts
 #   setup.sh compose what demo needs, an image registry, postgres, prometheus, and Docker's plugins compose and buildx
+#   setup.sh kernel  what demo needs, qemu, and mke2fs
 #   setup.sh package cargo-deb
 #   setup.sh packages
 #                    that, what demo needs, and systemd-analyze
@@ -62,6 +63,7 @@ END
     if [[ $1 =~ ^(bench|web)$ ]]; then echo 'have chromium       | chromium fonts-dejavu-core'; fi
     if [[ $1 =~ ^(charts|dashboards|compose)$ ]]; then echo 'have prometheus     | prometheus'; fi
     if [ "$1" = packages ]; then echo 'have systemd-analyze| systemd'; fi
+    if [ "$1" = kernel ]; then printf '%s\n' 'have qemu-system-x86_64 | qemu-system-x86' 'have mke2fs | e2fsprogs'; fi
     if [ "$1" = test ]; then cat <<'END'
 have pgbouncer      | pgbouncer
 have openssl        | openssl
@@ -295,7 +297,7 @@ take_turn "setup-${1:-}"
 # A daemon that a package starts may have inherited the lock.
 trap end_turn EXIT
 case ${1:-} in
-    demo | test | bench | chaos | fleet | web | charts | dashboards | compose | packages)
+    demo | test | bench | chaos | fleet | web | charts | dashboards | compose | packages | kernel)
         # shellcheck disable=SC2046  # a list of package names
         install_packages $(needs "$1" | missing_packages)
         if [ "$1" = test ]; then install_nextest; fi
