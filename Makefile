@@ -1,7 +1,7 @@
 # The commands for developers. Each says what it installs first, can be repeated, and leaves nothing running.
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all test-chaos test-fleet test-web test-charts test-dashboards test-platforms test-compose test-packages package test-sim test-released bench lint fmt clean-services
+.PHONY: help build demo test test-all test-chaos test-fleet test-web test-charts test-dashboards test-platforms test-kernel test-compose test-packages package test-sim test-released bench lint fmt clean-services
 
 help: ## this list
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -36,6 +36,9 @@ test-dashboards: ## every panel and alert, on a fleet under load and faults that
 
 test-platforms: ## contracts, end-to-end tests and the demo on Debian trixie and sid; ROWS=short, trixie, sid, idle or costs
 	@scripts/test-platforms.sh $(ROWS)
+
+test-kernel: ## Debian trixie under qemu, with cgroup v2, systemd and AppArmor: the shipped units, and a user in the group docker
+	@scripts/test-kernel.sh
 
 test-compose: ## the commands of docs/compose.md, with the Dockerfile and compose.yaml
 	@scripts/test-compose.sh

@@ -34,6 +34,7 @@ all() {
 - chaos       test-chaos
 - fleet       test-fleet
 - platforms   test-platforms
+- kernel      test-kernel
 - compose     test-compose
 - packages    test-packages
 - sim         test-sim

@@ -1,0 +1,134 @@
+#!/usr/bin/env bash
+# Submits the pipelines of tests/kernel to the fleet that runs in the guest of test-kernel.sh, and checks their results.
+#
+#   kernel-pipelines.sh DIR WHO     WHO begins the name of each check
+set -euo pipefail
+# shellcheck source=scripts/lib/common.sh
+. "$(dirname "$0")/lib/common.sh"
+# shellcheck source=scripts/lib/checks.sh
+. "$(dirname "$0")/lib/checks.sh"
+
+[ $# = 2 ] || usage
+dir=$1 who=$2
+mib=$((1 << 20))
+
+submit() { longshore submit "$root/tests/kernel/$1.yaml"; }
+
+# ends_with CODE: waits for the last run. A second attempt would hide a fault of the first.
+ends_with() {
+    local rc=0
+    timeout 600 longshore watch last || rc=$?
+    longshore --output json show last | tee "$dir/run.json"
+    [ $rc = "$1" ]
+    jq --exit-status 'all(.steps[]; (.attempts | length) == 1 and (.remakes | length) == 0)' "$dir/run.json"
+}
+
+# field STEP PATH: prints that of the last run, and fails if it is missing.
+field() { jq --exit-status --raw-output --arg step "$1" ".steps[] | select(.step == \$step) | $2" "$dir/run.json"; }
+value() { field "$1" ".outputs.values.$2"; }
+
+# containers STEP...: prints in how many these ran.
+containers() {
+    local step all=''
+    for step; do all+=$(field "$step" '.attempts[0].container')$'\n' || return; done
+    printf %s "$all" | sort -u | wc -l
+}
+
+chain() {
+    submit chain
+    ends_with 0
+    [ "$(value first profile)" = 'docker-default (enforce)' ]
+    [ "$(containers first reused)" = 1 ]
+    [ "$(containers reused new)" = 2 ]
+    longshore get last new -o "$HOME/chain"
+    [ "$(xargs <"$HOME/chain/steps")" = 'first reused new' ]
+}
+
+fan_out() {
+    local n used
+    submit fan-out
+    ends_with 0
+    for n in 1 2 3 4; do [ "$(value "child[n=$n]" files)" = "$n parent" ]; done
+    # Only root may read a container's layers, and the worker's unit must leave it that right.
+    used=$(containers 'child[n='{1,2,3,4}']')
+    if [ $UID = 0 ]; then [ "$used" -lt 4 ]; else [ "$used" = 4 ]; fi
+}
+
+memory_kill() {
+    submit memory-kill
+    ends_with 1
+    [ "$(field killed .outcome.kind)" = oom_killed ]
+    [ "$(field survives .outcome.kind) $(value survives status)" = 'passed 137' ]
+    [ "$(field fails .outcome.kind)" = failed ]
+    [ "$(containers survives fails)" = 1 ]
+}
+
+# Each has pids.max, memory.max, memory.swap.max and cpu.max.
+limits() {
+    # The Engine cannot take a memory limit back, so the worker raises it beyond any memory.
+    local exbibyte=$((1 << 60))
+    submit limits
+    ends_with 0
+    [ "$(containers none-new tight-reused more-{pids,memory,cpus} only-memory)" = 1 ]
+    [ "$(containers tight-new none-reused)" = 1 ]
+    [ "$(value tight-new limits)" = "20 $((64 * mib)) 0 50000 100000" ]
+    [ "$(value tight-reused limits)" = "20 $((64 * mib)) 0 50000 100000" ]
+    [ "$(value more-pids limits)" = "5000 $((64 * mib)) 0 50000 100000" ]
+    [ "$(value more-memory limits)" = "5000 $((128 * mib)) 0 50000 100000" ]
+    [ "$(value more-cpus limits)" = "5000 $((128 * mib)) 0 75500 100000" ]
+    [ "$(value only-memory limits)" = "4194304 $((128 * mib)) 0 max 100000" ]
+    [ "$(value none-new limits)" = '4194304 max max max 100000' ]
+    [ "$(value none-reused limits)" = "4194304 $exbibyte $exbibyte max 100000" ]
+}
+
+# uses STEP FIELD LEAST MOST: in MiB.
+uses() {
+    local bytes
+    bytes=$(field "$1" ".attempts[0].usage.$2")
+    ((bytes >= $3 * mib && bytes <= $4 * mib))
+}
+
+peak_memory() {
+    submit peak-memory
+    ends_with 0
+    [ "$(containers processes page-cache shm idle)" = 1 ]
+    uses processes max_rss_bytes 40 50
+    uses processes peak_memory_bytes 120 135
+    [ "$(value page-cache cached)" -ge $((90 * mib)) ]
+    uses page-cache peak_memory_bytes 1 10
+    uses shm peak_memory_bytes 50 60
+    uses idle peak_memory_bytes 0 10
+}
+
+service() {
+    submit service
+    ends_with 0
+    [ "$(value none limit) $(value bridge limit)" = "$((48 * mib)) $((48 * mib))" ]
+}
+
+secret() {
+    echo open-sesame | longshore secret set WORD
+    echo skeleton-key | longshore secret set KEY
+    submit secret
+    ends_with 0
+    [ "$(value use hash)" = "$(echo open-sesame skeleton-key | sha256sum)" ]
+    [ "$(longshore logs last use)" = 'got *** and ***' ]
+}
+
+cancel() {
+    submit cancel
+    await 300 "the step's start" prints ^waiting longshore logs last wait
+    longshore cancel last
+    ends_with 130
+    [ "$(field wait .outcome.kind)" = cancelled ]
+    [ "$(longshore logs last cleanup)" = 'after TERM' ]
+}
+
+check "$who: a chain, in one container and through a snapshot" chain
+check "$who: a fan-out" fan_out
+check "$who: a kill for memory is that step's outcome alone" memory_kill
+check "$who: new and reused containers have the same limits" limits
+check "$who: peak memory is that of one whole command, without the page cache" peak_memory
+check "$who: a service" service
+check "$who: a secret" secret
+check "$who: a cancel" cancel
