@@ -49,13 +49,7 @@ impl Dockerfile {
 
     /// `BuildKit` does not mind a comment in an old code page.
     pub fn decode(bytes: &[u8]) -> Self {
-        Self(decode_lines(bytes.to_vec()).unwrap_or_else(|_| {
-            String::from_utf8_lossy(bytes).replace(
-                "
-", "
-",
-            )
-        }))
+        Self(decode_lines(bytes.to_vec()).unwrap_or_else(|_| String::from_utf8_lossy(bytes).replace("\r\n", "\n")))
     }
 
     /// The images behind `# syntax=`, `FROM`, `--from=` and `--mount=from=`, each once. A name may still depend on
@@ -208,6 +202,12 @@ mod tests {
         let found = file.images(&BTreeMap::new());
         assert_eq!(found, ["x:${TARGETARCH}", "tools:2"]);
         assert!(["x:amd64", "x:arm64"].contains(&&*on_this_platform(&found[0])));
+    }
+
+    #[test]
+    fn a_comment_may_be_in_an_old_code_page() {
+        let file = Dockerfile::decode(b"# caf\xe9\r\nFROM \\\r\n x\r\n");
+        assert_eq!(file.0, "# caf\u{fffd}\nFROM \\\n x\n");
     }
 
     #[test]
