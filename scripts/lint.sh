@@ -41,7 +41,7 @@ crates() { cargo tree --locked --prefix none --format '{p} {f}' "$@" | sed 's/ (
 one_build() {
     local all package other
     all=$(crates --workspace --exclude longshore-sim)
-    for package in '' longshore{,-protocol,-supervisor,-worker,-coordinator,-fake-engine,-tests}; do
+    for package in '' longshore{,-protocol,-supervisor,-engine,-worker-docker,-worker,-pipeline,-core,-coordinator,-fake-engine,-tests}; do
         if [ "$package" ]; then other=$(crates --package "$package"); else other=$(crates --edges no-dev); fi
         other=$(comm -23 <(echo "$other") <(echo "$all"))
         if [ "$other" ]; then
@@ -62,8 +62,8 @@ breaches_apply() {
 # or repeat them. The code for a real Engine is not simulated.
 simulated_sources() {
     local found
-    found=$(find worker/src coordinator/src/{core,driver,logs,coordinator.rs,shared_dir.rs} -name '*.rs' \
-        ! -path '*/engine/docker/*' ! -name '*tests.rs' -exec awk '
+    found=$(find worker/{src,engine/src} coordinator/core/src coordinator/src/{driver,logs,coordinator.rs,shared_dir.rs} \
+        -name '*.rs' ! -name '*tests.rs' -exec awk '
             FNR == 1 { live = 1 }
             /#\[cfg\(test\)\]/ { live = 0 }
             live && /tokio::spawn|task::spawn|SystemTime::now|Uuid::new_v4/ { print FILENAME ":" FNR ": " $0 }' {} +)

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use longshore_core::CoreConfig;
 use metrics_exporter_prometheus::PrometheusHandle;
 
 use crate::accounts::{TenantLimits, Tokens};
 use crate::blobs::Bucket;
-use crate::core::CoreConfig;
 use crate::error::CoordinatorError;
 use crate::retention::Retention;
 use crate::secrets::SecretSource;

@@ -2,18 +2,18 @@
 //!
 //! The way of a step:
 //!
-//! 1. [`api`] takes a run over HTTP, [`pipeline`] defines what a pipeline is, and [`sources`] packs its directories;
-//! 2. [`core`] decides what to dispatch, retry and settle. It is pure: inputs in, journal entries and effects out;
+//! 1. [`api`] takes a run over HTTP, [`longshore_pipeline`] defines what a pipeline is, and [`sources`] packs its directories;
+//! 2. [`longshore_core`] decides what to dispatch, retry and settle. It is pure: inputs in, journal entries and effects out;
 //! 3. [`driver`] is the one writer: a batch of inputs → core → one transaction → effects → acks;
 //! 4. [`store`] keeps the journal, the read tables, the outbox and the epoch (P3, P21); [`logs`] every output line
 //!    (P14); [`blobs`] source directories, outputs and layers; [`secrets`] seals secrets for the store;
 //!    [`retention`] deletes what is old, and [`backup`] copies all of it.
 //!
 //! [`coordinator`] is the process that runs the API, the [`page`] and the driver. [`accounts`] says who may do what,
-//! and [`webhooks`] tell others what has settled. [`why`] explains from the journal why a step is in its state, and
+//! and [`webhooks`] tell others what has settled.
 //! [`replay`] checks the read tables against the journal.
 //!
-//! Modules form layers, from `coordinator` down to `pipeline`: lower ones do not import higher ones. Time is a value
+//! Modules form layers, from `coordinator` down to `store`: lower ones do not import higher ones. Time is a value
 //! that the core never reads from a clock.
 
 #![allow(rustdoc::private_intra_doc_links, reason = "this page is the map for readers of the source")]
@@ -24,7 +24,6 @@ pub mod backup;
 pub mod blobs;
 mod config;
 mod coordinator;
-pub mod core;
 mod driver;
 mod error;
 pub mod format;
@@ -32,7 +31,6 @@ pub mod logs;
 pub mod metrics;
 mod page;
 mod past;
-pub mod pipeline;
 pub mod random;
 pub mod replay;
 pub mod retention;
@@ -41,7 +39,6 @@ mod shared_dir;
 pub mod sources;
 pub mod store;
 pub mod webhooks;
-pub mod why;
 
 pub use accounts::Tokens;
 pub use config::{BLOB_BYTES_MAX, Config, StateLocation};

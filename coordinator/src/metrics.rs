@@ -5,8 +5,8 @@ use longshore_protocol::event::AttemptResult;
 use longshore_protocol::metric::{MetricDoc, MetricKind};
 use longshore_protocol::{Outcome, PoolName};
 
-use crate::core::journal::{End, Entry, RetryCause};
-use crate::core::view::{AttemptView, StepPhase, Waited};
+use longshore_core::journal::{End, Entry, RetryCause};
+use longshore_core::view::{AttemptView, StepPhase, Waited};
 
 /// Every metric of the coordinator. `docs/metrics.md` lists them.
 pub const METRICS: &[MetricDoc] = &[

@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
+use longshore_core::journal::Entry;
+use longshore_core::lineage::lineage;
+use longshore_pipeline::{Pipeline, SnapshotRule};
 use longshore_protocol::debug::Lineage;
 use longshore_protocol::{ExecutionId, RunId, WorkerId};
 
 use crate::api::{self, ApiState};
 use crate::blobs::Blobs;
-use crate::core::journal::Entry;
-use crate::core::lineage::lineage;
 use crate::logs::chunks::ChunkFiles;
-use crate::pipeline::{Pipeline, SnapshotRule};
 use crate::store::sqlite::SqliteStore;
 use crate::store::{Store, StoreError};
 

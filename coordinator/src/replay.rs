@@ -7,12 +7,12 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use longshore_core::view::RunView;
+use longshore_core::{Core, CoreConfig};
 use longshore_protocol::RunId;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use crate::core::view::RunView;
-use crate::core::{Core, CoreConfig};
 use crate::store::recover::JournalRow;
 use crate::store::runs::{Cursor, RunFilter};
 use crate::store::sqlite::SqliteStore;

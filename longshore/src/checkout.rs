@@ -2,8 +2,8 @@
 
 use std::process::{Command, Output, Stdio};
 
-use longshore_coordinator::pipeline::{Checkout, Git};
 use longshore_coordinator::sources::{Directory, hash_files};
+use longshore_pipeline::{Checkout, Git};
 use longshore_protocol::BlobHash;
 
 /// A directory of this machine.

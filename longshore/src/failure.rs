@@ -2,8 +2,8 @@
 
 use std::io::{self, Write};
 
-use longshore_coordinator::pipeline::PipelineErrors;
 use longshore_coordinator::sources::SourceError;
+use longshore_pipeline::PipelineErrors;
 use serde_json::json;
 
 use crate::client::ClientError;

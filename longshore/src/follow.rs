@@ -3,7 +3,7 @@
 use std::future::pending;
 use std::time::Duration;
 
-use longshore_coordinator::core::view::{RunOutcome, RunView};
+use longshore_core::view::{RunOutcome, RunView};
 use longshore_protocol::RunId;
 use tokio::time::{MissedTickBehavior, interval};
 

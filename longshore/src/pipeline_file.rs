@@ -5,8 +5,8 @@ use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use longshore_coordinator::pipeline::{self, FILE_BYTES_MAX, Pipeline, Planned, Submission};
 use longshore_coordinator::sources::{Directory, Packed, SourceError, Sources};
+use longshore_pipeline::{self as pipeline, FILE_BYTES_MAX, Pipeline, Planned, Submission};
 use longshore_protocol::RunId;
 use longshore_protocol::encoding::{SAVE_AS_UTF8, decode};
 

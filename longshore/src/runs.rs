@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use longshore_coordinator::core::view::RunSummary;
+use longshore_core::view::RunSummary;
 use longshore_protocol::RunId;
 
 use crate::cli::Remote;

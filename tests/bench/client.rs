@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use longshore_coordinator::api::types::RunEvent;
-use longshore_coordinator::core::view::{AttemptView, RunOutcome, RunView, StepView};
+use longshore_core::view::{AttemptView, RunOutcome, RunView, StepView};
 use longshore_protocol::{Outcome, RunId};
 use longshore_tests::Fleet;
 use reqwest::Client;
@@ -87,7 +87,7 @@ pub(crate) struct Request {
 
 /// Parses a pipeline.
 pub(crate) fn prepare(pipeline: &str) -> Result<Request> {
-    let plan = longshore_coordinator::pipeline::parse("bench.yaml", pipeline)
+    let plan = longshore_pipeline::parse("bench.yaml", pipeline)
         .map_err(|diagnostics| Failure::new(format!("{diagnostics}\n{diagnostics:?}")))?;
     let (run, path) = (RunId::new(), if plan.is_extended() { "/v2/runs" } else { "/v1/runs" });
     Ok(Request { run, path, body: serde_json::to_vec(&json!({ "run": run, "pipeline": plan }))? })

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use longshore_coordinator::api::types::RunEvent;
-use longshore_coordinator::core::view::StepView;
+use longshore_core::view::StepView;
 use longshore_protocol::RunId;
 use longshore_tests::Fleet;
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Instant;
 
-use longshore_coordinator::core::view::RunView;
+use longshore_core::view::RunView;
 use tokio::process::{Child, Command};
 
 use crate::client;

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use longshore_coordinator::core::view::StepView;
+use longshore_core::view::StepView;
 use longshore_protocol::Outcome;
 
 /// The exit code of a step that fails on purpose.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use longshore_coordinator::core::view::{RunView, WorkerView};
+use longshore_core::view::{RunView, WorkerView};
 use longshore_protocol::{RunId, WorkerId};
 use longshore_tests::fan_out::FanOut;
 use longshore_tests::proxy::Proxy;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use longshore_coordinator::core::view::WorkerView;
+use longshore_core::view::WorkerView;
 use longshore_protocol::RunId;
 use reqwest::{RequestBuilder, StatusCode};
 use serde::de::DeserializeOwned;
@@ -27,7 +27,7 @@ impl Fleet {
 
     /// Submits a pipeline under this id.
     pub async fn submit_as(&self, run: RunId, pipeline: &str) -> Run<'_> {
-        let plan = longshore_coordinator::pipeline::parse("test.yaml", pipeline)
+        let plan = longshore_pipeline::parse("test.yaml", pipeline)
             .unwrap_or_else(|diagnostics| panic!("{diagnostics}\n{diagnostics:?}"));
         let path = if plan.is_extended() { "/v2/runs" } else { "/v1/runs" };
         self.post(path, &json!({ "run": run, "pipeline": plan })).await;

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use longshore_coordinator::core::view::{AttemptView, RunView, StepPhase};
+use longshore_core::view::{AttemptView, RunView, StepPhase};
 use longshore_protocol::{Outcome, RunId, WorkerId};
 
 use crate::engine::{containers, only_holds_namespace, running_containers};

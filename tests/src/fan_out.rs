@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use longshore_coordinator::core::view::{RunOutcome, RunView, StepView};
+use longshore_core::view::{RunOutcome, RunView, StepView};
 use longshore_protocol::WorkerId;
 
 use crate::gate::GATE;

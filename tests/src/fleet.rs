@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-use longshore_coordinator::core::view::WorkerView;
+use longshore_core::view::WorkerView;
 use longshore_protocol::{RunId, WorkerId};
 use reqwest::Client;
 use tempfile::TempDir;

@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::time::Duration;
 
-use longshore_coordinator::core::view::WorkerView;
+use longshore_core::view::WorkerView;
 use longshore_protocol::Shard;
 use longshore_protocol::broker::Broker as _;
 use longshore_protocol::broker::amqp::AmqpBroker;

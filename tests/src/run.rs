@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use longshore_coordinator::api::types::LogLine;
-use longshore_coordinator::core::view::{AttemptView, RunOutcome, RunView, StepPhase, StepView};
-use longshore_coordinator::why::Why;
+use longshore_core::view::{AttemptView, RunOutcome, RunView, StepPhase, StepView};
+use longshore_core::why::Why;
 use longshore_protocol::{Attempt, Outcome, RunId};
 use serde_json::json;
 

@@ -3,14 +3,13 @@
 
 use std::time::Duration;
 
+use longshore_engine::clock::averaged;
+
 /// No commit counts as cheaper: on a fast Engine, chains of short steps would be committed all the time.
 pub(crate) const COMMIT_AT_LEAST: Duration = Duration::from_millis(90);
 
 /// For a worker that has only adopted containers so far.
 const CREATE_UNMEASURED: Duration = Duration::from_millis(250);
-
-/// The newest call counts for one part in this many, so an average follows about the last ten.
-const AVERAGE_SHARE: u32 = 8;
 
 /// Averages of the worker's last calls.
 #[derive(Clone, Copy, Debug, Default)]
@@ -39,11 +38,6 @@ impl Costs {
     pub(crate) fn add_create(&mut self, took: Duration) {
         self.create = Some(averaged(self.create, took));
     }
-}
-
-/// The average with one more call in it.
-pub(crate) fn averaged(average: Option<Duration>, took: Duration) -> Duration {
-    average.map_or(took, |average| (average * (AVERAGE_SHARE - 1) + took) / AVERAGE_SHARE)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use longshore_protocol::EngineId;
 use longshore_protocol::broker::BrokerError;
 
-use crate::engine::EngineError;
+use longshore_engine::EngineError;
 
 /// Why a worker cannot start, or must stop. No retry helps; each text says what to do.
 #[derive(Debug, thiserror::Error)]

@@ -27,28 +27,22 @@
 //! | [`config`], `costs`, [`error`], `files`, [`keep`], `locks`, `scratch` | plain data and rules, small tools |
 
 pub mod blobs;
-pub mod call_limits;
-mod clock;
 pub mod config;
 mod costs;
 mod debug;
 pub mod disk;
-pub mod engine;
 pub mod error;
 mod files;
 pub mod keep;
-mod locks;
 pub mod metrics;
 pub mod output;
 pub mod process;
 mod remote;
 pub mod report;
-mod scratch;
 pub mod state;
 pub mod step;
 mod transfer;
 
-pub use clock::BootTime;
 pub use config::{BlobSource, Config, Relay};
 pub use error::WorkerError;
 pub use metrics::{BUCKETS, METRICS};

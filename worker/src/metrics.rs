@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use longshore_engine::call_limits;
+use longshore_engine::namespace_metrics::NAMESPACE_METRICS;
 use longshore_protocol::Outcome;
 use longshore_protocol::broker::DEAD_LETTERS_METRIC;
 use longshore_protocol::metric::{MetricDoc, MetricKind, describe_and_touch};
 
-use crate::call_limits;
-use crate::engine::docker::NAMESPACE_METRICS;
 use crate::keep::Cause;
 
 pub(crate) const COMMIT_SECONDS: &str = "longshore_worker_commit_seconds";

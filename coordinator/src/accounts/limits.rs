@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::pipeline::{Pipeline, size_bytes};
+use longshore_pipeline::{Pipeline, size_bytes};
 
 /// The most that a tenant's open runs may have together. `None`: no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

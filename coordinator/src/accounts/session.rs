@@ -1,12 +1,12 @@
 //! A browser that has signed in. Its cookie is a random secret, and the store has only that secret's hash. A session
 //! has no rights of its own: each request looks at its token, so it ends when that is revoked.
 
+use longshore_core::journal::Millis;
 use serde::{Deserialize, Serialize};
 
 use super::scope::Grant;
 use super::stored::StoredToken;
 use super::tokens::Tokens;
-use crate::core::journal::Millis;
 use crate::random;
 use crate::store::documents::{Document, DocumentChanges, Kind};
 use crate::store::{Store, StoreError};

@@ -1,10 +1,10 @@
 //! Tokens that are added through the API: `lst_ID_SECRET`. The store has only their hashes.
 
+use longshore_core::journal::Millis;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::scope::Grant;
-use crate::core::journal::Millis;
 use crate::random;
 use crate::store::documents::Kind;
 use crate::store::{Store, StoreError};

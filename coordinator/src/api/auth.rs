@@ -8,6 +8,7 @@ use axum::http::header::{AUTHORIZATION, COOKIE, ORIGIN};
 use axum::http::request::Parts;
 use axum::middleware::Next;
 use axum::response::Response;
+use longshore_core::view::RunSummary;
 use longshore_protocol::RunId;
 use longshore_protocol::process::wall_ms;
 use serde::Deserialize;
@@ -16,7 +17,6 @@ use super::error::ApiError;
 use super::origin::{Sender, names_this_machine, sender};
 use super::state::ApiState;
 use crate::accounts::{DEFAULT_TENANT, Grant, Scope, Session, StoredToken};
-use crate::core::view::RunSummary;
 
 pub(crate) const SESSION_COOKIE: &str = "longshore_session";
 

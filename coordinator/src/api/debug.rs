@@ -11,6 +11,8 @@ use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
+use longshore_core::lineage::lineage;
+use longshore_core::view::{SnapshotView, WorkerView};
 use longshore_protocol::debug::{
     BATCH_MAX, DATA_BYTES_MAX, DebugInput, DebugOrder, DebugOutput, DebugRequest, Lineage, MEDIA_TYPE, PastStep, lines,
 };
@@ -25,8 +27,6 @@ use super::state::ApiState;
 use super::steps::step_of;
 use super::warnings::Lenient;
 use crate::accounts::Scope;
-use crate::core::lineage::lineage;
-use crate::core::view::{SnapshotView, WorkerView};
 use crate::driver::request::Request;
 
 /// A whole batch in base64, and its JSON.

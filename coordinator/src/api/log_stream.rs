@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use longshore_core::view::{AttemptView, RebuildView, StepPhase, StepView};
 use longshore_protocol::output::Stream;
 use longshore_protocol::{Attempt, ExecutionId, RunId, StepName};
 use tokio::time::Instant;
 
 use super::audience::{Audience, Audiences, Page};
 use super::wake::Wake;
-use crate::core::view::{AttemptView, RebuildView, StepPhase, StepView};
 use crate::driver::feed::{Feed, Partial};
 use crate::logs::chunks::ChunkError;
 use crate::logs::event::PartialLine;

@@ -8,6 +8,8 @@ use axum::extract::rejection::{BytesRejection, QueryRejection};
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
+use longshore_core::view::RunSummary;
+use longshore_pipeline::{FILE_BYTES_MAX, Git, Pipeline, Planned, Submission, normalized, parse_for, validate};
 use longshore_protocol::encoding::{SAVE_AS_UTF8, decode};
 use longshore_protocol::process::blocking;
 use longshore_protocol::{BlobHash, RunId};
@@ -22,8 +24,6 @@ use super::submit::{Ticket, answer, hash};
 use super::types::SubmittedRun;
 use super::warnings::Warnings;
 use crate::blobs::BlobKind;
-use crate::core::view::RunSummary;
-use crate::pipeline::{FILE_BYTES_MAX, Git, Pipeline, Planned, Submission, normalized, parse_for, validate};
 use crate::sources::{Archive, Sources, Uploaded};
 
 /// UTF-16 takes twice the bytes, and has a mark.

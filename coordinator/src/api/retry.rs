@@ -6,6 +6,9 @@ use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::{Extension, Json};
+use longshore_core::NotRetried;
+use longshore_core::journal::NotPassed;
+use longshore_core::view::RunSummary;
 use longshore_protocol::RunId;
 
 use super::auth::Caller;
@@ -13,9 +16,6 @@ use super::error::ApiError;
 use super::state::ApiState;
 use super::types::RetryRequest;
 use super::warnings::Lenient;
-use crate::core::NotRetried;
-use crate::core::journal::NotPassed;
-use crate::core::view::RunSummary;
 use crate::driver::request::Request;
 
 /// 202: the steps that did not pass run again. 409: `run_open` or `nothing_to_retry`.

@@ -3,6 +3,8 @@
 use axum::extract::DefaultBodyLimit;
 use axum::handler::Handler as _;
 use axum::http::Method;
+use longshore_core::view::{RunSummary, RunView, WorkerView};
+use longshore_core::why::Why;
 use longshore_protocol::debug::{DebugInput, DebugOutput, DebugRequest, MEDIA_TYPE as JSON_LINES};
 
 use super::route::{Content, Route};
@@ -16,10 +18,8 @@ use super::{
     webhooks, workers,
 };
 use crate::accounts::Scope::{Admin, Cancel, Debug, Read, Secrets, Submit, Worker};
-use crate::core::view::{RunSummary, RunView, WorkerView};
 use crate::logs::parts;
 use crate::retention::Garbage;
-use crate::why::Why;
 
 const BYTES: Content = Content::Bytes("application/octet-stream");
 const TEXT: Content = Content::Raw("text/plain");

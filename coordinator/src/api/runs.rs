@@ -6,6 +6,7 @@ use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::{Extension, Json};
+use longshore_core::view::{RunSummary, RunView};
 use longshore_protocol::RunId;
 use longshore_protocol::outcome::CancelledBy;
 use schemars::JsonSchema;
@@ -16,7 +17,6 @@ use super::error::ApiError;
 use super::state::ApiState;
 use super::types::RunList;
 use super::warnings::Warnings;
-use crate::core::view::{RunSummary, RunView};
 use crate::driver::request::Request;
 use crate::store::runs::{Cursor, RunFilter, RunPhase};
 

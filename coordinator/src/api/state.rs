@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use longshore_core::view::WorkerView;
 use longshore_protocol::RunId;
 use longshore_protocol::process::watch;
 use metrics_exporter_prometheus::PrometheusHandle;
@@ -16,7 +17,6 @@ use super::relay::Sessions;
 use super::wake::Wake;
 use crate::accounts::{TenantLimits, Tokens};
 use crate::blobs::Blobs;
-use crate::core::view::WorkerView;
 use crate::driver::feed::Feed;
 use crate::driver::request::{Request, ask};
 use crate::logs::chunks::ChunkFiles;

@@ -10,6 +10,9 @@ use axum::http::StatusCode;
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
+use longshore_core::view::StepView;
+use longshore_core::why::Why;
+use longshore_pipeline::{find_name, select_names};
 use longshore_protocol::extras::SUMMARY_BYTES_MAX;
 use longshore_protocol::{RunId, StepName};
 
@@ -17,11 +20,8 @@ use super::auth::Caller;
 use super::error::ApiError;
 use super::state::ApiState;
 use super::types::StepList;
-use crate::core::view::StepView;
 use crate::driver::request::Request;
-use crate::pipeline::{find_name, select_names};
 use crate::store::{Store, StoreError};
-use crate::why::Why;
 
 /// A byte that is masked or is no UTF-8 may become three.
 const STORED_SUMMARY_BYTES_MAX: usize = 3 * SUMMARY_BYTES_MAX;
@@ -66,7 +66,7 @@ impl ApiState {
             None
         };
         let entries = self.store.entries_to_recall(run).await?;
-        let why = crate::why::why(run, &step, &entries, present.as_ref()).ok_or(ApiError::NotFound("step"))?;
+        let why = longshore_core::why::why(run, &step, &entries, present.as_ref()).ok_or(ApiError::NotFound("step"))?;
         Ok((view, why))
     }
 }

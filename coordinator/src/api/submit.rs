@@ -6,6 +6,8 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
+use longshore_core::view::RunSummary;
+use longshore_pipeline::{Pipeline, validate};
 use longshore_protocol::extras::Build;
 use longshore_protocol::{BlobHash, RunId};
 
@@ -15,9 +17,7 @@ use super::state::ApiState;
 use super::types::{IDEMPOTENCY_KEY, SubmitRequest, SubmittedRun};
 use super::warnings::{Lenient, Warnings};
 use crate::accounts::Usage;
-use crate::core::view::RunSummary;
 use crate::driver::request::{Request, Submit, SubmitReply};
-use crate::pipeline::{Pipeline, validate};
 use crate::store::documents::Kind;
 use crate::store::runs::Submitted;
 

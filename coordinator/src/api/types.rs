@@ -4,17 +4,16 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::http::HeaderName;
+use longshore_core::journal::NotPassed;
+use longshore_core::view::{RunSummary, RunView, SnapshotView, StepView, WorkerView};
+use longshore_pipeline::Pipeline;
 use longshore_protocol::{BlobHash, RunId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::accounts::{Scope, TokenInfo};
 pub use crate::logs::event::{LogEvent, LogLine, Missing, PartialLine};
 pub use crate::logs::scan::{LogMark, LogMatches, LogOutline};
-
-use crate::accounts::{Scope, TokenInfo};
-use crate::core::journal::NotPassed;
-use crate::core::view::{RunSummary, RunView, SnapshotView, StepView, WorkerView};
-use crate::pipeline::Pipeline;
 use crate::retention::KeptSnapshot;
 use crate::webhooks::{Delivery, Webhook, WebhookEvent};
 

@@ -7,12 +7,12 @@ use axum::Json;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
+use longshore_core::view::WorkerView;
 use longshore_protocol::WorkerId;
 
 use super::error::ApiError;
 use super::state::ApiState;
 use super::types::WorkerList;
-use crate::core::view::WorkerView;
 use crate::driver::request::Request;
 
 /// A worker answers at once, and the list of workers is made once a second.

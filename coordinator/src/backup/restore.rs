@@ -5,6 +5,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
 
+use longshore_core::view::RunSummary;
 use longshore_protocol::process::wall_ms;
 use serde::Serialize;
 use serde_json::Value;
@@ -12,7 +13,6 @@ use walkdir::WalkDir;
 
 use super::{BLOB_DIR, BackupError, Copied, Manifest, Place, SQLITE_FILE, at, files, lock, refused};
 use crate::blobs::unless_missing;
-use crate::core::view::RunSummary;
 use crate::store::contents::{Adjustment, Contents, Credentials};
 use crate::store::documents::Kind;
 use crate::store::postgres::PostgresStore;

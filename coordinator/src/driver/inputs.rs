@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use longshore_core::journal::JobQueue;
+use longshore_pipeline::STEPS_MAX;
 use longshore_protocol::broker::Delivery;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::Segment;
@@ -11,9 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::deliveries::{Deliveries, InboundQueue};
 use super::request::Request;
-use crate::core::journal::JobQueue;
 use crate::logs::chunks::{ChunkError, Sealed};
-use crate::pipeline::STEPS_MAX;
 use crate::store::batch::{ChunkRow, OutboxAbout};
 use crate::store::documents::DocumentChanges;
 use crate::store::epoch::RENEW;

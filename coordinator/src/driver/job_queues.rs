@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use longshore_core::journal::JobQueue;
 use longshore_protocol::WorkerId;
 use longshore_protocol::broker::Broker;
 use longshore_protocol::topology::{Queue, Topology};
@@ -10,7 +11,6 @@ use tokio::sync::mpsc;
 
 use super::SHARD;
 use super::inputs::TaskResult;
-use crate::core::journal::JobQueue;
 
 /// An order to look at a queue, with the number of jobs dispatched to it so far.
 pub(super) type LengthRequest = (JobQueue, u64);

@@ -31,22 +31,21 @@ mod writer;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub(crate) use error::TermError;
+use feed::Feed;
+use longshore_core::CoreConfig;
+use longshore_core::view::WorkerView;
 use longshore_protocol::Shard;
 use longshore_protocol::broker::Broker;
 use longshore_protocol::process::watch;
 use longshore_protocol::topology::Topology;
+pub(crate) use term::lead;
 
 use crate::blobs::Blobs;
-use crate::core::CoreConfig;
-use crate::core::view::WorkerView;
 use crate::logs::chunks::ChunkFiles;
 use crate::secrets::SecretSource;
 use crate::store::Store;
 use crate::store::local_cache::LocalCache;
-use feed::Feed;
-
-pub(crate) use error::TermError;
-pub(crate) use term::lead;
 
 /// Today there is one shard, with one leader.
 const SHARD: Shard = Shard(0);

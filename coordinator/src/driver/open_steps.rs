@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use longshore_core::view::StepPhase;
 use longshore_protocol::RunId;
 
-use crate::core::view::StepPhase;
 use crate::metrics::phase_word;
 
 /// The phase of each step whose run is in memory.

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use longshore_core::journal::JobQueue;
 use longshore_protocol::broker::{Broker, Outgoing, PublishError};
 use longshore_protocol::process::watch;
 use longshore_protocol::topology::Topology;
@@ -16,7 +17,6 @@ use tokio::time::Instant;
 use super::Shared;
 use super::inputs::TaskResult;
 use super::job_queues::broker_queue;
-use crate::core::journal::JobQueue;
 use crate::store::batch::{OutboxAbout, OutboxRow};
 use crate::store::epoch::LAPSE_MS;
 use crate::store::{Store, StoreError};

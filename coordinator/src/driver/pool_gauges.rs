@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use longshore_core::journal::Millis;
+use longshore_core::view::WorkerView;
 use longshore_protocol::PoolName;
 
-use crate::core::journal::Millis;
-use crate::core::view::WorkerView;
 use crate::metrics::seconds;
 
 /// Pipeline files can name any pool, and a series stays until the process ends.

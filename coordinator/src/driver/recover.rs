@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use longshore_core::Core;
+use longshore_core::journal::Millis;
 use longshore_protocol::RunId;
 
 use super::job_queues::JobCounts;
 use super::open_steps::OpenSteps;
 use super::usage::TenantUsage;
 use super::{Shared, TermError};
-use crate::core::Core;
-use crate::core::journal::Millis;
 use crate::logs::open_logs::OpenLogs;
 use crate::store::StoreError;
 use crate::store::batch::OutboxAbout;

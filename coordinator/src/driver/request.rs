@@ -3,6 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use longshore_core::NotRetried;
+use longshore_core::journal::NotPassed;
+use longshore_core::view::{LiveStep, RunningStep, SnapshotView};
+use longshore_pipeline::{Pipeline, STEPS_MAX};
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::process::watch;
 use longshore_protocol::secret::Sealed;
@@ -10,10 +14,6 @@ use longshore_protocol::{BlobHash, EngineId, ExecutionId, RunId, SnapshotId, Wor
 use tokio::sync::{mpsc, oneshot};
 
 use crate::accounts::{Exceeded, Limits};
-use crate::core::NotRetried;
-use crate::core::journal::NotPassed;
-use crate::core::view::{LiveStep, RunningStep, SnapshotView};
-use crate::pipeline::{Pipeline, STEPS_MAX};
 use crate::store::documents::DocumentChanges;
 
 /// Commands that wait for the next transaction, which takes milliseconds. Further callers wait to send theirs.

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use longshore_core::journal::Entry;
 use longshore_protocol::RunId;
 
 use crate::accounts::Usage;
-use crate::core::journal::Entry;
 
 /// The runs in memory, and the sums of those that are not settled.
 #[derive(Debug, Default)]

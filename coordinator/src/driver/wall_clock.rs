@@ -3,7 +3,7 @@
 use longshore_protocol::process::wall_ms;
 use tokio::time::Instant;
 
-use crate::core::journal::Millis;
+use longshore_core::journal::Millis;
 
 /// The host's clock, except that it never goes back. If somebody sets the host's clock back, time continues from the
 /// last value. So the core, which compares times, sees no time twice, and its timers do not wait until the host's clock

@@ -1,11 +1,11 @@
 //! A log line by line, as clients get it.
 
-use longshore_protocol::output::{Ending, LineData, Offsets, Stream};
+use longshore_protocol::output::{Ending, LineData, Stream};
 use longshore_protocol::{Attempt, StepName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::core::journal::LogGap;
+pub use longshore_core::view::Missing;
 
 /// One event of `GET /v1/runs/{run}/logs`, as the `data` of an SSE event.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -65,60 +65,4 @@ pub struct PartialLine {
     /// Its bytes: `text`, or `base64` if they are not UTF-8.
     #[serde(flatten)]
     pub data: LineData,
-}
-
-/// What is missing in a log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(tag = "kind", rename_all = "snake_case")]
-pub enum Missing {
-    /// Bytes that the step wrote and that never arrived.
-    Bytes {
-        /// How many, for each stream.
-        missing: Offsets,
-    },
-    /// An unknown amount: the worker was lost before it reported the end.
-    EndUnknown,
-    /// Lines that were stored, and whose file is gone or damaged.
-    Lines {
-        /// The number of the first one, from 1.
-        first: u64,
-        /// How many.
-        count: u64,
-    },
-}
-
-impl Missing {
-    /// What the end of a log is missing, according to the journal.
-    pub(crate) fn at_end(gap: LogGap) -> Option<Self> {
-        match gap {
-            LogGap::None => None,
-            LogGap::Bytes { missing } => Some(Self::Bytes { missing }),
-            LogGap::EndUnknown => Some(Self::EndUnknown),
-        }
-    }
-
-    /// A sentence for people, without the `…` that marks it in a log.
-    pub(crate) fn sentence(self) -> String {
-        match self {
-            Self::EndUnknown => "the worker was lost, so it is not known how much is missing here".to_owned(),
-            Self::Bytes { missing } => {
-                let streams = [(missing.stdout, "stdout"), (missing.stderr, "stderr")];
-                let parts: Vec<String> = streams
-                    .iter()
-                    .filter(|(bytes, _)| *bytes > 0)
-                    .map(|(bytes, stream)| format!("{bytes} bytes of {stream}"))
-                    .collect();
-                format!("{} missing here", parts.join(" and "))
-            }
-            Self::Lines { first, count: 1 } => format!("line {first} is lost: its file is gone or damaged"),
-            Self::Lines { first, count } => {
-                format!("lines {first} to {} are lost: their file is gone or damaged", first + count - 1)
-            }
-        }
-    }
-
-    /// The line that stands in the log in place of what is missing.
-    pub(crate) fn log_text(self) -> String {
-        format!("… {}", self.sentence())
-    }
 }

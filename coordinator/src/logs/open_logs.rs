@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use longshore_core::journal::LogGap;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::{Ending, Offsets, Segment};
 use longshore_protocol::{Attempt, ExecutionId, RunId};
 
 use super::chunks::{CHUNK_BYTES, SealOrder, Sealed};
-use crate::core::journal::LogGap;
 use crate::store::batch::{Batch, ChunkRow, LogEnd, LogRow, RowContent};
 use crate::store::packed::pack;
 use crate::store::recover::OpenLog;

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use indexmap::IndexMap;
+use longshore_core::view::StepView;
+use longshore_pipeline::{Parent, Pipeline};
 use serde::Serialize;
 
 use super::status::{Class, Status};
-use crate::core::view::StepView;
-use crate::pipeline::{Parent, Pipeline};
 
 /// Nobody reads a larger picture.
 const NODES_MAX: usize = 200;

@@ -1,11 +1,11 @@
 //! Lays out a large matrix: its last axis makes the columns, the others the rows.
 
 use indexmap::{IndexMap, IndexSet};
+use longshore_core::view::StepView;
 use longshore_protocol::StepName;
 use serde::Serialize;
 
 use super::status::Status;
-use crate::core::view::StepView;
 
 /// More columns have no room for their names. The cells are then only set side by side.
 const COLUMNS_MAX: usize = 40;

@@ -31,10 +31,10 @@ use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::middleware::{from_fn, from_fn_with_state, map_response};
 use axum::routing::{get, post};
+use longshore_pipeline::FILE_BYTES_MAX;
 
 use crate::api::forward::forward;
 use crate::api::{ApiState, origin};
-use crate::pipeline::FILE_BYTES_MAX;
 
 /// A form may have three bytes for each of a pipeline's.
 const FORM_BYTES_MAX: usize = 4 * FILE_BYTES_MAX;

@@ -6,6 +6,8 @@ use axum::Extension;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use indexmap::IndexMap;
+use longshore_core::journal::Millis;
+use longshore_core::view::{RunOutcome, RunSummary};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -15,8 +17,6 @@ use super::usual::median;
 use crate::api::ApiState;
 use crate::api::auth::Caller;
 use crate::api::runs::Wanted;
-use crate::core::journal::Millis;
-use crate::core::view::{RunOutcome, RunSummary};
 use crate::store::runs::RunPhase;
 
 /// The figures of the pipelines are those of so many newest runs.

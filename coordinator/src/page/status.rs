@@ -3,7 +3,7 @@
 use longshore_protocol::Outcome;
 use serde::Serialize;
 
-use crate::core::view::{AttemptView, RunOutcome, RunSummary, StepPhase, StepView};
+use longshore_core::view::{AttemptView, RunOutcome, RunSummary, StepPhase, StepView};
 
 /// A class of the style sheet. Of several steps, the first in this order stands for all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]

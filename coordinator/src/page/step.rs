@@ -6,6 +6,8 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
+use longshore_core::journal::Millis;
+use longshore_core::view::{RunSummary, StepView};
 use longshore_protocol::{RunId, StepName};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -16,8 +18,6 @@ use super::summaries::Summaries;
 use super::usual::{command_ms, is_flaky, is_slow, usual_ms};
 use crate::api::auth::Caller;
 use crate::api::{ApiError, ApiState};
-use crate::core::journal::Millis;
-use crate::core::view::{RunSummary, StepView};
 use crate::store::runs::{Cursor, RunFilter};
 
 /// The history covers so many earlier runs of the pipeline.

@@ -1,12 +1,12 @@
 //! The summaries of steps, ready for a page.
 
+use longshore_core::view::StepView;
 use longshore_protocol::StepName;
 use longshore_protocol::process::blocking;
 use serde::Serialize;
 
 use super::markdown;
 use crate::api::ApiState;
-use crate::core::view::StepView;
 
 /// A page shows so many, and begins no other after so many bytes. The rest are on the pages of their steps.
 const SHOWN_MAX: usize = 20;

@@ -2,14 +2,14 @@
 
 use std::collections::HashMap;
 
+use longshore_core::journal::Millis;
+use longshore_core::view::{AttemptView, RunView, StepView};
+use longshore_pipeline::Pipeline;
 use longshore_protocol::StepName;
 use serde::Serialize;
 
 use super::status::{Class, Status};
 use super::usual::is_flaky;
-use crate::core::journal::Millis;
-use crate::core::view::{AttemptView, RunView, StepView};
-use crate::pipeline::Pipeline;
 
 /// More rows make a live page slow. Those that matter most are shown then.
 const ROWS_MAX: usize = 500;

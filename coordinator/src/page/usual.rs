@@ -2,8 +2,8 @@
 
 use longshore_protocol::Outcome;
 
-use crate::core::journal::Millis;
-use crate::core::view::StepView;
+use longshore_core::journal::Millis;
+use longshore_core::view::StepView;
 
 /// Fewer durations say nothing about what is usual.
 const SAMPLES_MIN: usize = 3;

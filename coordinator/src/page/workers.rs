@@ -7,6 +7,7 @@ use axum::Extension;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect};
+use longshore_core::view::RunningStep;
 use longshore_protocol::WorkerId;
 use serde_json::json;
 
@@ -14,7 +15,6 @@ use super::render::{Answer, page};
 use crate::accounts::Scope;
 use crate::api::ApiState;
 use crate::api::auth::Caller;
-use crate::core::view::RunningStep;
 use crate::driver::request::Request;
 
 /// The writer makes this list, and decides nothing meanwhile.

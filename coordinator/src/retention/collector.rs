@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use longshore_core::journal::Millis;
+use longshore_core::view::RunSummary;
 use longshore_protocol::process::{wall_ms, watch};
 use longshore_protocol::transfer::Location;
 use longshore_protocol::{BlobHash, RunId, WorkerId};
@@ -12,8 +14,6 @@ use super::inventory::{Engines, KeptRun};
 use super::plan::{Garbage, Retention};
 use super::queues;
 use crate::blobs::{BlobError, Blobs};
-use crate::core::journal::Millis;
-use crate::core::view::RunSummary;
 use crate::driver::Shared;
 use crate::driver::request::{Request, ask};
 use crate::store::StoreError;

@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use longshore_core::journal::{End, Entry};
+use longshore_core::view::RunSummary;
 use longshore_protocol::event::AttemptResult;
 use longshore_protocol::transfer::{Transfer, TransferEnd};
 use longshore_protocol::{BlobHash, EngineId, ExecutionId, RunId, SnapshotId, StepName, WorkerId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::core::journal::{End, Entry};
-use crate::core::view::RunSummary;
 use crate::store::{Store, StoreError};
 
 /// A stored run.

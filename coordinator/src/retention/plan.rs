@@ -3,13 +3,13 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use longshore_core::view::RunSummary;
 use longshore_protocol::{BlobHash, RunId, SnapshotId, WorkerId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::inventory::{KeptRun, KeptSnapshot};
 use crate::blobs::Listed;
-use crate::core::view::RunSummary;
 
 /// Longer than any upload takes until its run is submitted, and than most repairs of a host.
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use longshore_core::journal::{Entry, Millis};
 use longshore_protocol::{Shard, WorkerId};
 
-use crate::core::journal::{Entry, Millis};
 use crate::driver::Shared;
 use crate::store::StoreError;
 

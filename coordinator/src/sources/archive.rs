@@ -9,6 +9,7 @@ use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use flate2::bufread::MultiGzDecoder;
+use longshore_pipeline::{Checkout, Git, Pipeline};
 use longshore_protocol::BlobHash;
 use tar::{Entry, EntryType};
 use tempfile::TempDir;
@@ -16,7 +17,6 @@ use walkdir::WalkDir;
 
 use super::directory::{Directory, ENTRY_COST};
 use super::{Sources, cache_files};
-use crate::pipeline::{Checkout, Git, Pipeline};
 
 /// The header of an entry with its long names, which are read into memory.
 const HEADER_BYTES_MAX: u64 = 1 << 20;

@@ -32,7 +32,7 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
 fn plan(tar: &[u8], base: &str, scratch: &Path, keys: &str) -> Result<Pipeline, String> {
     let archive = Archive::unpack(tar, base, scratch, LIMIT).map_err(|error| error.to_string())?;
     let text = format!("{{name: p, defaults: {{image: i}}, steps: [{{name: a, run: x, {keys}}}]}}");
-    let mut pipeline = crate::pipeline::parse("p.yaml", &text).unwrap();
+    let mut pipeline = longshore_pipeline::parse("p.yaml", &text).unwrap();
     archive.pack(&mut pipeline).map(|_| pipeline)
 }
 

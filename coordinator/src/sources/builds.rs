@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use longshore_pipeline::Pipeline;
 use longshore_protocol::dockerfile::Dockerfile;
 use longshore_protocol::extras::Build;
 
 use super::error::SourceError;
-use crate::pipeline::Pipeline;
 
 /// Moves the names of other builds from `bases` to `from`. Their own bases take their place.
 pub(super) fn link(pipeline: &mut Pipeline) -> Result<(), SourceError> {

@@ -8,12 +8,12 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use globset::{GlobBuilder, GlobSet};
+use longshore_pipeline::Pipeline;
 use longshore_protocol::BlobHash;
 use walkdir::WalkDir;
 
 use super::directory::{Directory, ENTRY_COST};
 use super::error::SourceError;
-use crate::pipeline::Pipeline;
 
 /// Fills in the hash of each step's files. Patterns are relative to `base`, and each is read once. Blocks on the disk.
 ///

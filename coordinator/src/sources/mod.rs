@@ -21,6 +21,7 @@ use std::collections::btree_map::Entry;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use longshore_pipeline::{Pipeline, PlannedStep};
 use longshore_protocol::BlobHash;
 use longshore_protocol::dockerfile::Dockerfile;
 use longshore_protocol::extras::Build;
@@ -31,7 +32,6 @@ pub use self::directory::Directory;
 use self::directory::PARSED_BYTE_COST;
 pub use self::error::SourceError;
 pub use self::pack::Packed;
-use crate::pipeline::{Pipeline, PlannedStep};
 
 const TAR_HEADER_BYTES: u64 = 512;
 
@@ -125,8 +125,9 @@ fn real_path(base: &Directory, path: &Path) -> Result<PathBuf, SourceError> {
 mod tests {
     use std::fs;
 
+    use longshore_pipeline as pipeline;
+
     use super::*;
-    use crate::pipeline;
 
     #[test]
     fn a_directory_that_several_steps_name_is_packed_once() {

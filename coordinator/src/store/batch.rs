@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use longshore_core::journal::{CacheKey, CacheRecord, Entry, JobQueue, LogGap, Millis};
+use longshore_core::view::{RunSummary, StepView};
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::secret::Sealed;
@@ -10,8 +12,6 @@ use longshore_protocol::{RunId, StepName};
 use serde::{Deserialize, Serialize};
 
 use super::documents::DocumentChanges;
-use crate::core::journal::{CacheKey, CacheRecord, Entry, JobQueue, LogGap, Millis};
-use crate::core::view::{RunSummary, StepView};
 
 /// What one transaction writes. The writer assigns all numbers (`seq`, `change`, `id`). A `change` numbers the changes
 /// of runs, steps and logs in one order, so that clients can resume after it.

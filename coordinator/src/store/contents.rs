@@ -1,6 +1,6 @@
 //! What a restore looks at in a database: in the backup, and in the one that it replaces.
 
-use crate::core::view::RunSummary;
+use longshore_core::view::RunSummary;
 
 /// A whole database in short.
 #[derive(Clone, Debug)]

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 use std::{fs, io};
 
+use longshore_core::journal::{CacheKey, CacheRecord};
 use longshore_protocol::RunId;
 
 use super::to_json;
-use crate::core::journal::{CacheKey, CacheRecord};
 
 /// Cache records as files, `KEY.json`, and the stores of the runs that have their logs. Its methods block on the disk.
 #[derive(Clone, Debug)]

@@ -2,7 +2,7 @@
 
 use longshore_protocol::{Attempt, ExecutionId, RunId, StepName};
 
-use crate::core::journal::LogGap;
+use longshore_core::journal::LogGap;
 
 /// Which logs to read.
 #[derive(Clone, Debug, PartialEq, Eq)]

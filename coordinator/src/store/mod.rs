@@ -34,11 +34,11 @@ use longshore_protocol::secret::Sealed;
 use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, StepName};
 use serde::de::DeserializeOwned;
 
-use crate::core::journal::{CacheKey, CacheRecord, Entry, Millis};
-use crate::core::view::{RunSummary, StepView};
 use batch::{Batch, OutboxRow};
 use documents::{DocumentRange, Kind};
 use log_rows::{RowPlace, Selection, StoredRow};
+use longshore_core::journal::{CacheKey, CacheRecord, Entry, Millis};
+use longshore_core::view::{RunSummary, StepView};
 use recover::{Counters, JournalRow, OpenLog};
 use runs::{Changed, RunFilter, RunState, Submitted};
 

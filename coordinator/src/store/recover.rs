@@ -3,7 +3,7 @@
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::Offsets;
 
-use crate::core::journal::{Entry, Millis};
+use longshore_core::journal::{Entry, Millis};
 
 /// The last numbers that were assigned. The writer continues after them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

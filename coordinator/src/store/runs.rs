@@ -7,8 +7,8 @@ use longshore_protocol::RunId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::core::journal::Millis;
-use crate::core::view::{RunOutcome, RunSummary, RunView, StepView};
+use longshore_core::journal::Millis;
+use longshore_core::view::{RunOutcome, RunSummary, RunView, StepView};
 
 /// Which runs to list. The default is all.
 #[derive(Clone, Debug, Default)]

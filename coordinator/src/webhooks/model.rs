@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use longshore_core::journal::Millis;
+use longshore_core::view::{RunSummary, StepView};
 use longshore_protocol::{RunId, StepName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::core::journal::Millis;
-use crate::core::view::{RunSummary, StepView};
 use crate::store::documents::{Document, DocumentChanges, DocumentRange, Kind};
 
 /// Each gets its own copy of an event, in the transaction that settles the step.

@@ -1,15 +1,16 @@
 //! The HTTP API: one run per id, tokens and tenants, streams that resume, blobs.
 
+use std::sync::Arc;
+
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
-use longshore_coordinator::core::view::RunOutcome;
 use longshore_coordinator::{Coordinator, CoordinatorError, Tokens, reader};
+use longshore_core::view::RunOutcome;
 use longshore_protocol::control::Control;
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{BlobHash, Outcome, RunId};
 use serde_json::json;
-use std::sync::Arc;
 use tower::ServiceExt;
 
 use crate::support::{CHAIN, Fleet, ONE_STEP, ScriptedWorker, claim, json_answer, line, pipeline};

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use longshore_coordinator::Coordinator;
-use longshore_coordinator::core::journal::Entry;
-use longshore_coordinator::core::view::{RunOutcome, StepPhase};
 use longshore_coordinator::store::Store as _;
 use longshore_coordinator::store::sqlite::SqliteStore;
+use longshore_core::journal::Entry;
+use longshore_core::view::{RunOutcome, StepPhase};
 use longshore_protocol::broker::memory::MemoryBroker;
 use longshore_protocol::broker::{Broker, BrokerError, Consumer, Outgoing, PublishError, QUEUE_HEADER, REASON_HEADER};
 use longshore_protocol::control::Control;

@@ -1,9 +1,11 @@
 //! The driver with RabbitMQ instead of the in-memory broker.
 
+use std::sync::Arc;
+
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
-use longshore_coordinator::core::view::RunOutcome;
 use longshore_coordinator::{Config, Coordinator, StateLocation};
+use longshore_core::view::RunOutcome;
 use longshore_protocol::RunId;
 use longshore_protocol::broker::Broker;
 use longshore_protocol::broker::amqp::AmqpBroker;
@@ -11,7 +13,6 @@ use longshore_protocol::control::Control;
 use longshore_protocol::topology::Topology;
 use longshore_test_kit::services;
 use serde_json::json;
-use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
 use crate::support::{CHAIN, Events, SHARD, ScriptedWorker, claim, json_answer, pipeline, wait_for};

@@ -1,7 +1,7 @@
 //! Rebuilds of lost files, as people see them (P20).
 
 use axum::http::StatusCode;
-use longshore_coordinator::core::view::{RunOutcome, StepPhase};
+use longshore_core::view::{RunOutcome, StepPhase};
 use longshore_protocol::event::{AttemptResult, Event, Finished};
 use longshore_protocol::job::{Base, Keep};
 use longshore_protocol::outcome::{InfraCause, InfraStage};

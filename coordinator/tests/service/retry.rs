@@ -1,7 +1,7 @@
 //! Cancelling steps, retrying a run, and explaining a step through the API.
 
 use axum::http::StatusCode;
-use longshore_coordinator::core::view::{RunOutcome, StepPhase};
+use longshore_core::view::{RunOutcome, StepPhase};
 use longshore_protocol::control::Control;
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::output::Offsets;

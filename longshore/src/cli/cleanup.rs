@@ -1,7 +1,7 @@
 //! The flags of the commands that show and free what is kept.
 
 use clap::Args;
-use longshore_coordinator::pipeline::{duration_ms, size_bytes};
+use longshore_pipeline::{duration_ms, size_bytes};
 
 use super::Remote;
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::builder::{OsStringValueParser, TypedValueParser as _};
 use clap::{Args, ValueEnum};
-use longshore_coordinator::pipeline::{duration_ms, size_bytes};
+use longshore_pipeline::{duration_ms, size_bytes};
 use longshore_protocol::PoolName;
 use longshore_worker::config::{DISK_HIGH, DRAIN, FAILED_FOR, ORPHAN, PARKED_FOR};
 

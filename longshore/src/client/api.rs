@@ -11,11 +11,11 @@ use longshore_coordinator::api::types::{
     ListedSnapshot, NewToken, RetryRequest, RunList, SecretInfo, SecretList, SnapshotList, StepList, SubmitRequest,
     TokenList, TokenRequest, WorkerList,
 };
-use longshore_coordinator::core::journal::NotPassed;
-use longshore_coordinator::core::view::{RunSummary, RunView, StepView, WorkerView};
-use longshore_coordinator::pipeline::Pipeline;
 use longshore_coordinator::retention::Garbage;
-use longshore_coordinator::why::Why;
+use longshore_core::journal::NotPassed;
+use longshore_core::view::{RunSummary, RunView, StepView, WorkerView};
+use longshore_core::why::Why;
+use longshore_pipeline::Pipeline;
 use longshore_protocol::secret::SecretValue;
 use longshore_protocol::{Attempt, BlobHash, RunId, StepName, WorkerId};
 use reqwest::{Method, StatusCode};

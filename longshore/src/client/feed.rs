@@ -1,7 +1,7 @@
 //! Follows a run: merges its events and its output into one bounded channel.
 
 use longshore_coordinator::api::types::RunEvent;
-use longshore_coordinator::core::view::RunView;
+use longshore_core::view::RunView;
 use longshore_protocol::RunId;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use longshore_coordinator::core::view::StepView;
+use longshore_core::view::StepView;
 use longshore_protocol::RunId;
 
 use super::step_name::no_such_step;

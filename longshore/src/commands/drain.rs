@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use longshore_coordinator::core::view::WorkerView;
+use longshore_core::view::WorkerView;
 
 use crate::cli::{DrainArgs, Output};
 use crate::client::{Client, ClientError};

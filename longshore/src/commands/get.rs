@@ -2,8 +2,8 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use longshore_coordinator::core::view::{RunView, StepView};
-use longshore_coordinator::pipeline::{find_name, instance_dir, select_names};
+use longshore_core::view::{RunView, StepView};
+use longshore_pipeline::{find_name, instance_dir, select_names};
 use longshore_protocol::extras::OutputFiles;
 use serde_json::json;
 

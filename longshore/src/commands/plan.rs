@@ -1,6 +1,6 @@
 //! `longshore plan FILE`: prints the steps of a pipeline file without running them.
 
-use longshore_coordinator::pipeline;
+use longshore_pipeline as pipeline;
 
 use crate::cli::{Output, PlanArgs, PlanFormat};
 use crate::failure::Failure;

@@ -1,8 +1,8 @@
 //! `longshore retry RUN`: retries the steps of a run that did not pass, or resumes an interrupted run.
 
 use longshore_coordinator::api::types::RunEvent;
-use longshore_coordinator::core::journal::NotPassed;
-use longshore_coordinator::core::view::RunOutcome;
+use longshore_core::journal::NotPassed;
+use longshore_core::view::RunOutcome;
 use longshore_protocol::RunId;
 
 use crate::cli::{Only, Output, RetryArgs};

@@ -1,6 +1,6 @@
 //! `longshore run FILE`: runs a pipeline on this machine.
 
-use longshore_coordinator::pipeline::Pipeline;
+use longshore_pipeline::Pipeline;
 use longshore_protocol::RunId;
 
 use crate::cli::{Output, RunArgs};

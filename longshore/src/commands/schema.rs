@@ -1,6 +1,6 @@
 //! `longshore schema`: prints the JSON Schema of pipeline files, generated from the types that read them.
 
-use longshore_coordinator::pipeline;
+use longshore_pipeline as pipeline;
 
 use crate::failure::Failure;
 use crate::render::screen;

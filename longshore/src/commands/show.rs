@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use longshore_coordinator::core::view::{AttemptView, RunView, StepView};
+use longshore_core::view::{AttemptView, RunView, StepView};
 
 use super::log_tail::{NOT_READABLE, log_tail};
 use crate::cli::{Output, ShowArgs};
@@ -154,7 +154,7 @@ fn usage_table(run: &RunView) -> String {
 
 #[cfg(test)]
 mod tests {
-    use longshore_coordinator::core::view::{RebuildView, RunSummary, StepPhase};
+    use longshore_core::view::{RebuildView, RunSummary, StepPhase};
     use longshore_protocol::event::Usage;
     use longshore_protocol::{Attempt, ExecutionId, Outcome, RunId};
 

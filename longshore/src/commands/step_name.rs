@@ -1,7 +1,7 @@
 //! Finds the step that a user named.
 
-use longshore_coordinator::core::view::{RunView, StepView};
-use longshore_coordinator::pipeline::find_name;
+use longshore_core::view::{RunView, StepView};
+use longshore_pipeline::find_name;
 
 use crate::failure::Failure;
 use crate::render::format::shell_quoted;

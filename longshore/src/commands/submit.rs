@@ -1,6 +1,6 @@
 //! `longshore submit FILE`: submits a pipeline to a fleet.
 
-use longshore_coordinator::pipeline::{Pipeline, check_labels};
+use longshore_pipeline::{Pipeline, check_labels};
 use serde_json::json;
 
 use crate::cli::{Output, SubmitArgs};

@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use longshore_coordinator::core::view::{RunView, StepView};
-use longshore_coordinator::why::{About, Charge, TimelineEntry, Why};
+use longshore_core::view::{RunView, StepView};
+use longshore_core::why::{About, Charge, TimelineEntry, Why};
 use longshore_protocol::Outcome;
 
 use super::log_tail::{NOT_READABLE, log_tail};

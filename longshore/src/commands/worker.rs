@@ -34,7 +34,7 @@ pub(super) async fn run(args: WorkerArgs) -> Result<u8, Failure> {
     let config = config(args, metrics.clone())?;
     let slots = config.slots;
     let worker =
-        Worker::open_docker(config, Arc::new(broker.clone()), engine).await.map_err(|error| worker_failure(&error))?;
+        Worker::open(config, Arc::new(broker.clone()), engine).await.map_err(|error| worker_failure(&error))?;
     if let Some(address) = worker.listens_on() {
         screen::note(&format!("{NAME}: metrics on http://{address}/metrics"));
     }
@@ -48,7 +48,7 @@ pub(super) async fn run(args: WorkerArgs) -> Result<u8, Failure> {
         worker_hurry.cancel();
     });
     let upkeep = tokio::spawn(metrics::upkeep(metrics, shutdown.clone()));
-    let done = worker.run_docker(shutdown.clone()).await;
+    let done = worker.run(shutdown.clone()).await;
     shutdown.cancel();
     broker.close().await;
     let _ = tokio::join!(announced, upkeep);

@@ -1,6 +1,6 @@
 //! `longshore workers`: lists a fleet's workers.
 
-use longshore_coordinator::core::view::WorkerView;
+use longshore_core::view::WorkerView;
 
 use crate::cli::{Output, WorkersArgs};
 use crate::failure::Failure;

@@ -4,9 +4,9 @@
 use std::collections::HashSet;
 
 use longshore_coordinator::store::StoreError;
+use longshore_engine::{Engine, EngineError};
 use longshore_protocol::{EngineId, ExecutionId, RunId, SnapshotId, WorkerId};
-use longshore_worker::engine::docker::DockerEngine;
-use longshore_worker::engine::{Engine, EngineError};
+use longshore_worker_docker::DockerEngine;
 
 use super::engine::{FoundEngine, find_engine};
 use crate::failure::Failure;

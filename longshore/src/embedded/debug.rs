@@ -26,7 +26,7 @@ pub(crate) async fn debug(
     let lock = state.lock(id, &note).map_err(|error| unusable(state.root(), &error))?;
     let config = WorkerConfig { parked_max: Some(0), ..worker_config(state, id, 1, 0) };
     let served = async {
-        let worker = Worker::open_docker(config, Arc::new(MemoryBroker::new()), found.engine.clone()).await?;
+        let worker = Worker::open(config, Arc::new(MemoryBroker::new()), found.engine.clone()).await?;
         worker.debug(order, inputs, outputs).await
     };
     let served = served.await;

@@ -1,7 +1,7 @@
 //! Finds the Docker Engine beside which steps run.
 
-use longshore_worker::engine::docker::DockerEngine;
-use longshore_worker::engine::{Engine, EngineError, EngineInfo};
+use longshore_engine::{Engine, EngineError, EngineInfo};
+use longshore_worker_docker::DockerEngine;
 
 use crate::failure::Failure;
 

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use longshore_coordinator::core::view::RunSummary;
 use longshore_coordinator::retention::KeptRun;
 use longshore_coordinator::store::StoreError;
+use longshore_core::view::RunSummary;
+use longshore_engine::{Keeps as _, Kept};
 use longshore_protocol::RunId;
-use longshore_worker::engine::{Keeps as _, Kept};
 
 use super::engine::{engine_failure, find_engine};
 use crate::failure::Failure;

@@ -13,13 +13,13 @@ use std::num::NonZero;
 use std::sync::Arc;
 use std::time::Duration;
 
-use longshore_coordinator::pipeline::Pipeline;
 use longshore_coordinator::{Config as CoordinatorConfig, Coordinator, CoordinatorError, SecretSource, StateLocation};
+use longshore_pipeline::Pipeline;
 use longshore_protocol::RunId;
 use longshore_protocol::broker::Broker;
 use longshore_protocol::broker::memory::MemoryBroker;
-use longshore_worker::engine::docker::DockerEngine;
 use longshore_worker::{BlobSource, Config as WorkerConfig, Worker, WorkerError};
+use longshore_worker_docker::DockerEngine;
 use tokio::task::{JoinError, JoinHandle};
 use tokio_util::sync::CancellationToken;
 
@@ -96,7 +96,7 @@ impl Embedded {
         // Each has its own connection, as on a fleet: closing one does not close the other.
         let (coordinator, worker) = tokio::join!(
             Coordinator::open(coordinator_config(&state, run, secrets), Arc::new(broker.another())),
-            Worker::open_docker(
+            Worker::open(
                 WorkerConfig { allow_privileged, ..worker_config(&state, run, slots, starts_before) },
                 Arc::new(broker.another()),
                 engine.clone()
@@ -109,7 +109,7 @@ impl Embedded {
             kill: worker.kill(),
             cleanup: tokio::spawn(cleanup::clean_up(state.clone(), engine.clone(), info.id, dead)),
             coordinator: Part::start("coordinator", |stop| tokio::spawn(coordinator.run(stop))),
-            worker: Part::start("worker", |stop| tokio::spawn(worker.run_docker(stop))),
+            worker: Part::start("worker", |stop| tokio::spawn(worker.run(stop))),
             engine,
             state,
             run,

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use longshore_coordinator::api::types::ListedSnapshot;
 use longshore_coordinator::blobs::Blobs;
-use longshore_coordinator::core::view::{RunSummary, SnapshotView};
 use longshore_coordinator::logs::chunks::ChunkFiles;
 use longshore_coordinator::retention::{Engines, Garbage, KeptRun, Retention};
 use longshore_coordinator::store::sqlite::SqliteStore;
 use longshore_coordinator::store::{Store, StoreError};
+use longshore_core::view::{RunSummary, SnapshotView};
+use longshore_engine::{Engine as _, Kept};
 use longshore_protocol::RunId;
 use longshore_protocol::process::wall_ms;
-use longshore_worker::engine::{Engine as _, Kept};
 use serde::Serialize;
 
 use super::engine::{engine_failure, find_engine};

@@ -12,8 +12,8 @@ use longshore_protocol::broker::Broker as _;
 use longshore_protocol::broker::memory::MemoryBroker;
 use longshore_protocol::process::watch;
 use longshore_protocol::secret::SecretValue;
-use longshore_worker::engine::docker::DockerEngine;
 use longshore_worker::{BlobSource, Config as WorkerConfig, Relay, Worker, WorkerError};
+use longshore_worker_docker::DockerEngine;
 use tokio_util::sync::CancellationToken;
 
 use super::retention::{KEEP_BYTES, KEEP_MS};
@@ -46,7 +46,7 @@ impl Service {
             _ => coordinator_failure(&error),
         })?;
         let url = url_of(coordinator.local_addr().unwrap_or(args.listen));
-        let worker = Worker::open_docker(worker_config(dir, args, &url), Arc::new(broker.another()), engine).await;
+        let worker = Worker::open(worker_config(dir, args, &url), Arc::new(broker.another()), engine).await;
         let worker = worker.map_err(|error| worker_failure(&error))?;
         lock.publish(&url)?;
         Ok(Self {
@@ -56,7 +56,7 @@ impl Service {
             worker_ready: worker.ready(),
             hurry: worker.hurry(),
             coordinator: Part::start("coordinator", |stop| tokio::spawn(coordinator.run(stop))),
-            worker: Part::start("worker", |stop| tokio::spawn(worker.run_docker(stop))),
+            worker: Part::start("worker", |stop| tokio::spawn(worker.run(stop))),
             _lock: lock,
         })
     }

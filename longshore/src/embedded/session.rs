@@ -1,11 +1,11 @@
 //! One process at work on a run. A run that was interrupted or retried has several sessions, one after the other.
 
 use longshore_coordinator::PastRun;
-use longshore_coordinator::core::CoreConfig;
-use longshore_coordinator::core::view::RunView;
-use longshore_coordinator::pipeline::{Pipeline, SnapshotRule};
+use longshore_core::CoreConfig;
+use longshore_core::view::RunView;
+use longshore_engine::Engine;
+use longshore_pipeline::{Pipeline, SnapshotRule};
 use longshore_protocol::{EngineId, ExecutionId, RunId};
-use longshore_worker::engine::Engine;
 
 use super::engine::{FoundEngine, engine_failure};
 use crate::failure::Failure;

@@ -3,7 +3,7 @@
 use std::io;
 
 use longshore_coordinator::api::types::{LogLine, RunEvent};
-use longshore_coordinator::core::view::{RunOutcome, RunSummary, RunView};
+use longshore_core::view::{RunOutcome, RunSummary, RunView};
 use serde::Serialize;
 use serde_json::Value;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
-use longshore_coordinator::core::view::{RebuildView, RunView, StepPhase, StepView};
+use longshore_core::view::{RebuildView, RunView, StepPhase, StepView};
 use longshore_protocol::StepName;
 
 use super::format::{counted, duration};

@@ -8,7 +8,7 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use longshore_coordinator::api::types::{PartialLine, RunEvent};
-use longshore_coordinator::core::view::{AttemptView, RunView, StepView};
+use longshore_core::view::{AttemptView, RunView, StepView};
 use longshore_protocol::{Attempt, StepName};
 
 use super::format::{counted, duration, shell_quoted};

@@ -1,4 +1,4 @@
-use longshore_coordinator::core::view::{RebuildView, RunOutcome, RunSummary, StepPhase};
+use longshore_core::view::{RebuildView, RunOutcome, RunSummary, StepPhase};
 use longshore_protocol::output::{Ending, LineData, Offsets, Segment, Stream};
 use longshore_protocol::{ExecutionId, InfraStage, Outcome, RunId};
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use longshore_coordinator::core::view::{RebuildView, RunView, StepPhase, StepView};
+use longshore_core::view::{RebuildView, RunView, StepPhase, StepView};
 use longshore_protocol::{Outcome, StepName, WorkerId};
 
 use super::format::duration;

@@ -3,7 +3,7 @@
 use std::env;
 use std::io::{IsTerminal, stdout};
 
-use longshore_coordinator::core::view::{RunOutcome, RunSummary};
+use longshore_core::view::{RunOutcome, RunSummary};
 use longshore_protocol::Outcome;
 
 /// What stdout can show.

@@ -1,7 +1,7 @@
 //! The cache and the cleanup of `longshore run`, with a real Docker Engine.
 
+use longshore_engine::Engine;
 use longshore_protocol::SnapshotId;
-use longshore_worker::engine::Engine;
 
 use crate::harness::{BUSYBOX, Sandbox, exit_code, finish, objects, on_engine, run_id, stderr, stdout};
 

@@ -5,9 +5,9 @@ use std::io::{BufRead as _, Write as _};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
+use longshore_engine::Engine;
 use longshore_protocol::{RunId, SnapshotId};
 use longshore_test_kit::services;
-use longshore_worker::engine::Engine;
 use rustix::process::Signal;
 
 use crate::harness::engine_proxy::EngineProxy;

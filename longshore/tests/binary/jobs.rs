@@ -3,8 +3,8 @@
 use std::fs;
 use std::process::Command;
 
+use longshore_engine::{Keeps as _, Kept};
 use longshore_protocol::RunId;
-use longshore_worker::engine::{Keeps as _, Kept};
 use rustix::process::Signal;
 
 use crate::harness::{BUSYBOX, Process, Sandbox, ends_with, exit_code, finish, objects, on_engine, stderr, stdout};

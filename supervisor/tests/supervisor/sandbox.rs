@@ -18,7 +18,7 @@ use tempfile::TempDir;
 /// How long to wait for an answer. Only a test that fails waits so long.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// As in `worker/src/engine/docker/containers/create.rs`.
+/// As in `worker/docker/src/containers/create.rs`.
 const CAPABILITIES: &str = "-all,+audit_write,+chown,+dac_override,+fowner,+fsetid,+kill,+net_bind_service,\
                             +setfcap,+setgid,+setuid,+sys_chroot";
 

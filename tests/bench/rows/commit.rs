@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use longshore_coordinator::core::view::RunView;
+use longshore_core::view::RunView;
 use longshore_tests::Fleet;
 
 use crate::client;

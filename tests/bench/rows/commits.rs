@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use longshore_coordinator::core::view::RunView;
+use longshore_core::view::RunView;
 use longshore_tests::Fleet;
 
 use crate::celery::{self, Celery};

@@ -5,7 +5,7 @@ use crate::figure::{Figure, Goal};
 use crate::measure::{Row, numbers_of};
 use crate::testbed::Testbed;
 
-#[path = "../../../coordinator/tests/core_scale/measure.rs"]
+#[path = "../../../coordinator/core/tests/core_scale/measure.rs"]
 mod measure;
 
 pub(super) const MANY: usize = 1_000_000;

@@ -3,7 +3,7 @@
 use std::process::Stdio;
 use std::time::Instant;
 
-use longshore_coordinator::core::view::RunView;
+use longshore_core::view::RunView;
 use longshore_tests::Fleet;
 use tokio::io::AsyncWriteExt as _;
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Instant;
 
-use longshore_coordinator::core::view::RunView;
+use longshore_core::view::RunView;
 use longshore_tests::Fleet;
 use tokio::process::Command;
 

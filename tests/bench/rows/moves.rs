@@ -1,6 +1,6 @@
 //! A child that starts on another Engine than its parent. Both Engines have the base image.
 
-use longshore_coordinator::core::view::RunView;
+use longshore_core::view::RunView;
 use longshore_tests::Fleet;
 use uuid::Uuid;
 

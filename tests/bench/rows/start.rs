@@ -2,13 +2,11 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use longshore_engine::{CommandSpec, ContainerName, ContainerSpec, Engine as _, ExecMode, Provided, WorkerSetup};
 use longshore_protocol::extras::Shape;
 use longshore_protocol::job::{Network, Resources};
 use longshore_protocol::{Attempt, ExecutionId, Fence, RunId, WorkerId};
-use longshore_worker::engine::docker::DockerEngine;
-use longshore_worker::engine::{
-    CommandSpec, ContainerName, ContainerSpec, Engine as _, ExecMode, Provided, WorkerSetup,
-};
+use longshore_worker_docker::DockerEngine;
 use uuid::Uuid;
 
 use super::handover::stamp;

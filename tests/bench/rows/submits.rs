@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use longshore_coordinator::core::view::RunView;
+use longshore_core::view::RunView;
 use longshore_protocol::RunId;
 use longshore_tests::Fleet;
 use reqwest::{Client, StatusCode};

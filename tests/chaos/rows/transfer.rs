@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use longshore_coordinator::core::view::RunView;
+use longshore_core::view::RunView;
 use longshore_tests::fan_out::{FanOut, nothing_ran_twice, starts_by_worker};
 use longshore_tests::proxy::{Direction, Fault};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use longshore_coordinator::core::view::StepView;
+use longshore_core::view::StepView;
 use longshore_protocol::RunId;
 use longshore_tests::rows::delete_queues;
 use longshore_tests::wait::poll;

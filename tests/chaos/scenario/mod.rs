@@ -5,7 +5,7 @@ mod finish;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use longshore_coordinator::core::view::{RunOutcome, RunView, WorkerView};
+use longshore_core::view::{RunOutcome, RunView, WorkerView};
 use longshore_protocol::{RunId, WorkerId};
 use longshore_tests::pair::CoordinatorPair;
 use longshore_tests::proxy::Proxy;

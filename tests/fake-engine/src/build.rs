@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use longshore_engine::{Engine as _, EngineError, Keeps, Kept};
 use longshore_protocol::extras::Build;
-use longshore_worker::engine::{self, Engine as _, EngineError, Keeps, Kept};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::sync::mpsc;
 
@@ -21,7 +21,7 @@ impl Keeps for FakeEngine {
         parents: &BTreeMap<String, String>,
         mut context: impl AsyncRead + Send + Unpin + 'static,
         progress: mpsc::Sender<String>,
-    ) -> Result<engine::Image, EngineError> {
+    ) -> Result<longshore_engine::Image, EngineError> {
         let here = self.enter("build_image").await?.id_of(reference).is_some();
         if !here || build.no_cache {
             let (mut tar, mut directory) = (Vec::new(), Files::default());

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use longshore_worker::engine::{Cleaned, ContainerSpec, EngineError, Provided};
+use longshore_engine::{Cleaned, ContainerSpec, EngineError, Provided};
 
 use crate::files::{Files, Node, lock};
 use crate::image::Image;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use longshore_engine::layers::Login;
+use longshore_engine::{ContainerName, EngineError};
 use longshore_protocol::job::Resources;
-use longshore_worker::engine::layers::Login;
-use longshore_worker::engine::{ContainerName, EngineError};
 
 use crate::container::{Container, Phase};
 use crate::engine::FakeEngine;
@@ -53,14 +53,14 @@ impl FakeEngine {
         self.cut.store(true, Ordering::SeqCst);
     }
 
-    /// The next call of this method (by its name in [`Engine`](longshore_worker::engine::Engine)) fails with this
+    /// The next call of this method (by its name in [`Engine`](longshore_engine::Engine)) fails with this
     /// error, and changes nothing. Several errors for one method come in order. `exit` stands for the next answer of a
-    /// [`Running::exit`](longshore_worker::engine::Running::exit).
+    /// [`Running::exit`](longshore_engine::Running::exit).
     pub fn fail_next(&self, operation: &'static str, error: EngineError) {
         self.lock().faults.errors.entry(operation).or_default().push_back(error);
     }
 
-    /// The next [`clean`](longshore_worker::engine::Engine::clean) makes the container unfit.
+    /// The next [`clean`](longshore_engine::Engine::clean) makes the container unfit.
     pub fn unfit_next(&self, because: impl Into<String>) {
         self.lock().faults.unfit.push_back(because.into());
     }
@@ -145,7 +145,7 @@ impl FakeEngine {
         self.lock().no_supervisors = Some(because.into());
     }
 
-    /// The next [`read_layers`](longshore_worker::engine::layers::Layers::read_layers) gives damaged layers.
+    /// The next [`read_layers`](longshore_engine::layers::Layers::read_layers) gives damaged layers.
     pub fn damage_next_read(&self) {
         self.lock().faults.damaged_reads += 1;
     }

@@ -4,14 +4,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use longshore_protocol::job::Resources;
-use longshore_protocol::output::Offsets;
-use longshore_protocol::{EngineId, SnapshotId, WorkerId};
-use longshore_worker::BootTime;
-use longshore_worker::engine::{
+use longshore_engine::BootTime;
+use longshore_engine::{
     Adopted, Cleaned, CommandSpec, Committed, ContainerName, ContainerSpec, Created, Engine, EngineError, EngineInfo,
     Entrypoint, ExecMode, Extract, Extracted, Kept, Running, SnapshotChange, SnapshotWatch, StepFile, WorkerSetup,
 };
+use longshore_protocol::job::Resources;
+use longshore_protocol::output::Offsets;
+use longshore_protocol::{EngineId, SnapshotId, WorkerId};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::runtime::Handle;
 
@@ -137,7 +137,7 @@ impl Engine for FakeEngine {
             || state.tags.keys().any(|tag| tag.starts_with(&snapshots)))
     }
 
-    async fn ensure_image(&self, reference: &str) -> Result<longshore_worker::engine::Image, EngineError> {
+    async fn ensure_image(&self, reference: &str) -> Result<longshore_engine::Image, EngineError> {
         let mut state = self.enter("ensure_image").await?;
         let no_image =
             |reason: &str| EngineError::NoImage { reference: reference.to_owned(), reason: reason.to_owned() };

@@ -3,9 +3,9 @@
 use std::io::Write;
 use std::path::Path;
 
+use longshore_engine::{EngineError, Extract, Extracted, StepFile};
 use longshore_supervisor::extraction::{PackError, Packer, Pattern};
 use longshore_supervisor::injection::Kind;
-use longshore_worker::engine::{EngineError, Extract, Extracted, StepFile};
 
 use crate::container::Container;
 use crate::files::{Files, Node};

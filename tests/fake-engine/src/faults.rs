@@ -3,10 +3,10 @@
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
+use longshore_engine::EngineError;
 use longshore_protocol::process::watch;
-use longshore_worker::engine::EngineError;
 
-/// By the method's name in [`Engine`](longshore_worker::engine::Engine).
+/// By the method's name in [`Engine`](longshore_engine::Engine).
 #[derive(Debug, Default)]
 pub(crate) struct Faults {
     pub(crate) errors: HashMap<&'static str, VecDeque<EngineError>>,

@@ -3,8 +3,8 @@
 //! A layer is no tar, because only fake Engines look into it. It is a list of records: a letter, a path and a content.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
+use longshore_engine::Entrypoint;
 use longshore_protocol::ImageHash;
-use longshore_worker::engine::Entrypoint;
 
 use crate::files::{Files, Node};
 

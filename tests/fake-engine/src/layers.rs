@@ -4,11 +4,11 @@ use std::io::Cursor;
 use std::path::Path;
 
 use bytes::Bytes;
-use longshore_protocol::SnapshotId;
-use longshore_worker::engine::layers::{
+use longshore_engine::layers::{
     Digest, DiskUsage, LayerPiece, LayerReader, Layered, Layers, Load, Present, RegistryAccess, Route, SnapshotInfo,
 };
-use longshore_worker::engine::{ContainerName, EngineError};
+use longshore_engine::{ContainerName, EngineError};
+use longshore_protocol::SnapshotId;
 use serde_json::{Map, Value, json};
 use tokio::sync::mpsc;
 

@@ -1,5 +1,5 @@
 //! A container Engine in memory, for tests and benchmarks: the same answers and the same classes of errors as Docker's, in
-//! no time. It passes the contract suite that Docker passes (`worker/tests/engine/contract`).
+//! no time. It passes the contract suite that Docker passes (`worker/docker/tests/engine/contract`).
 //!
 //! Containers have files in memory, commands are interpreted ([`shell`] describes the language), and snapshots copy the
 //! files. Its registry has every image, except those whose repository ends in `missing`.

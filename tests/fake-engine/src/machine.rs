@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use longshore_engine::{CommandSpec, ContainerName, Exit, ExitStatus, StepFile, WorkerSetup};
 use longshore_protocol::WorkerId;
 use longshore_protocol::event::Usage;
-use longshore_worker::engine::{CommandSpec, ContainerName, Exit, ExitStatus, StepFile, WorkerSetup};
 use tokio::runtime::Handle;
 
 use crate::engine::FakeEngine;

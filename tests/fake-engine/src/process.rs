@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
+use longshore_engine::{CommandSpec, EngineError};
 use longshore_protocol::output::Stream;
 use longshore_protocol::process::watch;
-use longshore_worker::engine::{CommandSpec, EngineError};
 use tokio::time::Instant;
 
 use crate::files::{Files, lock};

@@ -1,7 +1,7 @@
 //! What a command gets for as long as it runs. A cache is copied in at its start and out at its end, so commands that
 //! share one do not see each other's files meanwhile.
 
-use longshore_worker::engine::{CacheMount, ContainerName, EngineError, Kept, Provided};
+use longshore_engine::{CacheMount, ContainerName, EngineError, Kept, Provided};
 
 use crate::container::Container;
 use crate::files::{Files, Node};

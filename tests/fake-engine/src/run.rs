@@ -10,11 +10,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use longshore_engine::BootTime;
+use longshore_engine::{CommandLease, EngineError, Exit, OUTPUT_PIECES_MAX, Piece, Running, Secret};
 use longshore_protocol::output::{LINE_BYTES_MAX, Offsets, Stream};
 use longshore_protocol::process::{wall_ms, watch};
 use longshore_supervisor::mask::Masker;
-use longshore_worker::BootTime;
-use longshore_worker::engine::{CommandLease, EngineError, Exit, OUTPUT_PIECES_MAX, Piece, Running, Secret};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

@@ -5,10 +5,8 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use longshore_engine::{CommandSpec, ContainerName, EngineError, ExitStatus, Probed, Provided, ServiceExit, Services};
 use longshore_protocol::extras::{Probe, Service};
-use longshore_worker::engine::{
-    CommandSpec, ContainerName, EngineError, ExitStatus, Probed, Provided, ServiceExit, Services,
-};
 
 use crate::engine::FakeEngine;
 use crate::files::Files;

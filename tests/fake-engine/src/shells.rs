@@ -1,7 +1,7 @@
 //! The trait [`Shells`]. Commands have no input here, so there is no shell: `tests/web/test_debug.py` uses Docker.
 
+use longshore_engine::{CommandSpec, ContainerName, EngineError, Shell, Shells};
 use longshore_protocol::debug::{Terminal, TerminalSize};
-use longshore_worker::engine::{CommandSpec, ContainerName, EngineError, Shell, Shells};
 
 use crate::engine::FakeEngine;
 use crate::state::conflict;

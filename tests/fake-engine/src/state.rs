@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use longshore_protocol::process::{wall_ms, watch};
-use longshore_protocol::{SnapshotId, WorkerId};
-use longshore_worker::engine::layers::Login;
-use longshore_worker::engine::{
-    self, ContainerName, EngineError, ExecMode, ImageId, Kept, SNAPSHOT_CHANGES_MAX, SnapshotChange, SnapshotWatch,
+use longshore_engine::layers::Login;
+use longshore_engine::{
+    ContainerName, EngineError, ExecMode, ImageId, Kept, SNAPSHOT_CHANGES_MAX, SnapshotChange, SnapshotWatch,
     WorkerSetup,
 };
+use longshore_protocol::process::{wall_ms, watch};
+use longshore_protocol::{SnapshotId, WorkerId};
 use tokio::sync::mpsc;
 
 use crate::container::{Container, Phase};
@@ -30,7 +30,7 @@ pub(crate) struct State {
     pub(crate) caches: BTreeMap<Kept, Vec<(String, Node)>>,
     /// The workers that have left a mark.
     pub(crate) marks: BTreeSet<WorkerId>,
-    /// The last call of [`Engine::begin`](longshore_worker::engine::Engine::begin) of each worker.
+    /// The last call of [`Engine::begin`](longshore_engine::Engine::begin) of each worker.
     pub(crate) duties: BTreeMap<WorkerId, OnDuty>,
     /// How commands run. `None` until a worker has begun.
     pub(crate) way: watch::Sender<Option<ExecMode>>,
@@ -99,8 +99,8 @@ impl State {
     }
 
     /// The image of this id, which must be here.
-    pub(crate) fn described(&self, id: &str) -> engine::Image {
-        engine::Image { id: ImageId(id.to_owned()), hash: self.images[id].hash() }
+    pub(crate) fn described(&self, id: &str) -> longshore_engine::Image {
+        longshore_engine::Image { id: ImageId(id.to_owned()), hash: self.images[id].hash() }
     }
 
     pub(crate) fn next_id(&mut self) -> String {

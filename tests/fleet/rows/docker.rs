@@ -1,6 +1,6 @@
 //! `examples/docker.yaml`: a Docker Engine as a privileged service.
 
-use longshore_coordinator::core::view::RunOutcome;
+use longshore_core::view::RunOutcome;
 use longshore_tests::engine::{docker, images};
 use longshore_tests::examples::{example, make_image, provide_busybox};
 use longshore_tests::private_services::{PrivateServices, import_base_images};

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use longshore_coordinator::core::view::RunOutcome;
+use longshore_core::view::RunOutcome;
 use longshore_protocol::RunId;
 use longshore_tests::fan_out::{BUSYBOX, FanOut, nothing_ran_twice, starts_by_worker};
 use longshore_tests::gate::GATE;

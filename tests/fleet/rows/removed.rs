@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use longshore_coordinator::core::view::RunOutcome;
+use longshore_core::view::RunOutcome;
 use longshore_protocol::RunId;
 use longshore_tests::engine::{docker, images};
 use longshore_tests::fan_out::{BUSYBOX, FanOut, nothing_ran_twice, starts_by_worker};

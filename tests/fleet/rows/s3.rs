@@ -1,6 +1,6 @@
 //! `coordinator --blobs s3://…`
 
-use longshore_coordinator::core::view::RunOutcome;
+use longshore_core::view::RunOutcome;
 use longshore_protocol::RunId;
 use longshore_tests::api::body_of;
 use longshore_tests::binary::longshore;

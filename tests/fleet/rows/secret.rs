@@ -5,7 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
-use longshore_coordinator::core::view::RunOutcome;
+use longshore_core::view::RunOutcome;
 use longshore_protocol::{Outcome, RunId};
 use longshore_tests::api::body_of;
 use longshore_tests::fan_out::BUSYBOX;

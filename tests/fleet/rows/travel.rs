@@ -1,6 +1,6 @@
 //! Snapshots and images travel, so every host works.
 
-use longshore_coordinator::core::view::{RunOutcome, RunView};
+use longshore_core::view::{RunOutcome, RunView};
 use longshore_protocol::RunId;
 use longshore_tests::fan_out::{FanOut, children, nothing_ran_twice, starts_by_worker};
 use longshore_tests::proxy::{Direction, Fault};

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use longshore_coordinator::core::journal::{End, Entry};
+use longshore_core::journal::{End, Entry};
 use longshore_protocol::broker::Outgoing;
 use longshore_protocol::control::{Control, ControlMessage};
 use longshore_protocol::event::{AttemptId, AttemptResult, Event, EventMessage, Hello};

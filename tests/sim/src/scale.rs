@@ -66,7 +66,7 @@ pub fn overload(workers: usize, time: Duration, dir: &Path) -> Vec<String> {
 
 async fn measure_steps(workers: usize, steps: usize, dir: &Path) -> Measured {
     let (world, _, fleet) = start_fleet(workers, dir);
-    let pipeline = longshore_coordinator::pipeline::parse("scale.yaml", &pipeline_file(steps.min(RUN_STEPS)));
+    let pipeline = longshore_pipeline::parse("scale.yaml", &pipeline_file(steps.min(RUN_STEPS)));
     let pipeline = pipeline.expect("the pipeline is valid");
     for run in 1..=steps.div_ceil(RUN_STEPS) as u128 {
         let body = serde_json::json!({ "run": RunId(Uuid::from_u128(run)), "pipeline": pipeline }).to_string();

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use longshore_engine::Engine as _;
 use longshore_protocol::ExecutionId;
-use longshore_worker::engine::Engine as _;
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use http_body_util::BodyExt as _;
-use longshore_coordinator::pipeline::Pipeline;
+use longshore_pipeline::Pipeline;
 use tokio::time::{sleep, timeout};
 use tower::ServiceExt as _;
 
@@ -21,7 +21,7 @@ const CANCELLED_WITHIN: Duration = Duration::from_secs(2);
 /// Submits a run, and cancels and retries it if that is planned. `nth` is the coordinator that is asked first. In a `quiet`
 /// schedule nothing may delay the cancellation.
 pub async fn submit(fleet: Fleet, run: RunPlan, nth: usize, quiet: bool) {
-    let pipeline = match longshore_coordinator::pipeline::parse("sim.yaml", &run.file(fleet.image())) {
+    let pipeline = match longshore_pipeline::parse("sim.yaml", &run.file(fleet.image())) {
         Ok(pipeline) => Pipeline { no_cache: run.no_cache, ..pipeline },
         Err(error) => return fleet.world().violated(format!("a valid pipeline is refused: {error:?}")),
     };

@@ -1,9 +1,9 @@
 //! Cache records (P25), secrets (P29), documents, pins, and the deletion of runs (P27).
 
-use longshore_coordinator::core::journal::{CacheKey, CacheRecord, Origin, SharedResult};
-use longshore_coordinator::core::view::StepPhase;
 use longshore_coordinator::store::batch::{Batch, ChunkRow, SecretRow};
 use longshore_coordinator::store::documents::{Document, DocumentRange, Kind};
+use longshore_core::journal::{CacheKey, CacheRecord, Origin, SharedResult};
+use longshore_core::view::StepPhase;
 use longshore_protocol::event::{AttemptId, AttemptResult};
 use longshore_protocol::output::Offsets;
 use longshore_protocol::secret::Sealed;

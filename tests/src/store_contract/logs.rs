@@ -1,9 +1,9 @@
 //! What the API reads about logs (P14).
 
-use longshore_coordinator::core::journal::LogGap;
 use longshore_coordinator::store::batch::{Batch, ChunkRow, LogRow, RowContent};
 use longshore_coordinator::store::log_rows::{RowPlace, Selection, StoredContent};
 use longshore_coordinator::store::packed::unpack;
+use longshore_core::journal::LogGap;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{Attempt, RunId};
 

@@ -1,8 +1,8 @@
 //! What the API reads about runs.
 
-use longshore_coordinator::core::view::{RunOutcome, StepPhase};
 use longshore_coordinator::store::batch::{Batch, RunRow};
 use longshore_coordinator::store::runs::{Changed, Cursor, RunFilter, RunPhase, Submitted};
+use longshore_core::view::{RunOutcome, StepPhase};
 use longshore_protocol::RunId;
 
 use super::TestDatabase;

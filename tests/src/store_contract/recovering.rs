@@ -1,8 +1,8 @@
 //! What a new leader reads.
 
-use longshore_coordinator::core::journal::Entry;
 use longshore_coordinator::store::batch::{Batch, ChunkRow, OutboxRow};
 use longshore_coordinator::store::recover::Counters;
+use longshore_core::journal::Entry;
 use longshore_protocol::RunId;
 use longshore_protocol::output::Offsets;
 
@@ -31,7 +31,7 @@ pub async fn a_new_writer_continues_the_old_ones_numbers(database: &impl TestDat
     let store = database.open().await;
     assert_eq!(store.counters().await.unwrap(), Counters { seq: 0, change: 0, outbox: 0 });
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
-    let (run, waiting) = (RunId::new(), longshore_coordinator::core::view::StepPhase::Waiting);
+    let (run, waiting) = (RunId::new(), longshore_core::view::StepPhase::Waiting);
     let claim = claim(run);
     let at = async |batch: Batch| {
         store.save(epoch, &batch).await.unwrap();

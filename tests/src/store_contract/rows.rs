@@ -1,11 +1,11 @@
 //! Minimal rows for these tests.
 
-use longshore_coordinator::core::journal::{Entry, JobQueue};
-use longshore_coordinator::core::view::{RunOutcome, RunSummary, StepPhase, StepView};
 use longshore_coordinator::store::batch::{
     Batch, EntryRow, LogEnd, LogRow, NewLog, OutboxAbout, OutboxRow, RowContent, RunRow, StepRow,
 };
 use longshore_coordinator::store::packed::pack;
+use longshore_core::journal::{Entry, JobQueue};
+use longshore_core::view::{RunOutcome, RunSummary, StepPhase, StepView};
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::{Ending, Offsets, Segment, Stream};
 use longshore_protocol::topology::Address;

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use longshore_coordinator::core::view::RunOutcome;
+use longshore_core::view::RunOutcome;
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::{Outcome, RunId};
 use longshore_tests::Fleet;

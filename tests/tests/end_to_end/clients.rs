@@ -6,7 +6,7 @@ use std::path::Path;
 use bollard::Docker;
 use bollard::query_parameters::{PushImageOptionsBuilder, RemoveImageOptions, TagImageOptionsBuilder};
 use futures_util::TryStreamExt as _;
-use longshore_coordinator::core::view::RunOutcome;
+use longshore_core::view::RunOutcome;
 use longshore_tests::{Fleet, services};
 
 #[tokio::test]

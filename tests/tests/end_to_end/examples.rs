@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use longshore_coordinator::core::view::RunOutcome;
+use longshore_core::view::RunOutcome;
 use longshore_protocol::Outcome;
 use longshore_protocol::outcome::CancelledBy;
 use longshore_tests::examples::{example, provide_busybox};

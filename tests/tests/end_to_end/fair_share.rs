@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use longshore_coordinator::api::types::RunEvent;
-use longshore_coordinator::core::view::{RunOutcome, RunView, StepPhase, StepView};
 use longshore_coordinator::{Coordinator, StateLocation, Tokens};
+use longshore_core::view::{RunOutcome, RunView, StepPhase, StepView};
 use longshore_fake_engine::FakeEngine;
 use longshore_protocol::RunId;
 use longshore_protocol::broker::memory::MemoryBroker;
@@ -32,8 +32,7 @@ struct Api {
 impl Api {
     async fn submit(&self, tenant: &str, pipeline: &str) -> RunId {
         let run = RunId::new();
-        let plan =
-            longshore_coordinator::pipeline::parse("p.yaml", pipeline).unwrap_or_else(|errors| panic!("{errors}"));
+        let plan = longshore_pipeline::parse("p.yaml", pipeline).unwrap_or_else(|errors| panic!("{errors}"));
         let request = self.http.post(format!("{}/v1/runs", self.url)).bearer_auth(tenant);
         let body = serde_json::to_vec(&json!({ "run": run, "pipeline": plan })).unwrap();
         let answer = request.header("content-type", "application/json").body(body).send().await.unwrap();

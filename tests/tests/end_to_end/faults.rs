@@ -1,7 +1,7 @@
 //! Workers, the coordinator, RabbitMQ and Docker fail in the middle of a run. Nothing is lost, and every step settles
 //! once with its true outcome.
 
-use longshore_coordinator::core::view::{RunOutcome, StepView};
+use longshore_core::view::{RunOutcome, StepView};
 use longshore_protocol::broker::amqp::AmqpBroker;
 use longshore_protocol::broker::{Broker, Outgoing};
 use longshore_protocol::topology::Topology;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
-use longshore_coordinator::core::view::{RunOutcome, RunView};
+use longshore_core::view::{RunOutcome, RunView};
 use longshore_tests::Fleet;
 use longshore_tests::engine::{docker, layers};
 
@@ -100,6 +100,6 @@ fn expected(steps: usize) -> String {
     format!("{}of-{}\n", lines.concat(), steps - 1)
 }
 
-fn attempts(view: &RunView) -> impl Iterator<Item = &longshore_coordinator::core::view::AttemptView> {
+fn attempts(view: &RunView) -> impl Iterator<Item = &longshore_core::view::AttemptView> {
     view.steps.iter().flat_map(|step| &step.attempts)
 }

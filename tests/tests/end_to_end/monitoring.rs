@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use longshore_coordinator::core::view::RunOutcome;
+use longshore_core::view::RunOutcome;
 use longshore_protocol::metric::MetricDoc;
 use longshore_protocol::version::BUILD_INFO;
 use longshore_tests::host::run_command;

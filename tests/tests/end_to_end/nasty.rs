@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use longshore_coordinator::core::view::{RunOutcome, StepView};
+use longshore_core::view::{RunOutcome, StepView};
 use longshore_protocol::Outcome;
 use longshore_tests::Fleet;
 use longshore_tests::actor::{self, Flavour};

@@ -1,6 +1,6 @@
 //! Outputs reach a step on another host whole, also after a worker's death and from the cache.
 
-use longshore_coordinator::core::view::RunOutcome;
+use longshore_core::view::RunOutcome;
 use longshore_tests::fan_out::BUSYBOX;
 use longshore_tests::proxy::{Direction, Fault, Proxy};
 use longshore_tests::{Fleet, FleetBuilder};

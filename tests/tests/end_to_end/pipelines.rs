@@ -1,6 +1,6 @@
 //! What a pipeline does on a healthy fleet: files, outcomes, retries, cache keys, output.
 
-use longshore_coordinator::core::view::RunOutcome;
+use longshore_core::view::RunOutcome;
 use longshore_protocol::{Outcome, RunId};
 use longshore_tests::Fleet;
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use longshore_coordinator::core::view::{RunOutcome, RunView, StepView};
+use longshore_core::view::{RunOutcome, RunView, StepView};
 use longshore_protocol::{ExecutionId, Outcome};
 use longshore_tests::engine::{docker, images, try_docker};
 use longshore_tests::wait::poll;

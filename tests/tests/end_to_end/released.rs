@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use longshore_coordinator::core::view::{RunOutcome, RunView};
+use longshore_core::view::{RunOutcome, RunView};
 use longshore_protocol::Outcome;
 use longshore_tests::Fleet;
 use longshore_tests::binary::longshore;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use longshore_coordinator::core::view::{RunOutcome, StepView};
+use longshore_core::view::{RunOutcome, StepView};
 use longshore_protocol::{Outcome, RunId};
 use longshore_tests::actor::{self, Flavour};
 use longshore_tests::engine::{containers, docker, only_holds_namespace, running_containers};

@@ -7,16 +7,16 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures_util::TryStreamExt as _;
+use longshore_engine::layers::DiskUsage;
+use longshore_engine::locks::Locks;
+use longshore_engine::scratch::Section;
 use longshore_protocol::BlobHash;
 use longshore_protocol::job::Source;
 use longshore_protocol::process::{blocking, wall_ms};
 
-use crate::engine::layers::DiskUsage;
-use crate::locks::Locks;
 use crate::metrics::{SOURCE_BYTES, SOURCES};
 use crate::remote::store::{BlobStore, open_intact};
 use crate::remote::{Download, RemoteError};
-use crate::scratch::Section;
 
 /// Each download lists the directory, which takes some milliseconds with so many files.
 const FILES_MAX: usize = 4096;

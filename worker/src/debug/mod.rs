@@ -9,6 +9,7 @@ mod sandbox;
 mod shell;
 mod user;
 
+use longshore_engine::Engine;
 use longshore_protocol::ExecutionId;
 use longshore_protocol::debug::{DebugInput, DebugOrder, DebugOutput};
 use longshore_protocol::process::random;
@@ -19,7 +20,6 @@ use self::sandbox::Sandbox;
 pub(crate) use self::sandbox::sweep;
 use self::user::{Failed, User};
 use crate::config::DEBUG_SESSIONS_MAX;
-use crate::engine::Engine;
 use crate::state::context::Context;
 
 /// An id that no step has, for a session or one of its snapshots.

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use futures_util::TryStreamExt as _;
+use longshore_engine::Engine;
 use longshore_protocol::ExecutionId;
 use longshore_protocol::debug::{BATCH_MAX, DebugInput, DebugOutput, KEEP_ALIVE, LineReader, SILENCE_MAX};
 use longshore_protocol::http::{is_loopback, plain};
@@ -12,7 +13,6 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use crate::config::Relay;
-use crate::engine::Engine;
 use crate::state::context::Context;
 
 /// Serves a session in a task of its own. Its user's request ends by itself if the worker does not attach.

@@ -1,6 +1,7 @@
 //! Gets the files of a session: the step's own, else its parent's. Ancestors whose files are gone run again, as in a
 //! rebuild (P20), from the nearest snapshot or the image on.
 
+use longshore_engine::{Engine, Entrypoint, ExitStatus, Running};
 use longshore_protocol::debug::{DebugOrder, Lineage, PastStep};
 use longshore_protocol::output::Stream;
 use tokio::sync::mpsc;
@@ -8,7 +9,6 @@ use tokio::sync::mpsc;
 use super::sandbox::Sandbox;
 use super::user::{Failed, User};
 use crate::disk::records::AttemptKey;
-use crate::engine::{Engine, Entrypoint, ExitStatus, Running};
 use crate::state::context::Context;
 use crate::step::{build, image, inputs};
 

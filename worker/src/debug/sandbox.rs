@@ -3,11 +3,11 @@
 
 use std::io::Cursor;
 
+use longshore_engine::{Cleaned, CommandSpec, ContainerName, ContainerSpec, Engine, EngineError, Entrypoint};
 use longshore_protocol::debug::{Lineage, PastStep};
 use longshore_protocol::extras::Shape;
 use longshore_protocol::{Attempt, ExecutionId, Fence, SnapshotId, WorkerId};
 
-use crate::engine::{Cleaned, CommandSpec, ContainerName, ContainerSpec, Engine, EngineError, Entrypoint};
 use crate::state::context::Context;
 use crate::step::command::{self, Paths};
 use crate::step::{prepare, remove, snapshot};

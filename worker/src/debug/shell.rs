@@ -4,13 +4,13 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use futures_util::TryStreamExt as _;
+use longshore_engine::{CommandSpec, ContainerName, Engine, Entrypoint, Shell};
 use longshore_protocol::debug::{DebugInput, DebugOrder, DebugOutput, PastStep};
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc;
 
 use super::sandbox::Sandbox;
 use super::user::{Failed, User};
-use crate::engine::{CommandSpec, ContainerName, Engine, Entrypoint, Shell};
 use crate::step::inputs::inject_all;
 
 /// A forgotten session ends after a working day.

@@ -1,12 +1,12 @@
 //! The user of a session, who gets its output and may leave at any time.
 
+use longshore_engine::EngineError;
 use longshore_protocol::Outcome;
 use longshore_protocol::debug::{DATA_BYTES_MAX, Data, DebugOutput};
 use longshore_protocol::output::Stream;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::engine::EngineError;
 use crate::step::task::End;
 
 /// Why a session ends without an exit code, for people.

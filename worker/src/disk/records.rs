@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use longshore_engine::ContainerName;
 use longshore_protocol::event::{AttemptId, AttemptRecord, Finished, Phase, Usage};
 use longshore_protocol::extras::{Outputs, Shape};
 use longshore_protocol::job::{Job, Network};
@@ -10,7 +11,6 @@ use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::{Attempt, ExecutionId, ImageHash, Outcome, SnapshotId};
 use serde::{Deserialize, Serialize};
 
-use crate::engine::ContainerName;
 use crate::keep::Chain;
 
 /// Identifies an attempt within one worker: its fence without the owner.
@@ -273,7 +273,7 @@ impl Unfinished {
 mod container_name {
     use serde::{Deserialize as _, Deserializer, Serializer, de};
 
-    use crate::engine::ContainerName;
+    use longshore_engine::ContainerName;
 
     pub(super) fn serialize<S: Serializer>(name: &ContainerName, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(name.as_str())

@@ -9,7 +9,7 @@ use longshore_protocol::process::blocking;
 use tar::{Builder, Header};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-use crate::scratch::{CHUNK_BYTES, Section};
+use longshore_engine::scratch::{CHUNK_BYTES, Section};
 
 /// Two blocks of zeros.
 const END_MARK_BYTES: usize = 1024;

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, FutureExt as _};
+use longshore_engine::Engine;
 use longshore_protocol::broker::Outgoing;
 use longshore_protocol::output::{MESSAGE_BYTES_MAX, Offsets, OutputMessage, Segment, WINDOW_BYTES_MIN, window_bytes};
 use longshore_protocol::process::{blocking, watch};
 use longshore_protocol::wire;
 
 use crate::disk::spool::{self, Position};
-use crate::engine::Engine;
 use crate::metrics::SPOOL_BYTES;
 use crate::state::context::Context;
 use crate::state::handle::{AttemptHandle, SpoolProgress};

@@ -7,6 +7,8 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use longshore_engine::clock::now_ms;
+use longshore_engine::{OUTPUT_PIECES_MAX, Piece};
 use longshore_protocol::output::{Offsets, Segment, Stream};
 use longshore_protocol::process::watch;
 use tokio::sync::mpsc;
@@ -15,10 +17,8 @@ use tokio_util::sync::CancellationToken;
 use self::file::{FRAMES_BYTES, FRAMES_OF_A_PIECE_BYTES_MAX, SpoolFile};
 use super::lines::LineSplitter;
 use super::partial::PartialLines;
-use crate::clock::now_ms;
 use crate::disk::space::Share;
 use crate::disk::spool::{Author, Position};
-use crate::engine::{OUTPUT_PIECES_MAX, Piece};
 use crate::metrics::OUTPUT_BYTES;
 use crate::state::handle::SpoolProgress;
 

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use longshore_engine::{Adopted, ContainerName, Engine, EngineError};
 use longshore_protocol::Fence;
 use longshore_protocol::event::{Event, Finished, Phase};
 use longshore_protocol::outcome::InfraCause;
@@ -14,7 +15,6 @@ use tokio::time::Instant;
 
 use crate::disk::records::{AttemptKey, Entry, ParkedContainer, Records, Unfinished};
 use crate::disk::spool::{self, Position};
-use crate::engine::{Adopted, ContainerName, Engine, EngineError};
 use crate::metrics::{ADOPTED, SPOOL_BYTES};
 use crate::output::sender;
 use crate::state::context::Context;

@@ -4,6 +4,8 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use longshore_engine::BootTime;
+use longshore_engine::Engine;
 use longshore_protocol::broker::{BrokerError, Consumer, Delivery, dead_letter};
 use longshore_protocol::control::{Control, ControlMessage};
 use longshore_protocol::event::AttemptId;
@@ -11,10 +13,8 @@ use longshore_protocol::process::{self, blocking, watch};
 use longshore_protocol::{Epoch, SnapshotId, wire};
 use tokio::sync::mpsc;
 
-use crate::clock::BootTime;
 use crate::debug;
 use crate::disk::records::AttemptKey;
-use crate::engine::Engine;
 use crate::error::WorkerError;
 use crate::metrics::FENCED;
 use crate::state::context::Context;

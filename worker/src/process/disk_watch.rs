@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use longshore_engine::Engine;
+use longshore_engine::layers::DiskUsage;
 use longshore_protocol::SnapshotId;
 use longshore_protocol::process::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::engine::Engine;
-use crate::engine::layers::DiskUsage;
 use crate::metrics::{DISK_BYTES, DISK_FULL, EVICTIONS};
 use crate::state::context::Context;
 use crate::step::snapshot;

@@ -9,9 +9,9 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
+use longshore_engine::Engine;
 use tokio::net::TcpListener;
 
-use crate::engine::Engine;
 use crate::state::context::Context;
 
 /// The content type of Prometheus' text format.

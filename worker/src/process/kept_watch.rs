@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use longshore_engine::Engine;
 use longshore_protocol::process::{blocking, wall_ms, watch};
 use tokio::time::{sleep, timeout};
 
 use super::disk_watch;
-use crate::engine::Engine;
 use crate::state::context::Context;
 
 /// Two weeks: a weekly job keeps its cache even if it misses a run.

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use longshore_engine::{Engine, EngineError};
 use longshore_protocol::EngineId;
 use longshore_protocol::process::blocking;
 use tokio::time::{Instant, timeout};
 
 use super::{disk_watch, sweep};
 use crate::disk::Disk;
-use crate::engine::{Engine, EngineError};
 use crate::error::WorkerError;
 use crate::metrics::ENGINE_REACHABLE;
 use crate::state::context::Context;

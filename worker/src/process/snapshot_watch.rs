@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
+use longshore_engine::{Engine, SnapshotChange};
 use tokio::sync::mpsc;
 
-use crate::engine::{Engine, SnapshotChange};
 use crate::state::context::Context;
 
 /// Lists the snapshots, and returns the changes from then on. After an error the old list stays.

@@ -3,7 +3,8 @@
 //!
 //! Only containers that have this worker's id in their name, never those of others (promise 7).
 
-use crate::engine::Engine;
+use longshore_engine::Engine;
+
 use crate::metrics::CONTAINERS_SWEPT;
 use crate::state::context::Context;
 use crate::step::remove;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use longshore_engine::Engine;
 use tokio::time::sleep;
 
-use crate::engine::Engine;
 use crate::state::context::Context;
 
 /// Asks once in a lease until the worker has stopped; while the token is refused, with each heartbeat.

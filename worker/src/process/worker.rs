@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use longshore_engine::BootTime;
+use longshore_engine::{Engine, WorkerSetup};
 use longshore_protocol::broker::{Broker, BrokerError};
 use longshore_protocol::debug::{DebugInput, DebugOrder, DebugOutput};
 use longshore_protocol::event::{Event, Hello};
@@ -19,13 +21,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::token_watch;
 use super::{adopt, control, disk_watch, http, kept_watch, probe, snapshot_watch, sweep};
-use crate::clock::BootTime;
 use crate::config::BlobSource;
 use crate::config::Config;
 use crate::disk::records::Records;
 use crate::disk::{Disk, Identity};
-use crate::engine::docker::DockerEngine;
-use crate::engine::{Engine, WorkerSetup};
 use crate::error::WorkerError;
 use crate::remote::registry::check_registry;
 use crate::report::{events, heartbeat};
@@ -149,24 +148,6 @@ impl<E: Engine> Worker<E> {
         }
         Box::pin(stop(&context, &tasks)).await;
         context.take_failure().map_or(Ok(()), Err)
-    }
-}
-
-/// The worker of the shipped program. Its futures are boxed here, so that this crate compiles their code, while the
-/// coordinator's is compiled. Otherwise the binary's crate would do it, after both and alone.
-impl Worker<DockerEngine> {
-    /// [`open`](Self::open)
-    pub fn open_docker(
-        config: Config,
-        broker: Arc<dyn Broker>,
-        engine: DockerEngine,
-    ) -> BoxFuture<'static, Result<Self, WorkerError>> {
-        Self::open(config, broker, engine).boxed()
-    }
-
-    /// [`run`](Self::run)
-    pub fn run_docker(self, shutdown: CancellationToken) -> BoxFuture<'static, Result<(), WorkerError>> {
-        self.run(shutdown).boxed()
     }
 
     /// Instead of [`run`](Self::run): serves one debug session for this process, and sends nothing to the broker. It ends

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 
-use crate::scratch::Section;
+use longshore_engine::scratch::Section;
 
 /// A blob that is being downloaded.
 pub(crate) type Download = BoxStream<'static, Result<Bytes, RemoteError>>;

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::{StreamExt as _, TryStreamExt as _};
+use longshore_engine::scratch::Section;
 use longshore_protocol::BlobHash;
 use longshore_protocol::process::{blocking, wall_ms, watch};
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
@@ -14,7 +15,6 @@ use super::{Content, Download, RemoteError, Upload, http};
 use crate::config::BlobSource;
 use crate::error::WorkerError;
 use crate::metrics::TOKEN_REFUSED;
-use crate::scratch::Section;
 
 /// The directory of unfinished uploads. The coordinator removes those that a killed process left.
 const INCOMING: &str = "incoming";

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use longshore_engine::Engine;
 use longshore_protocol::broker::Outgoing;
 use longshore_protocol::event::{Event, EventMessage};
 use longshore_protocol::{Shard, wire};
 
-use crate::engine::Engine;
 use crate::state::context::Context;
 use crate::state::reporter::{Content, EventQueue, Queued};
 

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use longshore_engine::BootTime;
+use longshore_engine::Engine;
 use longshore_protocol::broker::Outgoing;
 use longshore_protocol::heartbeat::{Heartbeat, HeartbeatMessage};
 use longshore_protocol::{Shard, wire};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
-use crate::clock::BootTime;
-use crate::engine::Engine;
 use crate::metrics::{BROKER_CONNECTED, HEARTBEATS_DROPPED, SLOTS_FREE};
 use crate::state::context::Context;
 

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use longshore_engine::BootTime;
 use longshore_protocol::ImageHash;
 use longshore_protocol::event::{AttemptId, AttemptRecord, Finished, Phase};
 use longshore_protocol::job::{Base, Job};
@@ -20,7 +21,6 @@ use super::lease::Lease;
 use super::secrets::{SecretValues, Secrets};
 use super::stop::{StopReason, Stopper};
 use super::unsettled::UnsettledValues;
-use crate::clock::BootTime;
 use crate::disk::Disk;
 use crate::disk::log::{Durable, RecordLog};
 use crate::disk::records::{AttemptKey, CommandResult, Entry, ParkedContainer, Unfinished, attempt_id_of};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::engine::ContainerName;
+use longshore_engine::ContainerName;
 
 /// The names of the containers in use.
 #[derive(Default)]

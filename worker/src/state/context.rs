@@ -2,6 +2,8 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use longshore_engine::call_limits::CallLimits;
+use longshore_engine::{Engine, EngineError, EngineInfo, ExecMode};
 use longshore_protocol::broker::Broker;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::process::{Tasks, watch};
@@ -23,13 +25,11 @@ use super::reporter::{self, EventQueue, Reporter};
 use super::secrets::KeyPair;
 use super::snapshots::Snapshots;
 use crate::blobs::Blobs;
-use crate::call_limits::CallLimits;
 use crate::config::{Config, DEBUG_SESSIONS_MAX};
 use crate::costs::Costs;
 use crate::disk::Disk;
 use crate::disk::log::RecordLog;
 use crate::disk::space::SpoolSpace;
-use crate::engine::{Engine, EngineError, EngineInfo, ExecMode};
 use crate::error::WorkerError;
 
 /// Everything that the tasks of a worker share.

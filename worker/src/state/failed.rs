@@ -5,12 +5,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use longshore_engine::ContainerName;
 use longshore_protocol::process::watch;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::Instant;
 
 use crate::disk::records::AttemptKey;
-use crate::engine::ContainerName;
 
 /// So many are kept. Each takes the disk that its steps have filled, and no memory.
 const KEPT_MAX: usize = 16;

@@ -9,7 +9,7 @@ use longshore_protocol::heartbeat::{EVICTABLE_MAX, SNAPSHOTS_MAX};
 use longshore_protocol::process::{wall_ms, watch};
 use tokio::sync::Notify;
 
-use crate::engine::layers::SnapshotInfo;
+use longshore_engine::layers::SnapshotInfo;
 
 /// The Engine hears of a snapshot's use once in this time, however many steps start from it.
 const TOUCH_EVERY_MS: u64 = 60_000;

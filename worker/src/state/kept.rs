@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use longshore_protocol::process::{wall_ms, watch};
 
-use crate::engine::Kept;
+use longshore_engine::Kept;
 
 /// The last uses by [`Kept::name`], ms since the Unix epoch.
 #[derive(Default)]

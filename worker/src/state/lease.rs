@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use longshore_protocol::lease::{DEAD_BEFORE_END, VOID_BEFORE_END};
 
-use crate::clock::BootTime;
+use longshore_engine::BootTime;
 
 /// What the worker knows about the lease of one attempt. Only exclusive attempts use it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

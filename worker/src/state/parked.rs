@@ -7,13 +7,13 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use longshore_engine::clock::now_ms;
 use longshore_protocol::event::AttemptId;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, OwnedMutexGuard};
 use tokio::time::Instant;
 
 use self::spare::Spares;
-use crate::clock::now_ms;
 use crate::disk::log::{Durable, RecordLog};
 use crate::disk::records::{AttemptKey, Entry, ParkedContainer};
 use crate::metrics::PARKED;

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use backon::{ExponentialBuilder, Retryable as _};
 use futures_util::future::{BoxFuture, FutureExt as _};
+use longshore_engine::{Engine, EngineError, ErrorClass, Image};
 use longshore_protocol::broker::{Outgoing, PublishError};
 
 use super::context::Context;
-use crate::engine::{Engine, EngineError, ErrorClass, Image};
 use crate::metrics::RETRIES;
 
 /// 0.2 + 0.4 + 0.8 s. After that the fleet is faster: it retries `infra` on another worker.

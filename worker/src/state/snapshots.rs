@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use longshore_protocol::SnapshotId;
 use longshore_protocol::heartbeat::SNAPSHOTS_MAX;
 
-use crate::engine::SnapshotChange;
+use longshore_engine::SnapshotChange;
 
 /// The list.
 #[derive(Debug, Default)]

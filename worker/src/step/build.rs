@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use longshore_engine::{Engine, EngineError, Image, Kept};
 use longshore_protocol::dockerfile::on_this_platform;
 use longshore_protocol::extras::{Build, ImageContents};
 use longshore_protocol::job::Source;
@@ -14,7 +15,6 @@ use tokio::time::timeout;
 use super::task::{End, Task, unless_stopped};
 use super::{image, snapshot};
 use crate::blobs::PIPE_BYTES;
-use crate::engine::{Engine, EngineError, Image, Kept};
 use crate::state::context::Context;
 
 /// How many lines of progress may wait for the spool. Behind that the build waits.

@@ -10,6 +10,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use longshore_engine::BootTime;
+use longshore_engine::{ContainerName, Engine};
 use longshore_protocol::broker::{BrokerError, Delivery, dead_letter};
 use longshore_protocol::event::Event;
 use longshore_protocol::job::{Base, Job, Keep};
@@ -20,9 +22,7 @@ use tokio::time::Instant;
 use super::consumers::{Consumers, FromConsumer};
 use super::run;
 use super::task::Found;
-use crate::clock::BootTime;
 use crate::disk::records::{AttemptKey, attempt_id_of};
-use crate::engine::{ContainerName, Engine};
 use crate::metrics::CLAIMS;
 use crate::output::sender;
 use crate::state::context::Context;

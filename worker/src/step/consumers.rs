@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, FutureExt as _, join_all, select_all, try_join_all};
+use longshore_engine::Engine;
 use longshore_protocol::Shard;
 use longshore_protocol::broker::{BrokerError, Consumer, Delivery};
 use longshore_protocol::topology::Queue;
 
-use crate::engine::Engine;
 use crate::state::context::Context;
 
 /// P4: a second job would wait for as long as the first is being claimed.

@@ -5,13 +5,13 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
+use longshore_engine::Engine;
 use longshore_protocol::SnapshotId;
 use longshore_protocol::event::AttemptId;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{remove, snapshot};
 use crate::disk::records::{AttemptKey, Entry, ParkedContainer};
-use crate::engine::Engine;
 use crate::keep::Cause;
 use crate::state::context::Context;
 use crate::state::parked::{ParkedLock, ParkedState};

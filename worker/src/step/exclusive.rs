@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use longshore_engine::BootTime;
+use longshore_engine::{CommandLease, ContainerName, Engine, ExecMode};
 use longshore_protocol::job::Job;
 use longshore_protocol::lease::{GRACE_MAX, LEASE_MIN};
 use longshore_protocol::outcome::InfraCause;
@@ -11,8 +13,6 @@ use longshore_protocol::{InfraStage, Outcome};
 
 use super::remove;
 use super::task::{End, Task};
-use crate::clock::BootTime;
-use crate::engine::{CommandLease, ContainerName, Engine, ExecMode};
 use crate::state::context::Context;
 use crate::state::lease::Lease;
 

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use longshore_engine::clock::{now_ms, since_ms};
+use longshore_engine::{CommandSpec, ContainerName, Engine, EngineError, Exit, ExitStatus, Running};
 use longshore_protocol::event::{Event, Started};
 use longshore_protocol::process::watch;
 use longshore_protocol::{InfraStage, Outcome};
@@ -11,8 +13,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::exclusive;
 use super::task::{End, Task, unless_stopped};
-use crate::clock::{now_ms, since_ms};
-use crate::engine::{CommandSpec, ContainerName, Engine, EngineError, Exit, ExitStatus, Running};
 use crate::metrics::{PHASE_SECONDS, QUEUE_TO_START_SECONDS};
 use crate::state::context::Context;
 use crate::state::handle::{AttemptHandle, SpoolProgress};

@@ -1,10 +1,10 @@
 //! Checks that this worker can give a step its [`Extras`](longshore_protocol::extras::Extras), and waits for its secrets.
 
+use longshore_engine::{Engine, ExecMode, Secret, StepFile};
 use longshore_protocol::InfraStage;
 use longshore_protocol::extras::{Extras, SecretUse};
 
 use super::task::{End, Task, in_time, unless_stopped};
-use crate::engine::{Engine, ExecMode, Secret, StepFile};
 use crate::state::context::Context;
 use crate::state::secrets::Secrets;
 

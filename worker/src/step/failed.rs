@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use longshore_engine::Engine;
 use tokio::time::{Instant, sleep};
 
 use super::remove;
 use super::task::{End, Task};
-use crate::engine::Engine;
 use crate::state::context::Context;
 use crate::state::failed::FailedContainer;
 

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use longshore_engine::Engine;
+use longshore_engine::clock::now_ms;
 use longshore_protocol::event::{AttemptResult, Event, Finished};
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::output::Offsets;
@@ -10,9 +12,7 @@ use longshore_protocol::{Fence, InfraStage, Outcome, SnapshotId};
 
 use super::task::{End, Task};
 use super::{evict, exclusive, failed, park, remove, siblings, snapshot};
-use crate::clock::now_ms;
 use crate::disk::records::ParkedContainer;
-use crate::engine::Engine;
 use crate::metrics::STEPS;
 use crate::state::context::Context;
 use crate::state::handle::AttemptHandle;

@@ -1,10 +1,10 @@
 //! Finds the image that a step starts from.
 
+use longshore_engine::{Engine, EngineError, Image};
 use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::{ImageHash, InfraStage, SnapshotId};
 
 use super::task::End;
-use crate::engine::{Engine, EngineError, Image};
 use crate::metrics::IMAGE_PULLS;
 use crate::state::context::Context;
 

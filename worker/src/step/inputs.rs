@@ -3,17 +3,17 @@
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
+use longshore_engine::clock::now_ms;
+use longshore_engine::scratch::CHUNK_BYTES;
+use longshore_engine::{ContainerName, Engine, EngineError};
 use longshore_protocol::extras::Input;
 use longshore_protocol::job::{Source, StepSpec};
 use tokio::io::{BufReader, duplex};
 
 use super::task::End;
 use crate::blobs::PIPE_BYTES;
-use crate::clock::now_ms;
-use crate::engine::{ContainerName, Engine, EngineError};
 use crate::files::hide::{caches_below, hide};
 use crate::files::select::{Selected, select};
-use crate::scratch::CHUNK_BYTES;
 use crate::state::context::Context;
 
 /// Streams them from the blob store. After an error some of their files may be there. Returns a line for the log for

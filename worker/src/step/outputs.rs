@@ -7,6 +7,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use longshore_engine::clock::since_ms;
+use longshore_engine::scratch::CHUNK_BYTES;
+use longshore_engine::{Engine, EngineError, Extract, Extracted, StepFile};
 use longshore_protocol::extras::{OutputFiles, Outputs, VALUES_BYTES_MAX, VALUES_VARIABLE};
 use longshore_protocol::{InfraStage, Outcome};
 use tokio::time::{Instant, sleep};
@@ -14,13 +17,10 @@ use tokio::time::{Instant, sleep};
 use super::extras::receive_secrets;
 use super::services::{self, Log};
 use super::task::{End, Task, in_time};
-use crate::clock::since_ms;
-use crate::engine::{Engine, EngineError, Extract, Extracted, StepFile};
 use crate::files::archive::Archive;
 use crate::files::values;
 use crate::remote::store::Stored;
 use crate::remote::{Content, RemoteError};
-use crate::scratch::CHUNK_BYTES;
 use crate::state::context::Context;
 
 /// How long an upload is tried again. Longer than a change of leader or a restart of the coordinator takes: giving up

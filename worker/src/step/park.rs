@@ -3,12 +3,12 @@
 //! Whoever cleans, commits, takes or removes a parked container holds its lock. So a child cannot start during a clean
 //! or a commit.
 
+use longshore_engine::{Cleaned, Engine, EngineError, ErrorClass};
 use longshore_protocol::SnapshotId;
 use longshore_protocol::job::Job;
 
 use super::evict::{commit_parked, evict, unpark};
 use crate::disk::records::{AttemptKey, ParkedContainer};
-use crate::engine::{Cleaned, Engine, EngineError, ErrorClass};
 use crate::keep::Cause;
 use crate::metrics::COMMITS_AVOIDED;
 use crate::state::context::Context;

@@ -1,6 +1,7 @@
 //! Prepares a step's container: creates it from an image or a snapshot, or takes the parked container of the parent
 //! (P19) or a spare one of a sibling, and puts the sources and inputs into it.
 
+use longshore_engine::{ContainerSpec, Created, Engine, EngineError, Image, Kept};
 use longshore_protocol::job::{Base, Keep};
 use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::{Fence, ImageHash, InfraStage, SnapshotId};
@@ -10,7 +11,6 @@ use super::park::{self, Taken};
 use super::task::{End, Task, record_phase, unless_stopped};
 use super::{build, exclusive, extras, image, inputs, services, siblings, snapshot};
 use crate::disk::records::AttemptKey;
-use crate::engine::{ContainerSpec, Created, Engine, EngineError, Image, Kept};
 use crate::metrics::PARENTS;
 use crate::state::context::Context;
 use crate::state::parked::spare::Fork;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use longshore_engine::{ContainerName, Engine, EngineError};
 use tokio::time::Instant;
 
-use crate::engine::{ContainerName, Engine, EngineError};
 use crate::metrics::PHASE_SECONDS;
 use crate::state::context::Context;
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use longshore_engine::{ContainerName, Engine, EngineError, Entrypoint};
 use longshore_protocol::event::{AttemptResult, Finished, Phases};
 use longshore_protocol::extras::ImageContents;
 use longshore_protocol::job::Job;
@@ -16,7 +17,6 @@ use super::task::{End, Found, FoundState, Task};
 use super::{exclusive, exec, network, outputs, services, snapshot, summary};
 use crate::disk::records::CommandResult;
 use crate::disk::spool::Position;
-use crate::engine::{ContainerName, Engine, EngineError, Entrypoint};
 use crate::keep::Chain;
 use crate::output::writer::{OutputLimits, SpoolWriter};
 use crate::state::context::Context;

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
+use longshore_engine::clock::since_ms;
+use longshore_engine::{ContainerName, Engine, EngineError, Probed, ServiceExit};
 use longshore_protocol::InfraStage;
 use longshore_protocol::extras::Service;
 use tokio::time::{Instant, sleep};
 
 use super::task::{End, Task, unless_stopped};
 use super::{build, image};
-use crate::clock::since_ms;
-use crate::engine::{ContainerName, Engine, EngineError, Probed, ServiceExit};
 use crate::state::context::Context;
 
 /// The pause between two probes doubles up to the maximum: each costs the Engine a process.

@@ -6,15 +6,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use longshore_engine::clock::now_ms;
+use longshore_engine::{Cleaned, ContainerName, Engine, EngineError};
 use longshore_protocol::SnapshotId;
 use longshore_protocol::job::{Job, Keep};
 use tokio::time::timeout;
 
 use super::remove;
 use super::task::{End, Task};
-use crate::clock::now_ms;
 use crate::disk::records::{AttemptKey, ParkedContainer};
-use crate::engine::{Cleaned, ContainerName, Engine, EngineError};
 use crate::state::context::Context;
 use crate::state::parked::spare::{Fork, Spare, SpareId};
 

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use longshore_engine::{Cleaned, ContainerName, Engine, EngineError};
 use longshore_protocol::job::Keep;
 use longshore_protocol::outcome::{CancelledBy, InfraCause, InfraReason};
 use longshore_protocol::{InfraStage, Outcome, SnapshotId};
@@ -10,7 +11,6 @@ use tokio::time::Instant;
 
 use super::task::{End, Task, record_phase};
 use crate::disk::records::CommandResult;
-use crate::engine::{Cleaned, ContainerName, Engine, EngineError};
 use crate::keep::{self, Cause, Facts, Plan};
 use crate::metrics::COMMITS;
 use crate::state::context::Context;

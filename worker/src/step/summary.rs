@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use backon::{ExponentialBuilder, Retryable as _};
+use longshore_engine::{Engine, StepFile};
 use longshore_protocol::extras::SUMMARY_BYTES_MAX;
 use longshore_protocol::{BlobHash, InfraStage};
 use tokio::time::timeout;
 
 use super::extras::receive_secrets;
 use super::task::{End, Task, in_time};
-use crate::engine::{Engine, StepFile};
 use crate::remote::store::Stored;
 use crate::remote::{Content, RemoteError};
 use crate::state::context::Context;

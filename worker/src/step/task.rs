@@ -2,6 +2,10 @@
 
 use std::time::Duration;
 
+use longshore_engine::clock::since_ms;
+use longshore_engine::{
+    CacheMount, Cleaned, CommandSpec, ContainerName, EngineError, Entrypoint, Provided, Running, Secret, StepFile,
+};
 use longshore_protocol::event::{Phases, Usage};
 use longshore_protocol::extras::{ImageContents, Outputs};
 use longshore_protocol::job::{Job, Keep};
@@ -11,12 +15,8 @@ use longshore_supervisor::mask::Masker;
 use tokio::time::Instant;
 
 use super::command::{self, Paths};
-use crate::clock::since_ms;
 use crate::disk::records::{CommandResult, ParkedContainer};
 use crate::disk::spool::Position;
-use crate::engine::{
-    CacheMount, Cleaned, CommandSpec, ContainerName, EngineError, Entrypoint, Provided, Running, Secret, StepFile,
-};
 use crate::keep::Chain;
 use crate::metrics::PHASE_SECONDS;
 use crate::output::writer::SpoolWriter;

@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
+use longshore_engine::Engine;
+
 use super::shared::{PushedManifest, Shared};
-use crate::engine::Engine;
 
 /// Unless the coordinator has released it, a manifest stays this long: the snapshot may have been removed by hand.
 const UNRELEASED_FOR: Duration = Duration::from_hours(24);

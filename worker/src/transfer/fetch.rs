@@ -1,6 +1,8 @@
 //! Loads a pushed snapshot into the Engine. Only the layers that it lacks are downloaded, straight into the load.
 
 use bytes::Bytes;
+use longshore_engine::layers::{Digest, LayerPiece, Load, Present, Route};
+use longshore_engine::{Engine, EngineError};
 use longshore_protocol::SnapshotId;
 use longshore_protocol::dockerfile::on_this_platform;
 use longshore_protocol::transfer::{Fetch, Location, TransferEnd, TransferFault};
@@ -11,8 +13,6 @@ use super::progress::{Progress, TransferError};
 use super::shared::Shared;
 use super::target::Target;
 use super::unpack::unpack;
-use crate::engine::layers::{Digest, LayerPiece, Load, Present, Route};
-use crate::engine::{Engine, EngineError};
 use crate::remote::registry::Address;
 use crate::remote::{RemoteError, collect};
 use crate::state::context::Context;

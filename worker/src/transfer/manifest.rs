@@ -1,10 +1,10 @@
 //! OCI manifests. What Longshore needs beyond the standard is in annotations.
 
 use bytes::Bytes;
+use longshore_engine::layers::Digest;
 use longshore_protocol::{BlobHash, SnapshotId};
 use serde::{Deserialize, Serialize};
 
-use crate::engine::layers::Digest;
 use crate::remote::registry::MANIFEST_TYPE;
 
 pub(super) const CONFIG_TYPE: &str = "application/vnd.oci.image.config.v1+json";

@@ -2,6 +2,8 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use longshore_engine::Engine;
+use longshore_engine::clock::since_ms;
 use longshore_protocol::dockerfile::on_this_platform;
 use longshore_protocol::event::Event;
 use longshore_protocol::process::Tasks;
@@ -13,8 +15,6 @@ use tokio::time::Instant;
 use super::progress::Progress;
 use super::shared::Shared;
 use super::{expire, fetch, push};
-use crate::clock::since_ms;
-use crate::engine::Engine;
 use crate::metrics::{TRANSFER_BYTES, TRANSFER_SECONDS, TRANSFERS};
 use crate::state::context::Context;
 use crate::state::reporter::ANSWERS_MAX;

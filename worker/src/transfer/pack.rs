@@ -10,6 +10,8 @@ use flate2::write::DeflateEncoder;
 use flate2::{Compression, Crc};
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt as _};
+use longshore_engine::layers::{Digest, LayerReader};
+use longshore_engine::scratch::CHUNK_BYTES;
 use longshore_protocol::BlobHash;
 use longshore_protocol::process::blocking;
 use sha2::{Digest as _, Sha256};
@@ -17,9 +19,7 @@ use tokio::sync::mpsc;
 
 use super::manifest::{Annotations, Descriptor, LAYER_TYPE};
 use super::progress::TransferError;
-use crate::engine::layers::{Digest, LayerReader};
 use crate::remote::Upload;
-use crate::scratch::CHUNK_BYTES;
 
 /// How many chunks are compressed at once. Four threads keep up with the one that reads and hashes.
 const CHUNKS: usize = 4;

@@ -3,9 +3,9 @@
 use std::io;
 use std::time::Duration;
 
+use longshore_engine::{EngineError, ErrorClass};
 use longshore_protocol::transfer::TransferFault;
 
-use crate::engine::{EngineError, ErrorClass};
 use crate::metrics::TRANSFER_RETRIES;
 use crate::remote::RemoteError;
 

@@ -1,5 +1,7 @@
 //! Stores a snapshot where other hosts can fetch it. The manifest goes last, so it never names a blob that is missing.
 
+use longshore_engine::layers::{Digest, Layered, Route};
+use longshore_engine::{Engine, EngineError};
 use longshore_protocol::SnapshotId;
 use longshore_protocol::transfer::{Location, Push, TransferEnd, TransferFault};
 use tokio::time::Instant;
@@ -9,8 +11,6 @@ use super::progress::{Progress, TransferError};
 use super::shared::{PushedManifest, Shared};
 use super::target::Target;
 use super::upload::upload;
-use crate::engine::layers::{Digest, Layered, Route};
-use crate::engine::{Engine, EngineError};
 use crate::remote::Content;
 use crate::remote::registry::MANIFEST_TYPE;
 

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use indexmap::IndexMap;
+use longshore_engine::Engine;
+use longshore_engine::layers::Digest;
+use longshore_engine::locks::Locks;
 use longshore_protocol::SnapshotId;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::manifest::Descriptor;
-use crate::engine::Engine;
-use crate::engine::layers::Digest;
-use crate::locks::Locks;
 use crate::remote::RemoteError;
 use crate::remote::registry::{Address, Registry};
 use crate::state::context::Context;

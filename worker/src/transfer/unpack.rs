@@ -4,15 +4,15 @@
 use bytes::{Buf as _, Bytes};
 use flate2::{Decompress, DecompressError, FlushDecompress};
 use futures_util::TryStreamExt as _;
+use longshore_engine::layers::LayerPiece;
+use longshore_engine::scratch::CHUNK_BYTES;
 use longshore_protocol::BlobHash;
 use longshore_protocol::process::blocking;
 use tokio::sync::mpsc;
 
 use super::manifest::Descriptor;
 use super::progress::TransferError;
-use crate::engine::layers::LayerPiece;
 use crate::remote::Download;
-use crate::scratch::CHUNK_BYTES;
 
 /// Deflate's largest window.
 const WINDOW_BITS: u8 = 15;

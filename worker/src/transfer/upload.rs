@@ -6,15 +6,15 @@
 use std::path::Path;
 
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use longshore_engine::layers::{Digest, LayerReader};
+use longshore_engine::scratch::Section;
 use longshore_protocol::process::blocking;
 
 use super::manifest::Descriptor;
 use super::pack::pack;
 use super::progress::{Progress, TransferError};
 use super::target::Target;
-use crate::engine::layers::{Digest, LayerReader};
 use crate::remote::{Content, RemoteError, Upload};
-use crate::scratch::Section;
 
 /// Most layers of test steps are smaller, and so are not uploaded if the target has them.
 const IN_MEMORY_BYTES_MAX: usize = 4 * 1024 * 1024;

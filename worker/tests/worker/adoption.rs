@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use longshore_engine::{ContainerName, EngineError};
 use longshore_protocol::broker::Broker as _;
 use longshore_protocol::control::Control;
 use longshore_protocol::event::{Event, Finished, Phase};
@@ -9,7 +10,6 @@ use longshore_protocol::job::{Job, Keep};
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::output::{Offsets, Stream};
 use longshore_protocol::{InfraStage, Outcome, SnapshotId};
-use longshore_worker::engine::{ContainerName, EngineError};
 
 use crate::fleet::{Fleet, claim, claims, fence};
 use crate::process::Process;

@@ -1,9 +1,9 @@
 //! Cache directories: who shares a container with them, who waits for them, and when they are removed.
 
+use longshore_engine::{EngineError, Keeps as _, Kept};
 use longshore_protocol::Outcome;
 use longshore_protocol::job::{Job, Keep};
 use longshore_protocol::process::wall_ms;
-use longshore_worker::engine::{EngineError, Keeps as _, Kept};
 use serde_json::json;
 
 use crate::adoption::log_of;

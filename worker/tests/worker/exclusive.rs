@@ -5,13 +5,13 @@
 
 use std::time::{Duration, Instant};
 
+use longshore_engine::EngineError;
 use longshore_protocol::control::Control;
 use longshore_protocol::event::{Event, Phase};
 use longshore_protocol::job::{Job, Keep};
 use longshore_protocol::lease::{DEAD_BEFORE_END, LEASE_MIN, VOID_BEFORE_END};
 use longshore_protocol::outcome::{CancelledBy, InfraCause};
 use longshore_protocol::{Attempt, InfraStage, Outcome};
-use longshore_worker::engine::EngineError;
 
 use crate::adoption::{adopts, log_of, the_container};
 use crate::fleet::{Fleet, claim, claims};

@@ -380,12 +380,12 @@ impl Fleet {
     }
 
     pub(crate) async fn containers(&self) -> Vec<String> {
-        use longshore_worker::engine::Engine as _;
+        use longshore_engine::Engine as _;
         self.engine.containers().await.unwrap().iter().map(ToString::to_string).collect()
     }
 
     pub(crate) async fn snapshots(&self) -> Vec<SnapshotId> {
-        use longshore_worker::engine::Engine as _;
+        use longshore_engine::Engine as _;
         self.engine.snapshots().await.unwrap()
     }
 

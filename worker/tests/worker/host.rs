@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use longshore_engine::Engine;
 use longshore_fake_engine::FakeEngine;
 use longshore_protocol::control::{Control, ControlMessage};
 use longshore_protocol::event::{Event, Finished};
 use longshore_protocol::job::{Base, Job, Keep};
 use longshore_protocol::transfer::{Fetch, Location, Push, Transfer, TransferEnd, TransferFault};
 use longshore_protocol::{Incarnation, SnapshotId, WorkerId, wire};
-use longshore_worker::engine::Engine;
 use longshore_worker::{Config, Worker, WorkerError};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;

@@ -1,12 +1,12 @@
 //! The Engine's disk stays between its marks (P27).
 
+use longshore_engine::layers::Layers as _;
 use longshore_protocol::SnapshotId;
 use longshore_protocol::control::Control;
 use longshore_protocol::event::Event;
 use longshore_protocol::heartbeat::{EVICTABLE_MAX, SNAPSHOTS_MAX};
 use longshore_protocol::transfer::{Transfer, TransferFault};
 use longshore_worker::Config;
-use longshore_worker::engine::layers::Layers as _;
 
 use crate::fleet::{Fleet, cache_key};
 use crate::host::{Host, fault, snapshot};

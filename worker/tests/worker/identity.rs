@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::time::Duration;
 
+use longshore_engine::{CommandSpec, ContainerName, ContainerSpec, Engine as _};
 use longshore_fake_engine::FakeEngine;
 use longshore_protocol::control::Control;
 use longshore_protocol::event::{Event, Phase};
 use longshore_protocol::job::{Network, Resources};
 use longshore_protocol::output::{Offsets, Stream};
 use longshore_protocol::{Attempt, ExecutionId, Fence, Outcome, WorkerId};
-use longshore_worker::engine::{CommandSpec, ContainerName, ContainerSpec, Engine as _};
 use longshore_worker::{Config, WorkerError};
 
 use crate::fleet::{Fleet, claim, claims};
@@ -158,7 +158,7 @@ async fn the_sweep_leaves_containers_of_other_workers() {
             name: name.clone(),
             image: "base:latest".to_owned(),
             command: CommandSpec {
-                provided: longshore_worker::engine::Provided::default(),
+                provided: longshore_engine::Provided::default(),
                 attempt: "another".to_owned(),
                 argv: vec!["true".to_owned()],
                 env: Vec::new(),

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use longshore_engine::Engine as _;
 use longshore_protocol::control::Control;
 use longshore_protocol::event::Event;
 use longshore_protocol::job::{Base, Job, Keep};
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::output::{Offsets, Stream};
 use longshore_protocol::{ImageHash, InfraCause, Outcome, SnapshotId};
-use longshore_worker::engine::Engine as _;
 
 use crate::fleet::{Fleet, cache_key, claim, fence};
 use crate::parking::{live, parked_parent};

@@ -1,12 +1,12 @@
 //! P19: parked containers, taken, shared and released.
 
+use longshore_engine::{ContainerName, EngineError};
 use longshore_protocol::control::Control;
 use longshore_protocol::event::{Event, Finished};
 use longshore_protocol::job::{Job, Keep, Network, Resources};
 use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::output::{Offsets, Stream};
 use longshore_protocol::{Attempt, InfraStage, Outcome};
-use longshore_worker::engine::{ContainerName, EngineError};
 
 use crate::fleet::{Fleet, PATIENCE, claim, fence};
 

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use longshore_engine::Engine as _;
 use longshore_protocol::broker::amqp::AmqpBroker;
 use longshore_protocol::broker::{Broker as _, Consumer, Outgoing};
 use longshore_protocol::control::{Control, ControlMessage};
@@ -13,9 +14,8 @@ use longshore_protocol::topology::Topology;
 use longshore_protocol::{Incarnation, Outcome, PoolName, RunId, Shard, WorkerId, wire};
 use longshore_test_kit::services;
 use longshore_worker::config::OUTPUT_BYTES_MAX;
-use longshore_worker::engine::Engine as _;
-use longshore_worker::engine::docker::DockerEngine;
 use longshore_worker::{Config, Worker, WorkerError};
+use longshore_worker_docker::DockerEngine;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 

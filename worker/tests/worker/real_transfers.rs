@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::process::Command;
 use std::time::Duration;
 
+use longshore_engine::Engine as _;
+use longshore_engine::layers::Layers as _;
 use longshore_protocol::SnapshotId;
 use longshore_protocol::transfer::{Location, Transfer, TransferEnd, TransferFault};
 use longshore_test_kit::services;
-use longshore_worker::engine::Engine as _;
-use longshore_worker::engine::docker::DockerEngine;
-use longshore_worker::engine::layers::Layers as _;
 use longshore_worker::{BlobSource, Config};
+use longshore_worker_docker::DockerEngine;
 
 use crate::host::{Host, fault, location, snapshot};
 use crate::server::Server;

@@ -1,12 +1,12 @@
 //! Transfers and sources over HTTP, with a registry or a coordinator that fails.
 
 use axum::http::Method;
+use longshore_engine::Engine as _;
+use longshore_engine::layers::Login;
 use longshore_protocol::BlobHash;
 use longshore_protocol::control::Control;
 use longshore_protocol::job::Source;
 use longshore_protocol::transfer::{Location, TransferEnd, TransferFault};
-use longshore_worker::engine::Engine as _;
-use longshore_worker::engine::layers::Login;
 
 use crate::fleet::PATIENCE;
 use crate::host::{Host, fault, location, snapshot};

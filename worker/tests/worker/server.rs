@@ -8,9 +8,9 @@ use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::{StreamExt as _, stream};
+use longshore_engine::layers::Digest;
 use longshore_protocol::BlobHash;
 use longshore_worker::BlobSource;
-use longshore_worker::engine::layers::Digest;
 use tokio::sync::watch;
 
 /// `user:secret`

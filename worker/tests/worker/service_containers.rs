@@ -1,12 +1,12 @@
 //! The containers beside a step.
 
+use longshore_engine::{EngineError, Services as _};
 use longshore_protocol::Outcome;
 use longshore_protocol::control::Control;
 use longshore_protocol::event::Phase;
 use longshore_protocol::job::{Job, Keep};
 use longshore_protocol::outcome::CancelledBy;
 use longshore_worker::Config;
-use longshore_worker::engine::{EngineError, Services as _};
 use serde_json::{Value, json};
 
 use crate::adoption::{adopts, log_of, the_container};

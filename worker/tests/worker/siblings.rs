@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use longshore_engine::EngineError;
 use longshore_protocol::Outcome;
 use longshore_protocol::control::Control;
 use longshore_protocol::event::Finished;
 use longshore_protocol::job::{Job, Keep, Network};
-use longshore_worker::engine::EngineError;
 
 use crate::adoption::the_container;
 use crate::fleet::{Fleet, claim};

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use longshore_engine::EngineError;
 use longshore_protocol::control::Control;
 use longshore_protocol::event::{Event, Finished};
 use longshore_protocol::job::{Base, Command, Job, Keep, Source, StepSpec};
 use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::output::{Offsets, Stream};
 use longshore_protocol::{BlobHash, InfraStage, Outcome, SnapshotId};
-use longshore_worker::engine::EngineError;
 
 use crate::fleet::{Fleet, Log, cache_key, claim, fence};
 

@@ -1,5 +1,6 @@
 //! Snapshots and images move between hosts (P23, P24), here through a blob directory.
 
+use longshore_engine::EngineError;
 use longshore_protocol::control::Control;
 use longshore_protocol::event::Event;
 use longshore_protocol::job::{Base, Job};
@@ -7,7 +8,6 @@ use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::transfer::{TransferEnd, TransferFault};
 use longshore_protocol::{ImageHash, Outcome, SnapshotId};
 use longshore_worker::BlobSource;
-use longshore_worker::engine::EngineError;
 
 use crate::host::{Host, fault, location, snapshot};
 

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _};
+use longshore_core::journal::{CacheChange, CacheKey, CacheRecord, Input};
 use longshore_protocol::BlobHash;
 use longshore_protocol::process::blocking;
 use tokio::time::{Instant, sleep};
 
 use super::{Changes, Writer};
-use crate::core::journal::{CacheChange, CacheKey, CacheRecord, Input};
 use crate::store::StoreError;
 
 /// Each hit in a chain leads to the next lookup. After so many queries the batch is saved, and the next one goes on:

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use longshore_core::NotRetried;
+use longshore_core::journal::{CacheChange, CacheKey, Entry, SecretsWanted};
 use longshore_protocol::broker::Delivery;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{Attempt, ExecutionId, RunId};
 use tokio::sync::oneshot;
 
-use crate::core::NotRetried;
-use crate::core::journal::{CacheChange, CacheKey, Entry, SecretsWanted};
 use crate::driver::request::SubmitReply;
 use crate::store::batch::Batch;
 

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use longshore_core::NotRetried;
+use longshore_core::journal::{Input, NotPassed};
 use longshore_protocol::RunId;
 
 use super::{Changes, Writer};
-use crate::core::NotRetried;
-use crate::core::journal::{Input, NotPassed};
 use crate::driver::request::Request;
 use crate::store::StoreError;
 use crate::store::batch::SecretRow;

@@ -1,5 +1,6 @@
 //! Messages of workers, and the ticks of the lease clock.
 
+use longshore_core::journal::Input;
 use longshore_protocol::Epoch;
 use longshore_protocol::broker::{Delivery, dead_letter};
 use longshore_protocol::event::EventMessage;
@@ -7,7 +8,6 @@ use longshore_protocol::heartbeat::HeartbeatMessage;
 use longshore_protocol::wire::{self, Unreadable};
 
 use super::{Changes, Writer};
-use crate::core::journal::Input;
 use crate::driver::deliveries::InboundQueue;
 
 /// Job queues are looked at every so many ticks. The deadline for a claim is ten times as long.

@@ -21,6 +21,9 @@ mod webhooks;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use changes::Changes;
+use longshore_core::journal::{Effect, Entry, Input, Millis};
+use longshore_core::{Core, Decision};
 use longshore_protocol::control::ControlMessage;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, wire};
@@ -37,13 +40,10 @@ use super::recover::{Outbox, Recovered};
 use super::tasks::TaskHandles;
 use super::usage::TenantUsage;
 use super::wall_clock::WallClock;
-use crate::core::journal::{Effect, Entry, Input, Millis};
-use crate::core::{Core, Decision};
 use crate::logs::open_logs::OpenLogs;
 use crate::store::StoreError;
 use crate::store::batch::{EntryRow, NewLog, OutboxAbout, OutboxRow};
 use crate::store::recover::Counters;
-use changes::Changes;
 
 /// The writer of one term. After an error, memory is ahead of the store and the term is over.
 pub(super) struct Writer {

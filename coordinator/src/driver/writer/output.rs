@@ -1,11 +1,11 @@
 //! Output of steps: stored if it comes from the attempt's owner and continues the log (P12, P14).
 
+use longshore_core::OutputCheck;
+use longshore_core::journal::Input;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::{OutputMessage, Segment, Stream};
 
 use super::{Changes, Writer, count_fenced};
-use crate::core::OutputCheck;
-use crate::core::journal::Input;
 
 /// Attempts remembered because their output came before their claim. Beyond this number, the output comes some ticks
 /// later, with the usual resend.

@@ -1,9 +1,9 @@
 //! Reports of the tasks around the writer.
 
+use longshore_core::journal::Input;
 use longshore_protocol::event::AttemptId;
 
 use super::{Changes, Writer};
-use crate::core::journal::Input;
 use crate::driver::inputs::{LogPiece, TaskResult};
 use crate::logs::chunks::{ChunkError, Sealed};
 use crate::store::batch::{ChunkRow, OutboxAbout};

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
+use longshore_core::journal::Entry;
 use longshore_protocol::RunId;
 use longshore_protocol::broker::Delivery;
 use longshore_protocol::event::AttemptId;
@@ -10,7 +11,6 @@ use longshore_protocol::output::Stream;
 use tokio::time::Instant;
 
 use super::{Changes, Writer};
-use crate::core::journal::Entry;
 use crate::driver::inputs::TaskResult;
 use crate::metrics::{attempt_started, attempt_waited, entry_saved};
 use crate::store::StoreError;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use longshore_core::journal::{Effect, SecretsWanted};
 use longshore_protocol::control::Control;
 use longshore_protocol::secret::{SecretValue, SecretsAnswer};
 
 use super::{Changes, Writer};
-use crate::core::journal::{Effect, SecretsWanted};
 use crate::secrets::SecretSource;
 use crate::store::StoreError;
 

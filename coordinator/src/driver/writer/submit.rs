@@ -1,11 +1,11 @@
 //! Takes a run, unless it is known or its tenant has too much open. Only the writer can say so for requests that come
 //! at the same time.
 
+use longshore_core::journal::{Input, Millis};
 use longshore_protocol::RunId;
 
 use super::{Changes, Writer};
 use crate::accounts::Usage;
-use crate::core::journal::{Input, Millis};
 use crate::driver::request::{Submit, SubmitReply};
 use crate::store::StoreError;
 use crate::store::documents::{Document, Kind};

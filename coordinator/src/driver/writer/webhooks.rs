@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use longshore_core::journal::Entry;
+
 use super::{Changes, Writer};
-use crate::core::journal::Entry;
 use crate::store::batch::Batch;
 use crate::store::documents::Kind;
 use crate::webhooks::{DueDelivery, Payload, StoredWebhook, WebhookEvent};

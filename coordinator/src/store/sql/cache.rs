@@ -1,11 +1,11 @@
 //! Reads cache records (P25).
 
+use longshore_core::journal::{CacheKey, CacheRecord};
 use sqlx::QueryBuilder;
 
 use super::super::Db;
 use super::SqlStore;
 use super::write::ROWS;
-use crate::core::journal::{CacheKey, CacheRecord};
 use crate::store::{StoreError, from_json};
 
 impl SqlStore {

@@ -20,14 +20,14 @@ mod write;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use longshore_core::journal::{CacheKey, CacheRecord, Entry, Millis};
+use longshore_core::view::{RunSummary, StepView};
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::secret::Sealed;
 use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, StepName};
 use sqlx::{Database, Pool, Transaction};
 
 use super::{BEGIN_READING, Db, READ_MAX, WRITE_MAX};
-use crate::core::journal::{CacheKey, CacheRecord, Entry, Millis};
-use crate::core::view::{RunSummary, StepView};
 use crate::store::batch::{Batch, OutboxRow};
 use crate::store::documents::{DocumentRange, Kind};
 use crate::store::log_rows::{RowPlace, Selection, StoredRow};

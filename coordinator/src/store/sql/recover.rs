@@ -1,5 +1,6 @@
 //! What a new leader reads.
 
+use longshore_core::journal::{Entry, Millis};
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::topology::Address;
@@ -7,7 +8,6 @@ use longshore_protocol::{Attempt, RunId};
 use sqlx::{FromRow, Row as _};
 
 use super::{Connection, Row, SqlStore};
-use crate::core::journal::{Entry, Millis};
 use crate::store::batch::OutboxRow;
 use crate::store::packed::unpack;
 use crate::store::recover::{Counters, JournalRow, OpenLog};

@@ -1,12 +1,12 @@
 //! What readers get of runs.
 
+use longshore_core::journal::Entry;
+use longshore_core::view::{RunSummary, RunView, StepView};
 use longshore_protocol::{RunId, StepName};
 use sqlx::QueryBuilder;
 
 use super::super::Db;
 use super::{Connection, SqlStore};
-use crate::core::journal::Entry;
-use crate::core::view::{RunSummary, RunView, StepView};
 use crate::store::runs::{Changed, RunFilter, RunState, Submitted};
 use crate::store::{StoreError, count, from_json, sql};
 

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use longshore_core::journal::Millis;
 use longshore_protocol::secret::Sealed;
 
 use super::{Connection, SqlStore};
-use crate::core::journal::Millis;
 use crate::store::batch::{Batch, SecretRow};
 use crate::store::{StoreError, count, sql};
 

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use longshore_core::journal::Entry;
 use longshore_protocol::Epoch;
 use sqlx::query_builder::Separated;
 use sqlx::{Connection as _, QueryBuilder};
 
 use super::super::{BEGIN, Db};
 use super::{Connection, SqlStore};
-use crate::core::journal::Entry;
 use crate::store::batch::{Batch, ChunkRow, RowContent};
 use crate::store::runs::RunPhase;
 use crate::store::{StoreError, sql, to_json};

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use longshore_coordinator::Tokens;
-use longshore_coordinator::core::WEIGHT_MAX;
+use longshore_core::WEIGHT_MAX;
 use longshore_protocol::encoding::{SAVE_AS_UTF8, decode_lines};
 
 use crate::failure::Failure;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use longshore_engine::{Engine, EngineError, EngineInfo, ExecMode, WorkerSetup};
 use longshore_protocol::RunId;
-use longshore_worker::engine::docker::{DockerEngine, sees_layers};
-use longshore_worker::engine::{Engine, EngineError, EngineInfo, ExecMode, WorkerSetup};
+use longshore_worker_docker::{DockerEngine, sees_layers};
 
 use super::check::{Check, State};
 use super::disk::nearest_existing;

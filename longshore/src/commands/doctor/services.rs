@@ -1,8 +1,8 @@
 //! RabbitMQ, Postgres and the coordinator. Checked only if an address is given.
 
-use longshore_coordinator::core::view::WorkerView;
 use longshore_coordinator::store::StoreError;
 use longshore_coordinator::store::postgres::{PostgresAddress, probe};
+use longshore_core::view::WorkerView;
 use longshore_protocol::broker::amqp::{AmqpBroker, shown_address};
 
 use super::check::{Check, State};

@@ -8,9 +8,9 @@ use std::io::{BufRead, BufReader, Read};
 use std::path::PathBuf;
 use std::process::{Child, ChildStdout, Command, ExitStatus, Output, Stdio};
 
+use longshore_engine::{ContainerName, Engine};
 use longshore_test_kit::services;
-use longshore_worker::engine::docker::DockerEngine;
-use longshore_worker::engine::{ContainerName, Engine};
+use longshore_worker_docker::DockerEngine;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 

@@ -18,7 +18,7 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use longshore_coordinator::core::view::RunView;
+use longshore_core::view::RunView;
 use longshore_tests::Fleet;
 
 use self::parts::{Latencies, PARTS, Parts, QUIET_STEPS, WARM_UP};

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
-use longshore_coordinator::core::view::StepPhase;
+use longshore_core::view::StepPhase;
 use longshore_protocol::RunId;
 use longshore_tests::Fleet;
 

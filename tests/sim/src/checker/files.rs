@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use longshore_coordinator::core::journal::{Entry, JournaledBase};
+use longshore_core::journal::{Entry, JournaledBase};
 use longshore_protocol::control::{Control, ControlMessage};
 use longshore_protocol::transfer::TransferEnd;
 use longshore_protocol::{RunId, SnapshotId, wire};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use longshore_coordinator::core::journal::{End, Entry, LogGap};
+use longshore_core::journal::{End, Entry, LogGap};
 use longshore_protocol::{ExecutionId, WorkerId};
 
 use super::{Checker, Key};

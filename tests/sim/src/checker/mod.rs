@@ -8,8 +8,8 @@ mod steps;
 
 use std::collections::BTreeMap;
 
-use longshore_coordinator::core::journal::{End, LogGap, ResolvedImage};
-use longshore_coordinator::core::{Core, CoreConfig};
+use longshore_core::journal::{End, LogGap, ResolvedImage};
+use longshore_core::{Core, CoreConfig};
 use longshore_protocol::event::AttemptResult;
 use longshore_protocol::{Attempt, ExecutionId, Outcome, RunId, WorkerId};
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use longshore_coordinator::core::journal::{End, Entry, LogGap, Millis};
+use longshore_core::journal::{End, Entry, LogGap, Millis};
 use longshore_protocol::event::AttemptResult;
 use longshore_protocol::{ExecutionId, ImageHash, Outcome, RunId};
 

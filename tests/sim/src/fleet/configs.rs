@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use longshore_coordinator::core::CoreConfig;
 use longshore_coordinator::{StateLocation, Tokens};
+use longshore_core::CoreConfig;
 use longshore_protocol::process::simulated::Process;
 use longshore_worker::BlobSource;
 

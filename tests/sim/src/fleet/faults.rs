@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use longshore_worker::engine::EngineError;
+use longshore_engine::EngineError;
 
 use super::{CALLS_MS, Fleet, Member, set_usual_speed};
 use crate::plan::Fault;

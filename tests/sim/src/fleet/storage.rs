@@ -1,7 +1,7 @@
 //! Injects faults of snapshots, images, blobs and disks.
 
+use longshore_engine::Engine as _;
 use longshore_protocol::SnapshotId;
-use longshore_worker::engine::Engine as _;
 
 use super::faults::engine_error;
 use super::{Fleet, Member};

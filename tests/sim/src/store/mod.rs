@@ -11,8 +11,6 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use longshore_coordinator::core::journal::{CacheKey, CacheRecord, Entry, Millis};
-use longshore_coordinator::core::view::{RunSummary, StepView};
 use longshore_coordinator::store::batch::{Batch, OutboxAbout, OutboxRow};
 use longshore_coordinator::store::documents::{DocumentRange, Kind};
 use longshore_coordinator::store::epoch::LAPSE_MS;
@@ -20,6 +18,8 @@ use longshore_coordinator::store::log_rows::{RowPlace, Selection, StoredRow};
 use longshore_coordinator::store::recover::{Counters, JournalRow, OpenLog};
 use longshore_coordinator::store::runs::{Changed, RunFilter, RunState, Submitted};
 use longshore_coordinator::store::{Answer, Store, StoreError};
+use longshore_core::journal::{CacheKey, CacheRecord, Entry, Millis};
+use longshore_core::view::{RunSummary, StepView};
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::process::simulated::Process;
 use longshore_protocol::secret::Sealed;

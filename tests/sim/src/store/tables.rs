@@ -3,8 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use longshore_coordinator::core::journal::{CacheKey, CacheRecord, Entry, LogGap, Millis};
-use longshore_coordinator::core::view::{RunSummary, RunView, StepView};
 use longshore_coordinator::store::StoreError;
 use longshore_coordinator::store::batch::{Batch, OutboxRow, RowContent, SecretRow};
 use longshore_coordinator::store::documents::{Document, Kind};
@@ -12,6 +10,8 @@ use longshore_coordinator::store::log_rows::{RowPlace, Selection, StoredContent,
 use longshore_coordinator::store::packed::unpack;
 use longshore_coordinator::store::recover::{Counters, JournalRow, OpenLog};
 use longshore_coordinator::store::runs::{Changed, Cursor, RunFilter, RunPhase, RunState};
+use longshore_core::journal::{CacheKey, CacheRecord, Entry, LogGap, Millis};
+use longshore_core::view::{RunSummary, RunView, StepView};
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, StepName, WorkerId};

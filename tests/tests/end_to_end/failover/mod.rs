@@ -3,7 +3,7 @@
 mod commands;
 mod takeover;
 
-use longshore_coordinator::core::view::RunOutcome;
+use longshore_core::view::RunOutcome;
 use longshore_protocol::RunId;
 use longshore_tests::Fleet;
 use longshore_tests::pair::CoordinatorPair;
@@ -49,8 +49,7 @@ async fn a_standby_serves_runs_and_forwards_what_only_the_leader_can_do() {
     // It forwards these to the leader.
     let (status, workers) = send(http.get(url("/v1/workers"))).await;
     assert!(status == 200 && workers.contains("\"alive\":true"), "{status}: {workers}");
-    let plan = longshore_coordinator::pipeline::parse("test.yaml", ONE_STEP)
-        .unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
+    let plan = longshore_pipeline::parse("test.yaml", ONE_STEP).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
     let other = RunId::new();
     let submit = || http.post(url("/v1/runs")).json(&serde_json::json!({ "run": other, "pipeline": plan }));
     assert_eq!(send(submit()).await.0, 201);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
-use longshore_coordinator::core::view::RunOutcome;
+use longshore_core::view::RunOutcome;
 use longshore_protocol::broker::amqp::AmqpBroker;
 use longshore_protocol::broker::{Broker as _, Outgoing};
 use longshore_protocol::topology::Topology;

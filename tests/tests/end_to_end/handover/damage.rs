@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use longshore_coordinator::core::view::RunOutcome;
+use longshore_core::view::RunOutcome;
 use longshore_tests::Fleet;
 use longshore_tests::engine::docker;
 

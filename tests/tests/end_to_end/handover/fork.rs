@@ -1,6 +1,6 @@
 //! Random forks. Each child prints all that it sees, then does things that its siblings must not see.
 
-use longshore_coordinator::core::view::RunOutcome;
+use longshore_core::view::RunOutcome;
 use longshore_tests::actor::{self, Flavour};
 use longshore_tests::{Fleet, Rng};
 use serde_json::{Value, json};

@@ -8,7 +8,7 @@ mod fork;
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
 
-use longshore_coordinator::core::view::{RunOutcome, RunView};
+use longshore_core::view::{RunOutcome, RunView};
 use longshore_tests::actor::{self, Flavour};
 use longshore_tests::engine::docker;
 use longshore_tests::{Fleet, Rng};

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use longshore_engine::layers::Login;
 use reqwest::header::{CONTENT_TYPE, HeaderValue};
 use reqwest::{Client, Url};
 use serde_json::Value;
 
-use crate::engine::layers::Login;
 use crate::remote::{Content, RemoteError, collect, http};
 
 /// The `Authorization` for a `WWW-Authenticate`; `None` if there is nothing to answer with. `scope` replaces the challenge's.

@@ -6,6 +6,7 @@ mod auth;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use longshore_engine::layers::{Digest, Login, RegistryAccess};
 use longshore_protocol::process::blocking;
 use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue, LOCATION, WWW_AUTHENTICATE};
 use reqwest::{Client, Method, Response, StatusCode, Url};
@@ -13,7 +14,6 @@ use reqwest::{Client, Method, Response, StatusCode, Url};
 pub(crate) use self::address::Address;
 pub use self::address::check_registry;
 use super::{Content, Download, RemoteError, http};
-use crate::engine::layers::{Digest, Login, RegistryAccess};
 
 pub(crate) const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
 const BLOB_TYPE: &str = "application/octet-stream";

@@ -10,13 +10,13 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use longshore_engine::ContainerName;
 use longshore_protocol::SnapshotId;
 use longshore_protocol::extras::Shape;
 use longshore_protocol::job::Network;
 use tokio::sync::Notify;
 
 use crate::disk::records::AttemptKey;
-use crate::engine::ContainerName;
 use crate::keep::Chain;
 
 /// What steps must have in common to use one container.

@@ -1,0 +1,118 @@
+//! Cached results (P25): a step whose key has a cache record passes without a worker.
+//!
+//! Records are not in memory. The core names the keys that it wants, and the driver answers from the store.
+
+use longshore_pipeline::SnapshotRule;
+use longshore_protocol::RunId;
+
+use super::{Core, Decision};
+use crate::journal::{CacheChange, CacheKey, CacheRecord, Millis};
+use crate::state::{AttemptKey, Stage};
+
+/// A heartbeat that arrives so soon after a record was made may have been written before the commit.
+const LISTING_DELAY_MS: Millis = 2000;
+
+impl Core {
+    /// The keys whose records steps wait for. Each must be answered with
+    /// [`Input::LookedUp`](crate::journal::Input::LookedUp).
+    pub fn cache_lookups(&self) -> impl Iterator<Item = &CacheKey> {
+        self.equal.lookups()
+    }
+
+    /// Whether a ready step needs no job now: it follows an equal step, or waits for its record.
+    pub(super) fn tries_cache(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) -> bool {
+        let run = &self.state.runs[&id];
+        let may_reuse = !run.pipeline.no_cache && run.steps[index].rebuild_of.is_none();
+        let Some(key) = run.cache_key(index).filter(|_| may_reuse) else { return false };
+        if self.follow_running(id, index, &key, now, out) {
+            return true;
+        }
+        let missed = self.equal.has_missed(&key, (id, index));
+        if !missed {
+            self.equal.look_up(key, (id, index));
+        }
+        !missed
+    }
+
+    pub(super) fn on_looked_up(
+        &mut self,
+        key: &CacheKey,
+        record: Option<&CacheRecord>,
+        now: Millis,
+        out: &mut Decision,
+    ) {
+        for (id, index) in self.equal.looked_up(key) {
+            self.changed.insert((id, index));
+            let Some(record) = record.filter(|record| self.is_hit(id, index, record, now)) else { continue };
+            let attempt = self.follow(id, index, record.origin.clone(), record.log.clone(), now, out);
+            self.reuse(attempt, record.shared.clone(), now, out);
+            if let (Some(snapshot), Some(pushed)) = (&record.shared.result.snapshot, &record.pushed) {
+                self.fleet
+                    .transfers
+                    .add_user(snapshot.clone(), id, Some(index))
+                    .pushed
+                    .get_or_insert_with(|| pushed.clone());
+            }
+        }
+    }
+
+    fn is_hit(&self, id: RunId, index: usize, record: &CacheRecord, now: Millis) -> bool {
+        let run = &self.state.runs[&id];
+        let planned = run.planned(index);
+        let has_children = run.steps[index].children > 0;
+        let has_files = if planned.snapshot == SnapshotRule::Always || (has_children && planned.spec.exclusive) {
+            self.has_snapshot(record) // nothing would rebuild it
+        } else {
+            !has_children || record.shared.result.snapshot.is_some()
+        };
+        let expired = planned.cache_ttl_ms.is_some_and(|ttl| record.made_at_ms.saturating_add(ttl) <= now);
+        let waits = run.cancelled_by(index).is_none() && run.cache_key(index).as_ref() == Some(&record.key);
+        waits && has_files && !expired
+    }
+
+    /// Whether a live worker has listed a record's snapshot, or cannot have done so yet.
+    fn has_snapshot(&self, record: &CacheRecord) -> bool {
+        let Some(snapshot) = &record.shared.result.snapshot else { return false };
+        let unlisted = |worker| {
+            self.fleet
+                .workers
+                .get(worker)
+                .is_none_or(|status| status.listed_at_ms < record.made_at_ms + LISTING_DELAY_MS)
+        };
+        self.fleet.with_copy(snapshot).any(|worker| self.slots.of_worker(worker).is_some())
+            || self.slots.beside(&record.shared.engine).any(unlisted)
+    }
+
+    /// An attempt's log is whole. If it passed under a cache key, the record of that key learns of it.
+    pub(super) fn update_record(&self, key: AttemptKey, now: Millis, out: &mut Decision) {
+        let (run, attempt) = (&self.state.runs[&key.run], self.state.attempt(key));
+        let passed = attempt.result().is_some_and(|result| result.outcome.is_passed());
+        // The user may have retried the step meanwhile, and other inputs give it another key.
+        let step = &run.steps[key.step];
+        let is_outdated =
+            run.pipeline.is_extended && (step.last() != key.attempt || matches!(step.stage, Stage::Waiting { .. }));
+        let Some(cache_key) = run.cache_key(key.step).filter(|_| passed && !is_outdated) else { return };
+        let (origin, log) = (run.origin(key.run, key.step, attempt), self.state.attempt_id(key));
+        let change = match (self.shared_result(key), run.steps[key.step].rebuild_of) {
+            _ if attempt.follows.is_some() => CacheChange::Used(origin, log),
+            (None, _) => return,
+            (Some(shared), Some(of)) => {
+                let passed = run.steps[of].attempts.last().expect("only a step that passed is rebuilt");
+                CacheChange::Rebuilt(run.origin(key.run, of, passed), Box::new(shared))
+            }
+            (Some(shared), None) => {
+                let pushed =
+                    shared.result.snapshot.as_ref().and_then(|id| self.fleet.transfers.get(id)?.pushed.clone());
+                CacheChange::Made(Box::new(CacheRecord {
+                    key: cache_key.clone(),
+                    origin,
+                    made_at_ms: now,
+                    shared,
+                    log,
+                    pushed,
+                }))
+            }
+        };
+        out.cache.push((cache_key, change));
+    }
+}

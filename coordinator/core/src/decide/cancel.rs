@@ -1,0 +1,60 @@
+//! Someone wants a run, a step or an attempt to end (P13).
+
+use longshore_protocol::control::Control;
+use longshore_protocol::outcome::CancelledBy;
+use longshore_protocol::{ExecutionId, RunId};
+
+use super::fill_queues::run_group;
+use super::{Core, Decision};
+use crate::journal::{End, Entry, Millis};
+use crate::state::{AttemptKey, Stage};
+
+impl Core {
+    pub(super) fn cancel(&mut self, id: RunId, by: &CancelledBy, now: Millis, out: &mut Decision) {
+        let Some(run) = self.state.runs.get(&id) else { return };
+        if run.outcome.is_none() && run.is_new_cancel(by) {
+            self.append(Entry::CancelAsked { run: id, by: by.clone() }, now, out);
+        }
+    }
+
+    /// Steps that wait for a cancelled one are skipped, as after a failure. The rest of the run goes on.
+    pub(super) fn cancel_steps(&mut self, id: RunId, steps: &[ExecutionId], now: Millis, out: &mut Decision) {
+        let Some(run) = self.state.runs.get(&id) else { return };
+        let named = steps.iter().filter_map(|execution| run.find(execution));
+        for index in named.flat_map(|step| run.instances_of(step).chain([step])).collect::<Vec<_>>() {
+            let run = &self.state.runs[&id];
+            let step = &run.steps[index];
+            let open = step.rebuild_of.is_none() && step.stage != Stage::Settled;
+            if open && run.cancelled_by(index) != Some(CancelledBy::User) {
+                self.append(Entry::StepCancelAsked { run: id, execution: step.execution }, now, out);
+            }
+        }
+    }
+
+    /// A new run ends the others of its concurrency group, if it says so.
+    pub(super) fn cancel_older_runs(&mut self, id: RunId, now: Millis, out: &mut Decision) {
+        let run = &self.state.runs[&id];
+        let cancels = run.pipeline.group.as_ref().is_some_and(|group| group.cancel);
+        let Some(name) = run_group(run).filter(|_| cancels) else { return };
+        for older in self.run_groups.runs(&name).filter(|other| *other != id).collect::<Vec<_>>() {
+            self.cancel(older, &CancelledBy::NewerRun, now, out);
+        }
+    }
+
+    pub(super) fn cancel_message(&self, key: AttemptKey, by: CancelledBy) -> Control {
+        Control::Cancel { claim: self.state.attempt_id(key), by, at_once: self.state.runs[&key.run].cleanup_cancelled }
+    }
+
+    /// P11: an unclaimed job is withdrawn at once. An owned attempt ends when its owner reports so, or with its lease.
+    pub(super) fn cancel_attempt(&mut self, key: AttemptKey, by: CancelledBy, now: Millis, out: &mut Decision) {
+        if self.state.attempt(key).owner.is_some() && self.is_followed(key) {
+            // P26
+            let execution = self.state.step(key.run, key.step).execution;
+            return self.append(Entry::Detached { run: key.run, execution, attempt: key.attempt }, now, out);
+        }
+        match self.state.attempt(key).owner.clone() {
+            Some(owner) => self.tell(&owner, self.cancel_message(key, by), out),
+            None => self.end_attempt(key, End::Withdrawn, now, out),
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! Timeouts that the coordinator keeps: of a whole run, and of a step that waits for a worker (`queue_timeout`). A worker
+//! keeps the timeout of a command.
+//!
+//! Both follow from the journal: a run's time counts from its submission or last retry, a step's from when it was ready.
+
+use longshore_pipeline::duration_text;
+use longshore_protocol::RunId;
+use longshore_protocol::outcome::CancelledBy;
+
+use super::{Core, Decision, group_member};
+use crate::journal::{End, Entry, Millis};
+use crate::state::{AttemptKey, Run, Stage};
+
+impl Run {
+    /// When the run exceeds its timeout.
+    pub(super) fn deadline(&self) -> Option<Millis> {
+        Some(self.retried_at.unwrap_or(self.submitted_at) + self.pipeline.timeout_ms?)
+    }
+
+    /// When a ready step exceeds its `queue_timeout`.
+    fn queue_deadline(&self, index: usize) -> Option<Millis> {
+        let step = &self.steps[index];
+        if step.blockers > 0 || step.rebuild_of.is_some() {
+            return None;
+        }
+        // Time in which its parent's files are rebuilt does not count.
+        let parent = self.parent(index);
+        if parent.is_some_and(|parent| self.open_rebuild(parent).is_some()) {
+            return None;
+        }
+        let rebuilt =
+            parent.and_then(|parent| self.steps[*self.steps[parent].rebuilds.last()?].attempts.last()?.ended_at);
+        Some(step.ready_at.max(rebuilt.unwrap_or(0)) + self.planned(index).queue_timeout_ms?)
+    }
+}
+
+impl Core {
+    /// Looks at a step again when its `queue_timeout` is over, if it is ready and has one.
+    pub(super) fn start_queue_timeout(&mut self, id: RunId, step: usize) {
+        self.timers.extend(self.state.runs[&id].queue_deadline(step).map(|at| (at, id, step)));
+    }
+
+    pub(super) fn cancel_late_runs(&mut self, now: Millis, out: &mut Decision) {
+        while let Some(&(at, run)) = self.deadlines.first() {
+            if at > now {
+                break;
+            }
+            self.deadlines.pop_first();
+            self.cancel(run, &CancelledBy::RunTimeout, now, out);
+        }
+    }
+
+    /// Ends an unclaimed step that has exceeded its `queue_timeout`. Returns whether it did.
+    pub(super) fn expire(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) -> bool {
+        let run = &self.state.runs[&id];
+        let step = &run.steps[index];
+        if run.queue_deadline(index).is_none_or(|at| now < at) {
+            return false;
+        }
+        let key = AttemptKey { run: id, step: index, attempt: step.last() };
+        let unclaimed = || self.state.attempt(self.leader_of(key).unwrap_or(key)).owner.is_none();
+        match step.stage {
+            Stage::Waiting { .. } => {
+                let (execution, attempt) = (step.execution, step.last().next());
+                let end = End::Expired { reason: self.why_expired(id, index) };
+                self.append(Entry::Ended { run: id, execution, attempt, end }, now, out);
+            }
+            Stage::Attempting if unclaimed() => {
+                let end = End::Expired { reason: self.why_expired(id, index) };
+                self.end_attempt(key, end, now, out);
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    /// For people, with a hint.
+    fn why_expired(&self, id: RunId, index: usize) -> String {
+        let run = &self.state.runs[&id];
+        let planned = run.planned(index);
+        let pool = &planned.spec.pool;
+        let slots = self.slots.of_pool(pool);
+        let (because, hint) = match group_member(run, id, index) {
+            _ if self.run_before(id).is_some() => {
+                ("an older run of its concurrency group had not ended".to_owned(), "raise the timeout")
+            }
+            Some((name, _)) if !self.groups.holds(&name, (id, index)) => {
+                (format!("concurrency group {} was full", name.1), "raise the group's `max` or the timeout")
+            }
+            _ if slots.workers == 0 => {
+                (format!("pool {pool} has no live worker"), "start one with `--pool`, or name another pool")
+            }
+            _ if self.lacks_newer_worker(run, index) => {
+                (format!("the workers of pool {pool} are too old for this pipeline"), "upgrade one of them")
+            }
+            _ => (
+                format!("all {} slots of pool {pool} were busy or its workers take no steps", slots.slots),
+                "add workers, or raise the step's priority or the timeout",
+            ),
+        };
+        let waited = duration_text(planned.queue_timeout_ms.unwrap_or_default());
+        format!("no worker claimed it within its queue_timeout of {waited}: {because}; {hint}")
+    }
+}

@@ -1,0 +1,350 @@
+//! What a journal entry changes beside the state: timers, queues, lanes, shares, and the steps to look at next.
+
+use std::sync::Arc;
+
+use longshore_protocol::event::{AttemptId, AttemptResult};
+use longshore_protocol::{Attempt, ExecutionId, RunId, WorkerId};
+
+use super::fill_queues::{group_member, run_group};
+use super::{Core, Decision};
+use crate::journal::{End, Entry, JobQueue, JournaledBase, Millis};
+use crate::state::{AttemptKey, Run, Stage};
+
+/// What people see differently after an entry.
+pub(super) enum Shown {
+    Nothing,
+    Run(RunId),
+    /// By its index in the run.
+    Step(RunId, usize),
+    RunAndSteps(RunId, Vec<usize>),
+}
+
+impl Shown {
+    pub(super) fn note(self, out: &mut Decision) {
+        match self {
+            Self::Nothing => {}
+            Self::Run(run) => {
+                out.runs.insert(run);
+            }
+            Self::Step(run, step) => {
+                out.touched.insert((run, step));
+            }
+            Self::RunAndSteps(run, steps) => {
+                out.runs.insert(run);
+                out.touched.extend(steps.into_iter().map(|step| (run, step)));
+            }
+        }
+    }
+}
+
+impl Core {
+    /// Follows an entry that the state accepted, live or on replay. This is the one place that knows what an entry leads to.
+    pub(super) fn update_derived(&mut self, entry: &Entry, at: Millis) -> Shown {
+        match entry {
+            Entry::Submitted { run, .. } => self.submitted(*run),
+            Entry::RetryAsked { run, steps, .. } => self.retry_asked(*run, steps),
+            Entry::CancelAsked { run, .. } => self.cancel_asked(*run),
+            Entry::StepCancelAsked { run, execution } => self.step_changed(*run, execution),
+            Entry::EventsProcessed { worker, .. } => self.events_processed(worker),
+            Entry::Joined { worker, .. } => {
+                self.fleet.joined(worker);
+                self.worker_returned(worker)
+            }
+            Entry::WorkerReturned { worker } => {
+                self.fleet.heard_now(worker);
+                self.worker_returned(worker)
+            }
+            Entry::LeaseEnded { worker } => {
+                self.update_slots(worker);
+                Shown::Nothing
+            }
+            Entry::Evaluated { run, execution, .. } => self.evaluated(*run, execution),
+            Entry::Dispatched { run, execution, attempt, queue, .. } => {
+                self.dispatched(self.key(*run, execution, *attempt), queue, at)
+            }
+            Entry::Accepted { run, execution, attempt, worker, .. } => {
+                self.accepted(self.key(*run, execution, *attempt), worker, at)
+            }
+            Entry::Ended { run, execution, attempt, end } => self.ended(self.key(*run, execution, *attempt), end, at),
+            Entry::Retried { run, execution, not_before_ms, .. } => self.retried(*run, execution, *not_before_ms),
+            Entry::Settled { run, execution, outcome } => self.settled(*run, execution, outcome.is_passed()),
+            Entry::RunSettled { run, .. } => self.run_settled(*run),
+            Entry::LogClosed { run, execution, attempt, .. } => self.log_closed(self.key(*run, execution, *attempt)),
+            Entry::RebuildStarted { run, rebuild, .. } => self.step_changed(*run, rebuild),
+            Entry::Started { run, execution, .. } | Entry::FilesLost { run, execution, .. } => {
+                self.shown(*run, self.state.runs[run].index(execution))
+            }
+            Entry::ImageResolved { run, .. } => {
+                self.use_images(*run);
+                Shown::Nothing
+            }
+            Entry::Followed { run, execution, attempt, log, .. } => {
+                self.followed(self.key(*run, execution, *attempt), log)
+            }
+            Entry::Reused { run, execution, attempt, .. } => {
+                self.stop_following(self.key(*run, execution, *attempt));
+                self.step_changed(*run, execution)
+            }
+            Entry::Detached { run, execution, attempt } => {
+                self.shares.ended((*run, self.key(*run, execution, *attempt).step), at);
+                self.step_changed(*run, execution)
+            }
+            Entry::Transferred { worker, transfer, .. } => {
+                self.note_copy(worker, transfer);
+                Shown::Nothing
+            }
+            Entry::SnapshotDropped { .. } | Entry::Released { .. } => Shown::Nothing,
+        }
+    }
+
+    fn key(&self, run: RunId, execution: &ExecutionId, attempt: Attempt) -> AttemptKey {
+        AttemptKey { run, step: self.state.runs[&run].index(execution), attempt }
+    }
+
+    /// A rebuild is shown with the step whose files it restores.
+    fn shown(&self, run: RunId, step: usize) -> Shown {
+        Shown::Step(run, self.state.runs[&run].original(step))
+    }
+
+    fn submitted(&mut self, run: RunId) -> Shown {
+        let steps = (0..self.state.runs[&run].steps.len()).collect();
+        self.opened(run, steps)
+    }
+
+    fn retry_asked(&mut self, run: RunId, steps: &[ExecutionId]) -> Shown {
+        let state = &self.state.runs[&run];
+        let steps = steps.iter().map(|step| state.index(step)).collect();
+        for step in state.users_steps().collect::<Vec<_>>() {
+            self.use_files(run, step);
+        }
+        self.use_images(run);
+        self.opened(run, steps)
+    }
+
+    fn opened(&mut self, id: RunId, steps: Vec<usize>) -> Shown {
+        let run = &self.state.runs[&id];
+        self.deadlines.extend(run.deadline().map(|at| (at, id)));
+        if let Some(name) = run_group(run) {
+            self.run_groups.join(name, id);
+        }
+        self.may_run(id, steps)
+    }
+
+    fn evaluated(&mut self, id: RunId, execution: &ExecutionId) -> Shown {
+        let run = &self.state.runs[&id];
+        let step = run.index(execution);
+        let steps = run.instances_of(step).chain([step]).collect();
+        self.may_run(id, steps)
+    }
+
+    /// These steps of a run can run from now on, once the steps that they wait for have passed.
+    fn may_run(&mut self, id: RunId, steps: Vec<usize>) -> Shown {
+        for &step in &steps {
+            self.start_queue_timeout(id, step);
+            if self.state.step(id, step).blockers == 0 {
+                self.changed.insert((id, step));
+            }
+        }
+        Shown::RunAndSteps(id, steps)
+    }
+
+    fn cancel_asked(&mut self, run: RunId) -> Shown {
+        self.look_at_unsettled(run);
+        Shown::Run(run)
+    }
+
+    fn look_at_unsettled(&mut self, run: RunId) {
+        let steps = &self.state.runs[&run].steps;
+        let unsettled = (0..steps.len()).filter(|step| steps[*step].stage != Stage::Settled);
+        self.changed.extend(unsettled.map(|step| (run, step)));
+    }
+
+    fn step_changed(&mut self, run: RunId, execution: &ExecutionId) -> Shown {
+        let step = self.state.runs[&run].index(execution);
+        self.changed.insert((run, step));
+        self.shown(run, step)
+    }
+
+    fn events_processed(&mut self, worker: &WorkerId) -> Shown {
+        let status = self.fleet.status(worker);
+        status.sync_asked = None;
+        status.behind_since = None;
+        Shown::Nothing
+    }
+
+    /// It may have files that steps wait for, or be able to rebuild them.
+    fn worker_returned(&mut self, worker: &WorkerId) -> Shown {
+        self.update_slots(worker);
+        self.changed.append(&mut self.stranded);
+        Shown::Nothing
+    }
+
+    fn dispatched(&mut self, key: AttemptKey, queue: &JobQueue, at: Millis) -> Shown {
+        self.fleet.queues.put(queue.clone(), key, self.fleet.tick);
+        let run = &self.state.runs[&key.run];
+        let (pool, tenant) = (run.planned(key.step).spec.pool.clone(), Arc::clone(&run.tenant));
+        let weight = self.config.weight(&tenant);
+        let in_group = group_member(run, key.run, key.step);
+        self.shares.dispatched((key.run, key.step), queue, &pool, (&tenant, weight), at);
+        self.leave_lane(key.run, key.step);
+        if let Some((name, group_member)) = in_group {
+            self.groups.hold(name, &group_member);
+        }
+        self.queue_changed(queue);
+        self.lead_equal_steps(key);
+        self.shown(key.run, key.step)
+    }
+
+    /// P26: equal steps that wait for their turn can follow this attempt instead.
+    fn lead_equal_steps(&mut self, key: AttemptKey) {
+        self.equal.stop_waiting((key.run, key.step));
+        let run = &self.state.runs[&key.run];
+        let Some(cache_key) = run.cache_key(key.step).filter(|_| run.steps[key.step].rebuild_of.is_none()) else {
+            return;
+        };
+        for (run, step) in self.equal.runs(cache_key, key) {
+            self.leave_lane(run, step);
+            self.changed.insert((run, step));
+        }
+    }
+
+    fn followed(&mut self, key: AttemptKey, leader: &AttemptId) -> Shown {
+        self.stop_waiting(key.run, key.step);
+        self.equal.follow(leader, key);
+        self.shown(key.run, key.step)
+    }
+
+    fn stop_following(&mut self, key: AttemptKey) {
+        if let Some(follows) = &self.state.attempt(key).follows {
+            self.equal.unfollow(&follows.log, key);
+        }
+    }
+
+    fn stop_waiting(&mut self, id: RunId, step: usize) {
+        self.leave_lane(id, step);
+        self.leave_group(id, step);
+        self.equal.stop_waiting((id, step));
+    }
+
+    /// P25: a step whose last child has settled needs no files any more, so a result without them will do.
+    fn look_up_parent_again(&mut self, id: RunId, child: usize) {
+        let run = &self.state.runs[&id];
+        let Some(parent) = run.parent(child).filter(|parent| run.steps[*parent].children == 0) else { return };
+        if run.cache_key(parent).is_some_and(|key| self.equal.has_missed(&key, (id, parent))) {
+            self.stop_waiting(id, parent);
+            self.changed.insert((id, parent));
+        }
+    }
+
+    fn log_closed(&mut self, key: AttemptKey) -> Shown {
+        self.fleet.logs.close(key);
+        self.equal.close(key);
+        let run = &self.state.runs[&key.run];
+        if run.is_detached() {
+            Shown::RunAndSteps(key.run, vec![run.original(key.step)])
+        } else {
+            self.shown(key.run, key.step)
+        }
+    }
+
+    fn accepted(&mut self, key: AttemptKey, worker: &WorkerId, at: Millis) -> Shown {
+        self.fleet.queues.claimed(key, self.fleet.tick);
+        self.fleet.logs.open(key, self.fleet.tick);
+        self.shares.accepted((key.run, key.step), at);
+        self.update_slots(worker);
+        if let Some(queue) = self.state.attempt(key).queue.clone() {
+            self.queue_changed(&queue);
+        }
+        self.shown(key.run, key.step)
+    }
+
+    fn ended(&mut self, key: AttemptKey, end: &End, at: Millis) -> Shown {
+        self.fleet.queues.remove(key);
+        if let End::Finished(AttemptResult { image, .. }) = end {
+            self.fleet.logs.expect_rest(key, self.fleet.tick + u64::from(self.config.resend_ticks));
+            if let (Some(JournaledBase::Image { reference }), Some(image)) = (&self.state.attempt(key).base, image) {
+                self.fleet.learn_image(reference, *image);
+            }
+        }
+        self.shares.ended((key.run, key.step), at);
+        let run = &self.state.runs[&key.run];
+        self.ready.refunded(&run.planned(key.step).spec.pool, &run.tenant, key.run);
+        self.stop_waiting(key.run, key.step);
+        self.stop_following(key);
+        let attempt = self.state.attempt(key);
+        if !attempt.result().is_some_and(|result| result.outcome.is_passed()) {
+            self.equal.close(key);
+        }
+        if let (Some(accepted), Some(demand)) = (attempt.accepted_at, self.demand_key(key.run, key.step)) {
+            self.demands.sibling_ended(demand, at.saturating_sub(accepted), at);
+        }
+        let (queue, owner) = (attempt.queue.clone(), attempt.owner.clone());
+        if let Some(queue) = queue {
+            self.queue_changed(&queue);
+        }
+        if let Some(owner) = owner {
+            self.update_slots(&owner);
+        }
+        self.changed.insert((key.run, key.step));
+        self.shown(key.run, key.step)
+    }
+
+    fn retried(&mut self, run: RunId, execution: &ExecutionId, not_before: Millis) -> Shown {
+        let step = self.state.runs[&run].index(execution);
+        self.start_queue_timeout(run, step);
+        self.timers.insert((not_before, run, step));
+        self.step_changed(run, execution)
+    }
+
+    fn run_settled(&mut self, run: RunId) -> Shown {
+        self.shares.forget(run);
+        self.fleet.transfers.forget(run);
+        for name in self.state.runs[&run].images.keys() {
+            self.resolving.remove(&(run, name.clone()));
+        }
+        if let Some(at) = self.state.runs[&run].deadline() {
+            self.deadlines.remove(&(at, run));
+        }
+        if let Some(next) = run_group(&self.state.runs[&run]).and_then(|name| self.run_groups.leave(&name, run)) {
+            self.look_at_unsettled(next);
+        }
+        Shown::Run(run)
+    }
+
+    fn settled(&mut self, id: RunId, execution: &ExecutionId, passed: bool) -> Shown {
+        let step = self.state.runs[&id].index(execution);
+        self.stop_waiting(id, step);
+        self.use_files(id, self.state.runs[&id].original(step));
+        self.look_up_parent_again(id, step);
+        let run = &self.state.runs[&id];
+        self.changed.extend(unneeded_rebuild(run, step).map(|step| (id, step)));
+        let unblocked = if let Some(of) = run.steps[step].rebuild_of {
+            // P20: either the files are back, or they cannot be rebuilt.
+            self.changed.extend(waiting_for_files(run, of).map(|step| (id, step)));
+            if passed { run.unblocked_by(of) } else { Vec::new() }
+        } else {
+            let unblocked = run.unblocked_by(step);
+            let ready = unblocked.iter().filter(|step| run.steps[**step].blockers == 0);
+            self.changed.extend(ready.map(|step| (id, *step)));
+            unblocked
+        };
+        for dependent in unblocked {
+            self.start_queue_timeout(id, dependent);
+        }
+        Shown::RunAndSteps(id, vec![self.state.runs[&id].original(step)])
+    }
+}
+
+/// The steps that wait for nothing but a step's files.
+fn waiting_for_files(run: &Run, step: usize) -> impl Iterator<Item = usize> {
+    run.children_of(step).filter(|child| {
+        let child = &run.steps[*child];
+        child.blockers == 0 && matches!(child.stage, Stage::Waiting { .. })
+    })
+}
+
+/// A step was settled: the rebuild of its parent's files, if no other step waits for them.
+fn unneeded_rebuild(run: &Run, step: usize) -> Option<usize> {
+    let parent = run.parent(step)?;
+    if run.steps[parent].children > 0 { None } else { run.open_rebuild(parent) }
+}

@@ -1,0 +1,144 @@
+//! Puts a step's next attempt on a queue: what its job says.
+
+use std::collections::BTreeSet;
+
+use longshore_pipeline::SnapshotRule;
+use longshore_protocol::job::{Job, Keep, Source, StepSpec};
+use longshore_protocol::{RunId, Shard, WorkerId};
+
+use super::placement::Placement;
+use super::{Core, Decision};
+use crate::journal::{CacheLook, Effect, Entry, JobQueue, JournaledBase, Millis, Rendered};
+use crate::state::{Run, Stage};
+
+impl Core {
+    /// Dispatches the next step of a lane. If no queue has room for it any more, takes it out of the lane and decides again
+    /// where it can run.
+    pub(super) fn dispatch(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
+        let run = &self.state.runs[&id];
+        let step = &run.steps[index];
+        let (execution, attempt) = (step.execution, step.last().next());
+        let pool = &run.planned(index).spec.pool;
+        let pools_queue = if run.pipeline.is_extended { JobQueue::Pool2 } else { JobQueue::Pool }; // P28
+        let placed = match self.place(run, index) {
+            Placement::Pool(base) if self.pool_has_room(pool) => Some((pools_queue(pool.clone()), base)),
+            Placement::Beside(beside) => {
+                self.choose(pool, &beside).map(|worker| (JobQueue::Worker(worker), beside.base))
+            }
+            _ => None,
+        };
+        let Some((queue, base)) = placed else {
+            self.leave_lane(id, index);
+            self.changed.insert((id, index));
+            return;
+        };
+        let spec = match spec_of(run, index) {
+            Ok(spec) => spec,
+            Err(reason) => return self.fail_undispatched(id, index, reason.into(), now, out),
+        };
+        let origin = JournaledBase::from(&base);
+        let job = Box::new(Job {
+            run: id,
+            step: run.planned(index).name.clone(),
+            execution,
+            attempt,
+            shard: Shard::of(id),
+            epoch: self.epoch,
+            tenant: run.tenant.to_string(),
+            spec,
+            base,
+            keep: keep_of(run, index),
+            keep_failed: run.keeps_failed_files(index),
+            dispatched_at_ms: now,
+        });
+        let cache = self.who_has_cache(run, index);
+        let queued = queue.clone();
+        self.append(Entry::Dispatched { run: id, execution, attempt, queue: queued, base: origin, cache }, now, out);
+        out.effects.push(Effect::Dispatch { queue, job });
+    }
+
+    /// For the journal: who could have the step's cached files. Explains a cache miss later.
+    fn who_has_cache(&self, run: &Run, index: usize) -> Option<CacheLook> {
+        /// Enough to recognise the fleet by; a journal entry is no list of workers.
+        const NAMED: usize = 8;
+        let planned = run.planned(index);
+        let cached = &run.local_cache_name(index)?;
+        let parents_image = run.parent(index).and_then(|parent| run.available_files(parent)?.image);
+        let name = match (&planned.image, parents_image) {
+            (Some(reference), _) => self.fleet.cached_name(cached, reference),
+            (None, Some(image)) => cached.on_image(image),
+            (None, None) => cached.clone(),
+        };
+        let pool = &planned.spec.pool;
+        let serving = self.state.workers.iter().filter(|(_, worker)| worker.alive && worker.hello.pool == *pool);
+        let asked: Vec<&WorkerId> = serving.map(|(id, _)| id).collect();
+        let has: BTreeSet<&WorkerId> = self.fleet.who_has(&name).collect();
+        let count = |workers: usize| u32::try_from(workers).unwrap_or(u32::MAX);
+        let named = |ids: &mut dyn Iterator<Item = &&WorkerId>| ids.take(NAMED).map(|id| (*id).clone()).collect();
+        Some(CacheLook {
+            asked: count(asked.len()),
+            named: named(&mut asked.iter()),
+            silent: count(asked.iter().filter(|id| self.fleet.slots_free(id).is_none()).count()),
+            has: named(&mut asked.iter().filter(|id| has.contains(**id))),
+        })
+    }
+}
+
+/// What the worker must keep of a step that passes.
+fn keep_of(run: &Run, index: usize) -> Keep {
+    let of = run.original(index);
+    let planned = run.planned(index);
+    let only_result = !run.caches_files(index) && run.cache_key(index).is_some(); // P25
+    match (run.cached_name(index, run.steps[index].last().next()), planned.snapshot) {
+        (Some(_), _) if only_result => Keep::Nothing,
+        (Some(id), _) => Keep::Cached { id },
+        (None, SnapshotRule::Always) => Keep::Always,
+        (None, SnapshotRule::Auto) => match run.steps[of].children {
+            0 => Keep::Nothing,
+            // P18: files in a parked container can be lost, and an exclusive step must not run again.
+            _ if planned.spec.exclusive => Keep::Snapshot,
+            1 if only_child_can_continue(run, of) => Keep::Live,
+            _ => Keep::Snapshot,
+        },
+    }
+}
+
+/// Whether a step's one child can continue in its parked container. Not if it may go to another worker (another pool), does
+/// not fit the container (another network or shape, services), stands for several, or may need the files again (a `retry`
+/// rule). Other limits are changed in place.
+fn only_child_can_continue(run: &Run, parent: usize) -> bool {
+    let mut children = run.children_of(parent).filter(|child| run.steps[*child].stage != Stage::Settled);
+    let Some(child) = children.next() else { return false };
+    let (from, to) = (run.planned(parent), run.planned(child));
+    let once = to.retry.max == 0 || run.steps[child].rebuild_of.is_some();
+    let (made, wanted) = (&from.spec.extras, &to.spec.extras);
+    let fits = made.shares_containers() && wanted.shares_containers() && made.shape == wanted.shape;
+    once && fits && !to.is_placeholder() && from.spec.pool == to.spec.pool && from.spec.network == to.spec.network
+}
+
+/// The step with its packed sources, and what it took from other steps. The error is for people.
+pub(crate) fn spec_of(run: &Run, index: usize) -> Result<StepSpec, String> {
+    let planned = run.planned(index);
+    let mut spec = planned.whole_spec();
+    for source in &planned.sources {
+        let Some((blob, bytes)) = &source.blob else { return Err(format!("{} was never uploaded", source.path)) };
+        spec.sources.push(Source { blob: blob.clone(), bytes: *bytes, target: source.target.clone() });
+    }
+    if let Some(evaluated) = &run.steps[run.original(index)].evaluated {
+        let Rendered { command, env } = evaluated.rendered.clone();
+        spec.command = command.unwrap_or(spec.command);
+        spec.env.extend(env);
+        spec.extras.inputs = evaluated.inputs.to_vec();
+    }
+    spec.extras.builds_mut().for_each(|build| build.no_cache = run.pipeline.no_cache);
+    let of_parent =
+        run.parent(index).into_iter().flat_map(|parent| run.planned(parent).spec.extras.shape.mount_points());
+    let is_unmounted = |path: &&String| planned.spec.extras.shape.mount_points().all(|own| own != *path);
+    spec.extras.unmounted = of_parent.filter(is_unmounted).cloned().collect();
+    if run.steps[index].rebuild_of.is_some() {
+        // P20: what the step handed out stays.
+        spec.extras.outputs.clear();
+        spec.extras.values = false;
+    }
+    Ok(spec)
+}

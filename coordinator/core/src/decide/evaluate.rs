@@ -1,0 +1,166 @@
+//! A step that uses the results of others is ready: whether it runs, with which values and files, or as which instances.
+
+use longshore_pipeline::{
+    ComputedMatrix, Deferred, PlannedInput, STEPS_MAX, Scope, StepResult, TEXT_BYTES_MAX, When, instance_target,
+};
+use longshore_protocol::event::AttemptResult;
+use longshore_protocol::extras::Input;
+use longshore_protocol::{Outcome, RunId, StepName};
+
+use super::{Core, Decision};
+use crate::journal::{End, Entry, Evaluation, Millis, PlannedInstance, Rendered, Runs, input_bytes};
+use crate::state::Run;
+
+/// What the inputs of one step may take in its job: twice those of a fan-in from the largest matrix.
+const INPUTS_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// Why a step does not run.
+enum Refusal {
+    /// Because of this step, or [`Outcome::CONDITION`].
+    Skipped(String),
+    /// For its author.
+    Error(String),
+}
+
+impl From<String> for Refusal {
+    fn from(reason: String) -> Self {
+        Self::Error(reason)
+    }
+}
+
+impl Core {
+    pub(super) fn evaluate(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
+        let run = &self.state.runs[&id];
+        let (execution, attempt) = (run.steps[index].execution, run.steps[index].last().next());
+        match evaluation(run, index).map(Box::new) {
+            Ok(evaluation) => self.append(Entry::Evaluated { run: id, execution, evaluation }, now, out),
+            Err(Refusal::Skipped(because)) => self.settle(id, index, Outcome::Skipped { because }, now, out),
+            Err(Refusal::Error(reason)) => {
+                let end = End::Finished(AttemptResult::bare(Outcome::Error { reason }));
+                self.append(Entry::Ended { run: id, execution, attempt, end }, now, out);
+            }
+        }
+    }
+
+    /// A placeholder's instances are settled. It does not fail itself, so that each failure counts once.
+    pub(super) fn settle_placeholder(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
+        let run = &self.state.runs[&id];
+        let not_passed = run.instances_of(index).filter(|instance| !run.steps[*instance].has_passed());
+        let outcome = match not_passed.min_by_key(|instance| severity(run, *instance)) {
+            Some(worst) => Outcome::Skipped { because: run.planned(worst).name.to_string() },
+            None => Outcome::Passed,
+        };
+        self.settle(id, index, outcome, now, out);
+    }
+}
+
+fn evaluation(run: &Run, index: usize) -> Result<Evaluation, Refusal> {
+    let (planned, nothing) = (run.planned(index), Deferred::default());
+    let deferred = planned.deferred.as_deref().unwrap_or(&nothing);
+    let mut scope = Scope::new(deferred, |names| result_of(run, names));
+    let mut awaited = run.graph.awaited.get(&index).into_iter().flatten();
+    if (planned.when == When::Failed && !awaited.any(|step| run.went_wrong(*step))) || !scope.holds()? {
+        return Err(Refusal::Skipped(Outcome::CONDITION.to_owned()));
+    }
+    if let Some(parent) = run.parent(index)
+        && !run.steps[parent].has_passed()
+        && run.available_files(parent).is_none()
+    {
+        return Err(Refusal::Skipped(run.planned(parent).name.to_string()));
+    }
+    let mut room = TEXT_BYTES_MAX.saturating_sub(run.rendered_bytes);
+    let (mut inputs, mut bytes) = (Vec::new(), 0);
+    for input in &planned.inputs {
+        let before = inputs.len();
+        add_inputs(run, input, &mut inputs)?;
+        bytes += inputs[before..].iter().map(input_bytes).sum::<usize>();
+        if bytes > room.min(INPUTS_BYTES_MAX) {
+            let of = if bytes > INPUTS_BYTES_MAX { "it has" } else { "the steps of its run have" };
+            return Err(
+                format!("{of} too many inputs; let one step collect those of a matrix, and take that one's").into()
+            );
+        }
+    }
+    room -= bytes;
+    let runs = match &deferred.matrix {
+        Some(matrix) => Runs::Instances(instances(run, index, matrix, &mut scope, &mut room)?),
+        None => Runs::Step(render(run, index, &scope, &mut room)?),
+    };
+    Ok(Evaluation { inputs, runs })
+}
+
+/// `room`: how many bytes the run may still render.
+fn render(run: &Run, index: usize, scope: &Scope<'_>, room: &mut usize) -> Result<Rendered, String> {
+    let (command, env) = scope.command_and_env(&run.planned(index).whole_spec())?;
+    let rendered = Rendered { command, env };
+    *room = room.checked_sub(rendered.bytes()).ok_or_else(|| {
+        format!("with the values of steps, the run's commands and variables have more than {TEXT_BYTES_MAX} bytes")
+    })?;
+    Ok(rendered)
+}
+
+fn instances(
+    run: &Run,
+    index: usize,
+    matrix: &ComputedMatrix,
+    scope: &mut Scope<'_>,
+    room: &mut usize,
+) -> Result<Vec<PlannedInstance>, String> {
+    let instances = scope.instances(&run.planned(index).name, matrix)?;
+    let (new, steps) = (instances.len(), run.users_count());
+    if steps + new > STEPS_MAX {
+        return Err(format!(
+            "its matrix has {new} instances and the run {steps} steps; the limit is {STEPS_MAX} in all"
+        ));
+    }
+    let planned = instances.into_iter().map(|instance| {
+        if run.named(&instance.name).is_some() {
+            return Err(format!("the run has a step `{}` already", instance.name));
+        }
+        scope.enter(&instance);
+        Ok(PlannedInstance { image: scope.image()?, rendered: render(run, index, scope, room)?, name: instance.name })
+    });
+    planned.collect()
+}
+
+/// A step that did not pass gives what it has, if anything.
+fn add_inputs(
+    run: &Run,
+    PlannedInput { from, path, target }: &PlannedInput,
+    to: &mut Vec<Input>,
+) -> Result<(), String> {
+    for step in ran_for(run, from) {
+        let name = &run.planned(step).name;
+        let target = if name == from { target.clone() } else { instance_target(target, name.as_str()) };
+        let optional = !run.steps[step].has_passed();
+        match run.outputs(step).and_then(|outputs| outputs.files.clone()) {
+            Some(files) => to.push(Input { from: name.clone(), files, path: path.clone(), target, optional }),
+            None if optional => {}
+            None => return Err(format!("its input is missing: {name} handed out no files")),
+        }
+    }
+    Ok(())
+}
+
+/// The step with this name, or its instances if its matrix was computed.
+fn ran_for(run: &Run, name: &StepName) -> std::ops::Range<usize> {
+    run.named(name).map_or(0..0, |step| run.graph.instances.get(&step).cloned().unwrap_or(step..step + 1))
+}
+
+/// Of several steps, the worst outcome counts.
+fn result_of<'a>(run: &'a Run, names: &[StepName]) -> StepResult<'a> {
+    let mut steps = names.iter().flat_map(|name| ran_for(run, name));
+    let outcome = steps.clone().map(|step| severity(run, step)).min().map_or("passed", |(_, word)| word);
+    StepResult { outcome, values: steps.next().and_then(|step| run.outputs(step)).map(|outputs| &outputs.values) }
+}
+
+/// A rank, the worst first, and the word by which expressions know the step's outcome.
+fn severity(run: &Run, step: usize) -> (u8, &'static str) {
+    match &run.steps[step].outcome {
+        Some(Outcome::Passed) => (4, "passed"),
+        Some(Outcome::Skipped { .. }) | None => (3, "skipped"),
+        Some(Outcome::Cancelled { .. }) => (2, "cancelled"),
+        Some(Outcome::Infra { .. }) => (1, "infra"),
+        Some(_) => (0, "failed"),
+    }
+}

@@ -1,0 +1,243 @@
+//! Chooses which ready step is dispatched next.
+//!
+//! A queue has *room* if it may take another job, which can be before a slot is free. A change of room, fair shares or
+//! concurrency groups marks the lanes that it affects; only those are checked.
+
+use std::sync::Arc;
+
+use longshore_protocol::{PoolName, RunId, WorkerId};
+
+use super::{Core, Decision};
+use crate::journal::{JobQueue, Millis};
+use crate::schedule::{GroupMember, GroupName, Lane, ReadyStep, WorkerSlots, is_behind};
+use crate::state::Run;
+
+impl Core {
+    /// A step can begin: it waits for a place in its group, then for room on a queue.
+    pub(super) fn make_ready(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
+        if self.ready.lane_of(id, index).is_some() {
+            return;
+        }
+        self.demands.remove((id, index));
+        // P26: an earlier attempt may be detached: its step was cancelled, but it still runs for its followers. The
+        // step waits until that attempt has ended.
+        if self.waits_for_images(id, index, out)
+            || self.tries_cache(id, index, now, out)
+            || self.state.step(id, index).runs_detached()
+        {
+            return self.leave_group(id, index);
+        }
+        let Some(lane) = self.lane(id, index, now, out) else { return self.leave_group(id, index) };
+        let run = &self.state.runs[&id];
+        if let Some((name, group_member)) = group_member(run, id, index)
+            && !self.groups.holds(&name, (id, index))
+        {
+            return self.groups.wait(name, &group_member); // comes back here when it is admitted
+        }
+        let step = ready_step(run, id, index);
+        let weight = self.config.weight(&run.tenant);
+        self.shares.waits(lane.pool(), &step.tenant, weight, id);
+        if let Lane::Engine(_, engine) = &lane {
+            self.add_demand(id, index, Some(engine.clone()), now);
+        }
+        self.ready.put(lane, &step, self.state.step(id, index).ready_at);
+    }
+
+    /// Fills the queues that have room, fairest first. Returns `false` once nothing is left to do.
+    pub(super) fn fill_queues(&mut self, now: Millis, out: &mut Decision) -> bool {
+        let admitted = self.groups.admit();
+        if !admitted.is_empty() {
+            self.changed.extend(admitted);
+            return true;
+        }
+        self.shares.time_passed(now);
+        let Some(lane) = self.ready.next_changed() else { return false };
+        let mut dispatched = false;
+        while self.changed.is_empty()
+            && self.lane_has_room(&lane)
+            && let Some(step) = self.ready.first(&lane, &self.shares)
+        {
+            if self.yields(&lane, &step) {
+                // Without a free slot, the lane is looked at when there is one.
+                if self.has_free_slot(&lane) {
+                    self.yielding.entry(lane.pool().clone()).or_default().insert(lane.clone());
+                }
+                break;
+            }
+            dispatched = true;
+            self.dispatch(step.run, step.step, now, out);
+        }
+        if !self.changed.is_empty() {
+            self.ready.mark_changed(lane.clone());
+        }
+        if matches!(lane, Lane::Pool(_)) && (dispatched || self.ready.len(&lane) == 0) {
+            self.stop_yielding(lane.pool());
+        }
+        true
+    }
+
+    /// The pool's lane moved on: the lanes that waited for it are looked at again.
+    fn stop_yielding(&mut self, pool: &PoolName) {
+        for lane in self.yielding.remove(pool).unwrap_or_default() {
+            self.ready.mark_changed(lane);
+        }
+    }
+
+    /// Whether a step for a worker's own queue lets a step of the pool's lane go first. Both want the same slots, and a
+    /// worker takes jobs from its own queue first, so the fair order must be kept here.
+    fn yields(&mut self, lane: &Lane, step: &ReadyStep) -> bool {
+        if matches!(lane, Lane::Pool(_)) {
+            return false;
+        }
+        let pool = lane.pool();
+        let pools_lane = Lane::Pool(pool.clone());
+        if let Some(first) = self.ready.first(&pools_lane, &self.shares)
+            && self.shares.of_tenant(pool, &first.tenant) < self.shares.of_tenant(pool, &step.tenant)
+        {
+            return true;
+        }
+        if let Some(first) = self.ready.first_of(&pools_lane, &step.tenant, &self.shares) {
+            let received = self.shares.of_runs(pool, &step.tenant);
+            let behind = first.priority == step.priority && is_behind(received(first.run), received(step.run));
+            if first.priority > step.priority || behind {
+                return true;
+            }
+        }
+        self.shares.less_is_queued(pool, &step.tenant, step.run)
+    }
+
+    pub(super) fn has_free_slot(&self, lane: &Lane) -> bool {
+        let free = |worker: &WorkerId| self.slots.of_worker(worker).is_some_and(|slots| slots.free() > slots.queued);
+        match lane {
+            Lane::Pool(pool) => self.slots.of_pool(pool).spare > 0,
+            Lane::Engine(_, engine) => self.slots.beside(engine).any(free),
+            Lane::Worker(_, worker) => free(worker),
+        }
+    }
+
+    fn lane_has_room(&self, lane: &Lane) -> bool {
+        match lane {
+            Lane::Pool(pool) => self.pool_has_room(pool),
+            // P23: a queued job cannot move any more. So steps that idle hosts could take are not queued ahead.
+            Lane::Engine(pool, _)
+                if self.slots.idle(pool).next().is_some()
+                    && self.ready.len(lane) <= self.slots.of_pool(pool).spare
+                    && !self.has_free_slot(lane) =>
+            {
+                false
+            }
+            Lane::Engine(pool, engine) => self.slots.beside(engine).any(|worker| self.worker_has_room(pool, worker)),
+            Lane::Worker(pool, worker) => self.worker_has_room(pool, worker),
+        }
+    }
+
+    /// The unclaimed jobs in a pool's queues. P28: those for newer workers count only up to these workers' slots, so that
+    /// they do not keep older workers idle.
+    pub(crate) fn queued_in(&self, pool: &PoolName) -> usize {
+        let extended =
+            self.fleet.queues.len(&JobQueue::Pool2(pool.clone())).min(self.slots.of_pool(pool).extended_slots);
+        extended + self.fleet.queues.len(&JobQueue::Pool(pool.clone()))
+    }
+
+    pub(super) fn pool_has_room(&self, pool: &PoolName) -> bool {
+        self.slots.of_pool(pool).has_room(self.queued_in(pool))
+    }
+
+    pub(super) fn worker_has_room(&self, pool: &PoolName, worker: &WorkerId) -> bool {
+        let Some(slots) = self.slots.of_worker(worker).filter(|slots| slots.pool == *pool) else { return false };
+        slots.has_room(self.slots.of_pool(pool), self.queued_in(pool))
+    }
+
+    /// The older run of its concurrency group that a run waits for.
+    pub(crate) fn run_before(&self, id: RunId) -> Option<RunId> {
+        self.run_groups.runs(&run_group(&self.state.runs[&id])?).next().filter(|first| *first != id)
+    }
+
+    /// A job was put on a queue or taken from it.
+    pub(super) fn queue_changed(&mut self, queue: &JobQueue) {
+        match queue {
+            JobQueue::Pool(pool) | JobQueue::Pool2(pool) => {
+                self.ready.mark_changed(Lane::Pool(pool.clone()));
+                self.stop_yielding(pool);
+            }
+            JobQueue::Worker(worker) => self.update_slots(worker),
+        }
+    }
+
+    /// A step no longer waits for room.
+    pub(super) fn leave_lane(&mut self, id: RunId, index: usize) {
+        self.demands.remove((id, index));
+        if self.ready.lane_of(id, index).is_none() {
+            return;
+        }
+        let step = ready_step(&self.state.runs[&id], id, index);
+        if let Some(lane) = self.ready.remove(&step) {
+            self.shares.stops_waiting(lane.pool(), &step.tenant, id);
+        }
+    }
+
+    /// Decides again where the steps of a lane can run.
+    pub(super) fn place_again(&mut self, lane: &Lane) {
+        for (run, step) in self.ready.steps_in(lane) {
+            self.leave_lane(run, step);
+            self.changed.insert((run, step));
+        }
+    }
+
+    pub(super) fn leave_group(&mut self, id: RunId, index: usize) {
+        if let Some((name, group_member)) = group_member(&self.state.runs[&id], id, index)
+            && !self.state.step(id, index).runs_detached()
+        {
+            self.groups.leave(&name, &group_member);
+        }
+    }
+
+    /// Counts a worker's slots again.
+    pub(super) fn update_slots(&mut self, id: &WorkerId) {
+        let Some(worker) = self.state.workers.get(id) else { return };
+        let closed = self.fleet.workers.get(id).is_some_and(|status| status.closed);
+        let now = worker.alive.then(|| WorkerSlots {
+            pool: worker.hello.pool.clone(),
+            engine: worker.hello.engine.clone(),
+            slots: if closed { 0 } else { worker.hello.slots as usize },
+            owned: worker.owned.len(),
+            transfers: worker.hello.transfers,
+            extended: worker.hello.key.is_some(),
+            queued: self.fleet.queues.len(&JobQueue::Worker(id.clone())),
+        });
+        let before = self.slots.set(id, now.clone());
+        let place = |slots: &WorkerSlots| (slots.pool.clone(), slots.engine.clone());
+        let takes_steps = |slots: &Option<WorkerSlots>| slots.as_ref().is_some_and(|slots| slots.slots > 0);
+        let closes = takes_steps(&before) && !takes_steps(&now);
+        if let Some((pool, engine)) = before.as_ref().map(place)
+            && (closes || now.as_ref().map(place) != Some((pool.clone(), engine.clone())))
+        {
+            // It left, moved or takes no steps: what waits for it is placed again.
+            self.place_again(&Lane::Worker(pool.clone(), id.clone()));
+            self.place_again(&Lane::Engine(pool, engine));
+        }
+        if let Some(WorkerSlots { pool, engine, .. }) = now {
+            self.ready.mark_changed(Lane::Worker(pool.clone(), id.clone()));
+            self.ready.mark_changed(Lane::Engine(pool.clone(), engine));
+            self.ready.mark_changed(Lane::Pool(pool));
+        }
+    }
+}
+
+pub(super) fn run_group(run: &Run) -> Option<GroupName> {
+    run.pipeline.group.as_ref().map(|group| (Arc::clone(&run.tenant), group.group.clone()))
+}
+
+/// The step as a member of its concurrency group, if it has one.
+pub(crate) fn group_member(run: &Run, id: RunId, index: usize) -> Option<(GroupName, GroupMember)> {
+    let planned = run.planned(index);
+    let concurrency = planned.concurrency.as_ref()?;
+    let name = (Arc::clone(&run.tenant), concurrency.group.clone());
+    let (priority, since) = (planned.priority, run.steps[index].ready_at);
+    Some((name, GroupMember { step: (id, index), priority, since, max: concurrency.max }))
+}
+
+pub(super) fn ready_step(run: &Run, id: RunId, index: usize) -> ReadyStep {
+    let depth = run.graph.depth[run.original(index)];
+    ReadyStep { tenant: Arc::clone(&run.tenant), priority: run.planned(index).priority, run: id, step: index, depth }
+}

@@ -1,0 +1,171 @@
+//! Equal steps run once (P26). The first one that is dispatched leads; the others get an attempt without a job, a copy
+//! of its log, and its result.
+
+use longshore_pipeline::SnapshotRule;
+use longshore_protocol::event::{AttemptId, AttemptResult, Phases};
+use longshore_protocol::outcome::CancelledBy;
+use longshore_protocol::output::Offsets;
+use longshore_protocol::{Attempt, Outcome, RunId};
+
+use super::{Core, Decision};
+use crate::journal::{CacheKey, End, Entry, LogGap, Millis, Origin, SharedResult};
+use crate::state::AttemptKey;
+
+impl Core {
+    /// Lets a ready step follow an equal one that is under way. Returns whether it does.
+    pub(super) fn follow_running(
+        &mut self,
+        id: RunId,
+        index: usize,
+        key: &CacheKey,
+        now: Millis,
+        out: &mut Decision,
+    ) -> bool {
+        let Some(leader) = self.equal.running(key) else { return false };
+        let attempt = self.state.attempt(leader);
+        let origin = self.state.runs[&leader.run].origin(leader.run, leader.step, attempt);
+        // One that has passed leads until its log is whole and its record is made.
+        let shared = self.shared_result(leader);
+        let goes_on = attempt.end.is_none() && self.attempt_cancelled_by(leader).is_none();
+        let run = &self.state.runs[&id];
+        let needs_files = run.steps[index].children > 0 || run.planned(index).snapshot == SnapshotRule::Always;
+        let lacks_files = needs_files && !self.state.runs[&leader.run].caches_files(leader.step);
+        if lacks_files || run.keeps_failed_files(index) || !(goes_on || shared.is_some()) {
+            return false;
+        }
+        let follower = self.follow(id, index, origin, self.state.attempt_id(leader), now, out);
+        if let Some(shared) = shared {
+            self.reuse(follower, shared, now, out);
+        }
+        true
+    }
+
+    pub(super) fn follow(
+        &mut self,
+        run: RunId,
+        step: usize,
+        origin: Origin,
+        log: AttemptId,
+        now: Millis,
+        out: &mut Decision,
+    ) -> AttemptKey {
+        let (execution, attempt) = (self.state.step(run, step).execution, self.state.step(run, step).last().next());
+        self.append(Entry::Followed { run, execution, attempt, origin, log }, now, out);
+        AttemptKey { run, step, attempt }
+    }
+
+    pub(super) fn reuse(&mut self, follower: AttemptKey, shared: SharedResult, now: Millis, out: &mut Decision) {
+        let AttemptId { run, execution, attempt } = self.state.attempt_id(follower);
+        let is_silent = shared.result.output.total() == 0;
+        self.append(Entry::Reused { run, execution, attempt, shared: Box::new(shared) }, now, out);
+        if is_silent {
+            self.close_log(follower, LogGap::None, now, out);
+        }
+    }
+
+    /// What equal steps may take of an attempt: a pass or an exit code. Any other end depends on its limits or its host.
+    pub(super) fn shared_result(&self, key: AttemptKey) -> Option<SharedResult> {
+        let attempt = self.state.attempt(key);
+        let (result, worker) = (attempt.result()?, attempt.owner.clone()?);
+        let run = &self.state.runs[&key.run];
+        // A worker of 0.1.0 takes whatever its Engine has under the image's name.
+        let on_image = run.build(key.step).is_some() || result.image == Some(run.resolved_image(key.step)?.image);
+        (on_image
+            && run.had_other_images(key.step, result)
+            && matches!(result.outcome, Outcome::Passed | Outcome::Failed { .. }))
+        .then(|| SharedResult {
+            result: AttemptResult {
+                cached: result.outcome.is_passed(),
+                parked: false,
+                snapshot: result.snapshot.clone().filter(|_| result.outcome.is_passed()),
+                phases: Phases::default(),
+                usage: None,
+                ..result.clone()
+            },
+            engine: self.state.workers[&worker].hello.engine.clone(),
+            worker,
+        })
+    }
+
+    /// An attempt ended: its followers take its result, or the next of them runs.
+    pub(super) fn end_followers(&mut self, leader: AttemptKey, now: Millis, out: &mut Decision) {
+        for follower in self.equal.followers(&self.state.attempt_id(leader)).collect::<Vec<_>>() {
+            if let Some(shared) = self.shared_result(leader) {
+                self.reuse(follower, shared, now, out);
+                continue;
+            }
+            let reason = match self.state.attempt(leader).outcome() {
+                Some(outcome) => format!("the step that it followed ended as {outcome}"),
+                None => "the step that it followed did not start".to_owned(),
+            };
+            self.end_attempt(follower, End::Gone { reason }, now, out);
+        }
+    }
+
+    /// A follower ended without a result. A detached attempt ends when its last follower has left.
+    pub(super) fn leave_leader(&mut self, follower: AttemptKey, now: Millis, out: &mut Decision) {
+        let Some(key) = self.leader_of(follower) else { return };
+        let leader = self.state.attempt(key);
+        if let (Some(owner), None, true) = (&leader.owner, &leader.end, leader.detached)
+            && let Some(by) = self.attempt_cancelled_by(key)
+        {
+            self.tell(owner, self.cancel_message(key, by), out);
+        }
+        // It waits only for the rest of a log whose command has ended.
+        if leader.end.is_none() || leader.owner.is_none() {
+            self.close_log(follower, LogGap::None, now, out);
+        }
+    }
+
+    pub(super) fn leader_of(&self, follower: AttemptKey) -> Option<AttemptKey> {
+        self.state.key(&self.state.attempt(follower).follows.as_ref()?.log)
+    }
+
+    /// Whether a step that is not cancelled follows an attempt.
+    pub(super) fn is_followed(&self, key: AttemptKey) -> bool {
+        let mut followers = self.equal.followers(&self.state.attempt_id(key));
+        followers.any(|follower| self.state.runs[&follower.run].cancelled_by(follower.step).is_none())
+    }
+
+    /// Who wants an attempt's command to end. Nobody, while it has followers.
+    pub(super) fn attempt_cancelled_by(&self, key: AttemptKey) -> Option<CancelledBy> {
+        let detached = self.state.attempt(key).detached.then_some(CancelledBy::User);
+        self.state.runs[&key.run].cancelled_by(key.step).or(detached).filter(|_| !self.is_followed(key))
+    }
+
+    /// Closes a follower's log, with a gap if the other log had one or could not be read (P14).
+    pub(super) fn on_log_copied(
+        &mut self,
+        claim: &AttemptId,
+        stored: Offsets,
+        whole: bool,
+        now: Millis,
+        out: &mut Decision,
+    ) {
+        let Some(key) = self.state.key(claim) else { return };
+        let attempt = self.state.attempt(key);
+        if attempt.follows.is_none() || attempt.end.is_none() || attempt.log.is_some() {
+            return;
+        }
+        let gap = match attempt.result().map(|result| super::logs::missing(result.output, stored)) {
+            Some(missing) if missing.total() > 0 => LogGap::Bytes { missing },
+            None if !whole => LogGap::EndUnknown,
+            Some(_) | None => LogGap::None,
+        };
+        self.close_log(key, gap, now, out);
+    }
+
+    /// The open logs of followers, each with the log that it is a copy of. Looks at every attempt, so it is only for
+    /// the start of a term.
+    pub fn logs_to_copy(&self) -> Vec<(AttemptId, AttemptId)> {
+        let steps = self.state.runs.iter().flat_map(|(id, run)| run.steps.iter().map(|step| (*id, step)));
+        let attempts = steps.flat_map(|(run, step)| {
+            (1..)
+                .map(Attempt)
+                .zip(&step.attempts)
+                .map(move |(attempt, state)| (AttemptId { run, execution: step.execution, attempt }, state))
+        });
+        let open = attempts.filter(|(_, state)| state.log.is_none());
+        open.filter_map(|(claim, state)| Some((claim, state.follows.as_ref()?.log.clone()))).collect()
+    }
+}

@@ -1,0 +1,118 @@
+//! When a log is complete, and what is requested until then (P14, P15).
+
+use longshore_protocol::WorkerId;
+use longshore_protocol::control::Control;
+use longshore_protocol::event::{AttemptId, AttemptResult};
+use longshore_protocol::output::Offsets;
+
+use super::{Core, Decision};
+use crate::fleet::StoredNotice;
+use crate::journal::{End, Entry, LogGap, Millis};
+use crate::state::AttemptKey;
+
+impl Core {
+    /// Output is stored up to here.
+    pub(super) fn on_stored(&mut self, claim: &AttemptId, offsets: Offsets, now: Millis, out: &mut Decision) {
+        let Some(key) = self.state.key(claim) else { return };
+        let grown = self.fleet.logs.stored(key, offsets, self.fleet.tick);
+        self.close_complete_log(key, now, out);
+        self.tell_stored(key, if grown { StoredNotice::Grown } else { StoredNotice::Repeat }, out);
+    }
+
+    /// Output arrived that does not continue what is stored.
+    pub(super) fn on_gap(&mut self, claim: &AttemptId, stored: Offsets, now: Millis, out: &mut Decision) {
+        let Some(key) = self.state.key(claim) else { return };
+        self.fleet.logs.stored(key, stored, self.fleet.tick);
+        self.close_complete_log(key, now, out);
+        self.ask_resend(key, out);
+    }
+
+    /// P15: tells the owner of an open log how much is stored, if that is due.
+    fn tell_stored(&mut self, key: AttemptKey, notice: StoredNotice, out: &mut Decision) {
+        let attempt = self.state.attempt(key);
+        let Some(owner) = attempt.owner.clone().filter(|_| attempt.log.is_none()) else { return };
+        if self.fleet.logs.should_tell(key, notice, self.fleet.tick) {
+            let stored = self.fleet.logs.offsets(key);
+            self.tell(&owner, Control::Stored { claim: self.state.attempt_id(key), stored }, out);
+        }
+    }
+
+    /// P15: a new incarnation does not know what is stored, and would send all of it again.
+    pub(super) fn tell_stored_again(&mut self, worker: &WorkerId, out: &mut Decision) {
+        let Some(known) = self.state.workers.get(worker) else { return };
+        let open: Vec<AttemptKey> = known.owned.keys().chain(known.spooled.keys()).copied().collect();
+        for key in open {
+            self.tell_stored(key, StoredNotice::Joined, out);
+        }
+    }
+
+    /// P14: closes a log that has every byte that `finished` counted. The worker may delete its spool then.
+    pub(super) fn close_complete_log(&mut self, key: AttemptKey, now: Millis, out: &mut Decision) {
+        let attempt = self.state.attempt(key);
+        let Some(End::Finished(AttemptResult { output, .. })) = &attempt.end else { return };
+        let Some(owner) = attempt.owner.clone().filter(|_| attempt.log.is_none()) else { return };
+        let stored = self.fleet.logs.offsets(key);
+        if stored.stdout < output.stdout || stored.stderr < output.stderr {
+            return;
+        }
+        self.close_log(key, LogGap::None, now, out);
+        if self.state.workers[&owner].alive {
+            self.tell(&owner, Control::Settled { claim: self.state.attempt_id(key) }, out);
+        }
+    }
+
+    /// P14: closes the log of an ended attempt whose worker will never send the rest.
+    pub(super) fn close_lost_log(&mut self, key: AttemptKey, now: Millis, out: &mut Decision) {
+        let attempt = self.state.attempt(key);
+        if attempt.log.is_some() || attempt.owner.is_none() {
+            return;
+        }
+        let gap = match &attempt.end {
+            Some(End::Finished(AttemptResult { output, .. })) => {
+                LogGap::Bytes { missing: missing(*output, self.fleet.logs.offsets(key)) }
+            }
+            Some(_) => LogGap::EndUnknown,
+            None => return,
+        };
+        self.close_log(key, gap, now, out);
+    }
+
+    pub(super) fn close_log(&mut self, key: AttemptKey, gap: LogGap, now: Millis, out: &mut Decision) {
+        let AttemptId { run, execution, attempt } = self.state.attempt_id(key);
+        self.append(Entry::LogClosed { run, execution, attempt, gap }, now, out);
+        if gap == LogGap::None {
+            self.update_record(key, now, out);
+        }
+    }
+
+    /// Requests the rest of logs whose attempts have finished and that have not grown for some ticks.
+    pub(super) fn check_due_logs(&mut self, now: Millis, out: &mut Decision) {
+        let tick = self.fleet.tick;
+        let patience = u64::from(self.config.resend_ticks);
+        for key in self.fleet.logs.take_due(tick) {
+            self.close_complete_log(key, now, out);
+            let stalled = self.fleet.logs.grew(key) + patience <= tick;
+            if stalled {
+                self.ask_resend(key, out);
+            }
+            // Does nothing if the log was closed just now.
+            let next = if stalled { tick } else { self.fleet.logs.grew(key) } + patience;
+            self.fleet.logs.expect_rest(key, next);
+        }
+    }
+
+    /// Asks the owner for everything after what is stored.
+    fn ask_resend(&mut self, key: AttemptKey, out: &mut Decision) {
+        let attempt = self.state.attempt(key);
+        let Some(owner) = attempt.owner.clone().filter(|_| attempt.log.is_none()) else { return };
+        if self.fleet.logs.may_ask(key, self.fleet.tick, u64::from(self.config.resend_ticks)) {
+            let stored = self.fleet.logs.offsets(key);
+            self.tell(&owner, Control::Resend { claim: self.state.attempt_id(key), stored }, out);
+        }
+    }
+}
+
+/// How much of each stream is not stored.
+pub(super) fn missing(output: Offsets, stored: Offsets) -> Offsets {
+    Offsets { stdout: output.stdout.saturating_sub(stored.stdout), stderr: output.stderr.saturating_sub(stored.stderr) }
+}

@@ -1,0 +1,59 @@
+//! Decides about every step that changed, until nothing is left to decide.
+
+use longshore_protocol::RunId;
+use longshore_protocol::outcome::Outcome;
+
+use super::{Core, Decision};
+use crate::journal::Millis;
+use crate::state::{AttemptKey, Stage};
+
+impl Core {
+    /// Decides until nothing is left to decide.
+    pub(super) fn decide_rest(&mut self, now: Millis, out: &mut Decision) {
+        loop {
+            while let Some((run, step)) = self.changed.pop_first() {
+                self.decide_step(run, step, now, out);
+            }
+            if !self.fill_queues(now, out) && self.changed.is_empty() && !self.spread(now, out) {
+                return;
+            }
+        }
+    }
+
+    fn decide_step(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
+        let Some(run) = self.state.runs.get(&id) else { return };
+        if index >= run.steps.len() {
+            return;
+        }
+        if run.graph.instances.contains_key(&index) {
+            // Whatever happens to the run, it ends with its instances.
+            if run.steps[index].blockers == 0 && run.steps[index].stage != Stage::Settled {
+                self.settle_placeholder(id, index, now, out);
+            }
+            return;
+        }
+        let cancelled_by = run.cancelled_by(index);
+        if cancelled_by.is_none() && self.expire(id, index, now, out) {
+            return;
+        }
+        let step = self.state.step(id, index);
+        match (step.stage, cancelled_by) {
+            (Stage::Settled, _) | (Stage::Attempting, None) => {}
+            (Stage::Attempting, Some(by)) => {
+                self.cancel_attempt(AttemptKey { run: id, step: index, attempt: step.last() }, by, now, out);
+            }
+            (Stage::Ended, cancelled_by) => self.retry_or_settle(id, index, cancelled_by, now, out),
+            (Stage::Waiting { .. }, Some(by)) => self.settle(id, index, Outcome::Cancelled { by }, now, out),
+            (Stage::Waiting { not_before }, None) => {
+                if step.blockers > 0 || now < not_before || self.run_before(id).is_some() {
+                    return;
+                }
+                if self.state.runs[&id].awaits_evaluation(index) {
+                    self.evaluate(id, index, now, out);
+                } else {
+                    self.make_ready(id, index, now, out);
+                }
+            }
+        }
+    }
+}

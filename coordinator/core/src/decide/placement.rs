@@ -1,0 +1,246 @@
+//! Where a step can run: where its files are, or where they can get.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use longshore_protocol::job::Base;
+use longshore_protocol::outcome::{InfraCause, InfraReason};
+use longshore_protocol::{EngineId, PoolName, RunId, WorkerId};
+
+use super::{Core, Decision};
+use crate::journal::{Entry, Millis};
+use crate::schedule::Lane;
+use crate::state::{Run, StartSnapshot, StepFiles};
+
+/// Where a step's next attempt can go.
+pub(super) enum Placement {
+    /// To any worker of its pool.
+    Pool(Base),
+    /// To workers whose Engines have the files.
+    Beside(Beside),
+    /// Nowhere yet: a host of its pool must fetch the files first (P23).
+    Transfer,
+    /// Nowhere, because no host can get the image that the run has resolved (P24).
+    ImageLost,
+    /// Nowhere yet: the files are with workers that are away, and no live one could rebuild them; or the pool's
+    /// workers are too old for the run (P28).
+    Stranded,
+    /// Nowhere, because the files are lost. With the reason, if the state still counts on them.
+    FilesLost(Option<String>),
+    /// Nowhere, and a rebuild would not help.
+    Impossible(InfraReason),
+}
+
+pub(super) struct Beside {
+    pub(super) workers: Vec<WorkerId>,
+    /// The one of them that has the parent's parked container.
+    owner: Option<WorkerId>,
+    lane: Lane,
+    pub(super) base: Base,
+}
+
+impl Core {
+    /// The lane in which a step waits for room. `None` if it cannot run now; this starts what can be done about it.
+    pub(super) fn lane(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) -> Option<Lane> {
+        let run = &self.state.runs[&id];
+        match self.place(run, index) {
+            Placement::Pool(_) => return Some(Lane::Pool(run.planned(index).spec.pool.clone())),
+            Placement::Beside(Beside { lane, .. }) => return Some(lane),
+            Placement::Transfer => self.add_demand(id, index, None, now),
+            Placement::ImageLost => {
+                self.append(Entry::ImageResolved { run: id, name: run.image_name(index), found: None }, now, out);
+                self.changed.insert((id, index));
+            }
+            Placement::Stranded => {
+                self.stranded.insert((id, index));
+            }
+            Placement::FilesLost(reason) => self.rebuild_parent(id, index, reason, now, out),
+            Placement::Impossible(reason) => self.fail_undispatched(id, index, reason, now, out),
+        }
+        None
+    }
+
+    /// P28: whether a step's pool has workers, but none that knows all keys of its pipeline.
+    pub(crate) fn lacks_newer_worker(&self, run: &Run, index: usize) -> bool {
+        let slots = || self.slots.of_pool(&run.planned(index).spec.pool);
+        run.pipeline.is_extended && slots().workers > 0 && slots().extended == 0
+    }
+
+    /// P28: whether a worker may get the steps of a run.
+    pub(super) fn can_run(&self, worker: &WorkerId, run: &Run) -> bool {
+        !run.pipeline.is_extended || self.slots.of_worker(worker).is_some_and(|slots| slots.extended)
+    }
+
+    pub(super) fn place(&self, run: &Run, index: usize) -> Placement {
+        if self.lacks_newer_worker(run, index) {
+            return Placement::Stranded;
+        }
+        match (run.parent(index), &run.planned(index).image) {
+            (Some(parent), _) => self.place_child(run, index, parent),
+            (None, Some(image)) => self.place_on_image(run, index, image),
+            (None, None) => unreachable!("a step without a parent has an image"),
+        }
+    }
+
+    /// Any worker of the pool, with two exceptions. If not every host can get the image, the step goes to one that has
+    /// it or can fetch it. If an Engine has the step's cached files, the step goes there.
+    fn place_on_image(&self, run: &Run, index: usize, image: &str) -> Placement {
+        let pool = &run.planned(index).spec.pool;
+        let base =
+            Base::Image { reference: image.to_owned(), pinned: run.resolved_image(index).map(|found| found.image) };
+        if let Some(start) = run.start_snapshot(index) {
+            // Without any worker, the first to return may be the one that has it.
+            let nowhere =
+                if self.slots.of_pool(pool).workers == 0 { Placement::Stranded } else { Placement::ImageLost };
+            return self.place_on_snapshot(run, pool, &start, None, base).unwrap_or(nowhere);
+        }
+        let Some(cached) = run.local_cache_name(index) else { return Placement::Pool(base) };
+        let name = self.fleet.cached_name(&cached, image);
+        let engines = self.fleet.who_has(&name).filter_map(|worker| Some(&self.slots.of_worker(worker)?.engine));
+        let mut workers = self.workers_beside(pool, engines.collect());
+        // A worker that takes no steps is no reason to wait, since any other will do.
+        workers.retain(|worker| self.takes_steps(worker));
+        match self.lane_beside(pool, &workers) {
+            Some(lane) => Placement::Beside(Beside { workers, owner: None, lane, base }),
+            None => Placement::Pool(base),
+        }
+    }
+
+    /// Where its parent's files are.
+    fn place_child(&self, run: &Run, index: usize, parent: usize) -> Placement {
+        let pool = &run.planned(index).spec.pool;
+        let Some(files) = run.available_files(parent) else { return Placement::FilesLost(None) };
+        if files.snapshot.is_none() && files.parked.is_none() {
+            return Placement::FilesLost(Some("another step continued in its container".to_owned())); // P19
+        }
+        let owner = self.live_owner(files, pool).filter(|owner| files.parked.is_some() && self.can_run(owner, run));
+        let StepFiles { execution, attempt, image, .. } = *files;
+        let base = Base::Parent { execution, attempt, snapshot: files.snapshot.clone(), image };
+        let start = run.start_snapshot(index);
+        let placed = match &start {
+            Some(start) => self.place_on_snapshot(run, pool, start, owner, base),
+            None => owner.map(|owner| {
+                let lane = Lane::Worker(pool.clone(), owner.clone());
+                Placement::Beside(Beside { workers: vec![owner.clone()], owner: Some(owner), lane, base })
+            }),
+        };
+        // P27, P30: a full disk may stay full and a worker drained, so the files are rebuilt elsewhere.
+        let may_rebuild = || !run.planned(parent).spec.exclusive && !files.failed && self.slots.of_pool(pool).slots > 0;
+        match placed {
+            Some(Placement::Beside(Beside { workers, .. }))
+                if workers.iter().all(|worker| self.fleet.unavailable(worker).is_some()) && may_rebuild() =>
+            {
+                Placement::FilesLost(self.fleet.unavailable(&workers[0]))
+            }
+            Some(placed) => placed,
+            None => self.out_of_reach(run, parent, pool, start.as_ref()),
+        }
+    }
+
+    /// Beside a snapshot, or where it can be fetched. `None` if it cannot get to the pool.
+    fn place_on_snapshot(
+        &self,
+        run: &Run,
+        pool: &PoolName,
+        start: &StartSnapshot,
+        owner: Option<WorkerId>,
+        base: Base,
+    ) -> Option<Placement> {
+        let mut workers = self.workers_beside(pool, self.engines_with(start));
+        let beside = workers.len();
+        workers.retain(|worker| self.can_run(worker, run));
+        let has_older = workers.len() < beside;
+        if workers.iter().any(|worker| self.takes_steps(worker)) {
+            workers.retain(|worker| self.takes_steps(worker));
+        } else if self.can_transfer(pool, start) {
+            return Some(Placement::Transfer);
+        }
+        // An Engine's lane has room whenever any of its workers has.
+        let lane = if has_older {
+            Lane::Worker(pool.clone(), self.freest(workers.iter())?)
+        } else {
+            self.lane_beside(pool, &workers)?
+        };
+        Some(Placement::Beside(Beside { owner: owner.filter(|owner| workers.contains(owner)), workers, lane, base }))
+    }
+
+    fn takes_steps(&self, worker: &WorkerId) -> bool {
+        self.slots.of_worker(worker).is_some_and(|slots| slots.slots > 0)
+    }
+
+    /// The worker that wrote the files, if it is live, serves this pool and still has the same Engine.
+    fn live_owner(&self, files: &StepFiles, pool: &PoolName) -> Option<WorkerId> {
+        let slots = self.slots.of_worker(&files.worker)?;
+        (slots.pool == *pool && slots.engine == files.engine).then(|| files.worker.clone())
+    }
+
+    /// The workers of a pool beside these Engines.
+    fn workers_beside(&self, pool: &PoolName, engines: BTreeSet<&EngineId>) -> Vec<WorkerId> {
+        let workers = engines.into_iter().flat_map(|engine| self.slots.beside(engine));
+        workers
+            .filter(|worker| self.slots.of_worker(worker).is_some_and(|slots| slots.pool == *pool))
+            .cloned()
+            .collect()
+    }
+
+    /// The lane of the Engine with the freest of these workers.
+    fn lane_beside(&self, pool: &PoolName, workers: &[WorkerId]) -> Option<Lane> {
+        let freest = self.freest(workers.iter())?;
+        Some(Lane::Engine(pool.clone(), self.slots.of_worker(&freest)?.engine.clone()))
+    }
+
+    /// The worker to send a step to, among those with room. Prefers the one with the parked container, unless it has no
+    /// free slot and another worker has one.
+    pub(super) fn choose(&self, pool: &PoolName, beside: &Beside) -> Option<WorkerId> {
+        let freest = self.freest(beside.workers.iter().filter(|worker| self.worker_has_room(pool, worker)))?;
+        let owner = beside.owner.clone().filter(|owner| self.worker_has_room(pool, owner));
+        let owner = owner.filter(|owner| self.spare(owner) > 0 || self.spare(&freest) <= 0);
+        Some(owner.unwrap_or(freest))
+    }
+
+    /// No live worker of the pool is beside the files. They are given up only while a worker is there that could rebuild
+    /// them: before that, the first to return may be the one that has them.
+    fn out_of_reach(&self, run: &Run, parent: usize, pool: &PoolName, start: Option<&StartSnapshot>) -> Placement {
+        let engines_of = |pool: &PoolName| -> BTreeSet<&EngineId> {
+            let workers = self.state.workers.values();
+            let live = workers.filter(|worker| worker.alive && worker.hello.pool == *pool);
+            live.map(|worker| &worker.hello.engine).collect()
+        };
+        let (rebuilders, takers) = (engines_of(&run.planned(parent).spec.pool), engines_of(pool));
+        if rebuilders.is_empty() || takers.is_empty() {
+            return Placement::Stranded;
+        }
+        let name = run.log_name(parent);
+        let engine = run.available_files(parent).map(|files| files.engine.to_string()).unwrap_or_default();
+        let reason = match start.and_then(|start| self.fleet.transfers.get(&start.id)?.given_up(self.fleet.tick)) {
+            Some(why) => format!("the files of {name} could not be moved to a host of pool {pool}: {why}"),
+            None => format!("no worker of pool {pool} is beside Engine {engine}, which has the files of {name}"),
+        };
+        let transfers = |pool| self.slots.transferring(pool).next().is_some();
+        let are_gone = start.is_none_or(|start| self.senders(start).is_empty());
+        if rebuilders.is_disjoint(&takers)
+            && !(are_gone && transfers(pool) && transfers(&run.planned(parent).spec.pool))
+        {
+            // Wherever the files are rebuilt, they cannot get to a worker of the child's pool.
+            return Placement::Impossible(InfraCause::SnapshotLost.with(reason));
+        }
+        Placement::FilesLost(Some(reason))
+    }
+
+    /// The worker with the most spare slots; of several, the first by id.
+    fn freest<'a>(&self, workers: impl Iterator<Item = &'a WorkerId>) -> Option<WorkerId> {
+        // The journal knows of slots that became free after the last heartbeat.
+        let is_busy = |worker| self.slots.of_worker(worker).is_none_or(|slots| slots.spare() == 0);
+        workers.min_by_key(|worker| (Reverse(self.spare(worker)), is_busy(*worker), *worker)).cloned()
+    }
+
+    /// Free slots without those for which a job is queued. Negative: the number of jobs that wait.
+    fn spare(&self, id: &WorkerId) -> i64 {
+        let Some(slots) = self.slots.of_worker(id) else { return i64::MIN };
+        let count = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
+        // The journal may know of claims since the last heartbeat, and the heartbeat of a full disk.
+        let unowned = count(slots.slots) - count(slots.owned);
+        let reported = self.fleet.slots_free(id).map_or(unowned, i64::from);
+        unowned.min(reported) - count(slots.queued)
+    }
+}

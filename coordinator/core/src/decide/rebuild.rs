@@ -1,0 +1,188 @@
+//! The files of steps: lost, rebuilt (P20), and removed when no step needs them any more.
+//!
+//! A step's files may exist in a parked container only, which one child takes for good (P19), or on an Engine whose workers
+//! are gone. A child that needs them then waits for a *rebuild*: a hidden step that runs the same command again, with an
+//! execution, attempts, retries and a log of its own. Its files replace the lost ones; nothing else about the settled step
+//! changes. A rebuild is placed like any other step, so it may need a rebuild of its own parent first, back to the image.
+
+use longshore_protocol::control::Control;
+use longshore_protocol::event::{AttemptId, AttemptResult};
+use longshore_protocol::outcome::{InfraCause, InfraReason, InfraStage, Outcome};
+use longshore_protocol::{ExecutionId, RunId, StepName};
+
+use super::{Core, Decision, Sender};
+use crate::journal::{End, Entry, Millis};
+use crate::state::{AttemptKey, Stage};
+
+impl Core {
+    /// P20: a child cannot begin, because its parent's files are not there. Starts a rebuild, unless one is under way or there
+    /// is no hope. `lost`: why the files are gone, if the state still lists them as available.
+    pub(super) fn rebuild_parent(
+        &mut self,
+        id: RunId,
+        child: usize,
+        lost: Option<String>,
+        now: Millis,
+        out: &mut Decision,
+    ) {
+        let run = &self.state.runs[&id];
+        let Some(parent) = run.parent(child) else { unreachable!("only a parent's files can be lost") };
+        if let Some(reason) = lost {
+            self.files_lost(id, parent, reason, now, out);
+        }
+        let run = &self.state.runs[&id];
+        let step = &run.steps[parent];
+        if run.open_rebuild(parent).is_some() {
+            return; // the child is looked at again when that is settled
+        }
+        // P18: an exclusive step never runs again. And a failure may not happen again.
+        let passed = step.has_passed();
+        if !passed && step.files.is_none() {
+            let because = run.planned(parent).name.to_string();
+            return self.settle(id, child, Outcome::Skipped { because }, now, out);
+        }
+        if run.planned(parent).spec.exclusive || !passed {
+            let (name, lost) = (&run.planned(parent).name, step.lost_because.as_deref().unwrap_or("they are lost"));
+            let is = if passed { "is exclusive" } else { "did not pass" };
+            let details = format!("{name} {is}, so its files are not rebuilt: {lost}");
+            return self.fail_undispatched(id, child, InfraCause::Lineage.with(details), now, out);
+        }
+        let rebuilds = step.rebuilds.len() - step.rebuilds_forgiven;
+        if step.rebuild_failed || rebuilds >= self.config.rebuilds_max as usize {
+            return self.fail_undispatched(id, child, InfraCause::Lineage.into(), now, out);
+        }
+        let n = u32::try_from(step.rebuilds.len() + 1).expect("rebuilds have a limit of 32 bits");
+        let rebuild = ExecutionId::of_rebuild(step.execution, n);
+        self.append(Entry::RebuildStarted { run: id, execution: step.execution, rebuild }, now, out);
+    }
+
+    /// A worker did not find the files that a child was to start from. They may have been rebuilt meanwhile.
+    pub(super) fn files_not_found(&mut self, child: AttemptKey, now: Millis, out: &mut Decision) {
+        let run = &self.state.runs[&child.run];
+        let Some(parent) = run.parent(child.step) else { return };
+        let base = self.state.attempt(child).base.as_ref();
+        let are_current =
+            run.steps[parent].children > 0 && run.available_files(parent).is_some_and(|files| files.is_base(base));
+        let reason = format!("{} did not find them", run.log_name(child.step));
+        if are_current && !self.copy_not_found(child) {
+            self.files_lost(child.run, parent, reason, now, out);
+        }
+    }
+
+    fn files_lost(&mut self, id: RunId, index: usize, reason: String, now: Millis, out: &mut Decision) {
+        let run = &self.state.runs[&id];
+        let Some(files) = run.available_files(index).cloned() else { return };
+        let (execution, ephemeral) = (run.steps[index].execution, run.has_ephemeral_files(index));
+        self.append(Entry::FilesLost { run: id, execution, reason }, now, out);
+        self.remove_stale_copies(&files.name(), out);
+        // An owner that returns must remove them. A live owner keeps them, since other steps may be on their way to it.
+        let owner_is_away = self.state.workers.get(&files.worker).is_some_and(|worker| !worker.alive);
+        if owner_is_away && ephemeral {
+            let claim = AttemptId { run: id, execution: files.execution, attempt: files.attempt };
+            self.tell(&files.worker, Control::Release { claim }, out);
+        }
+    }
+
+    /// Appends an attempt that the fleet failed before any worker was asked.
+    pub(super) fn fail_undispatched(
+        &mut self,
+        id: RunId,
+        index: usize,
+        reason: InfraReason,
+        now: Millis,
+        out: &mut Decision,
+    ) {
+        let step = self.state.step(id, index);
+        let (execution, attempt) = (step.execution, step.last().next());
+        let end = End::Finished(AttemptResult::bare(Outcome::infra(InfraStage::Prepare, reason)));
+        self.append(Entry::Ended { run: id, execution, attempt, end }, now, out);
+    }
+
+    /// Appends that a step is settled, and removes the files that no step needs since.
+    pub(super) fn append_settled(&mut self, id: RunId, index: usize, entry: Entry, now: Millis, out: &mut Decision) {
+        let run = &self.state.runs[&id];
+        let step = &run.steps[index];
+        let committed = run.available_files(index).is_some_and(|files| files.snapshot.is_some());
+        if step.rebuild_of.is_none() && step.files_needed_by > 0 && !committed {
+            // In the middle of a chain: its files and its parent's are still needed.
+            return self.append(entry, now, out);
+        }
+        // It may release its parent's files, its parent those of the next one, and so on.
+        let mut released = vec![run.original(index)];
+        let mut at = run.parent(index);
+        while let Some(step) = at {
+            released.push(step);
+            at = run.parent(step).filter(|_| run.needs_parents_files(step));
+        }
+        self.append(entry, now, out);
+        for step in released {
+            self.drop_files(id, step, now, out);
+        }
+    }
+
+    /// Removes a step's files if no step can need them: a parked container always, a snapshot unless it is cached or kept for
+    /// people.
+    fn drop_files(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
+        let run = &self.state.runs[&id];
+        let step = &run.steps[index];
+        let unneeded = step.stage == Stage::Settled && step.files_needed_by == 0;
+        let Some(files) = run.available_files(index).filter(|_| unneeded) else { return };
+        let (files, execution, ephemeral) = (files.clone(), step.execution, run.has_ephemeral_files(index));
+        if files.parked.is_some() {
+            // If a child took the container and that report was lost, the worker finds nothing to remove (P19).
+            self.append(Entry::Released { run: id, execution }, now, out);
+            let claim = AttemptId { run: id, execution: files.execution, attempt: files.attempt };
+            self.tell(&files.worker, Control::Release { claim }, out);
+        }
+        if let Some(snapshot) = &files.snapshot {
+            self.remove_stale_copies(snapshot, out);
+        }
+        if let Some(snapshot) = files.snapshot.filter(|_| ephemeral) {
+            // Any worker beside the Engine can do it. If none is live, the owner finds the message when it returns.
+            let worker = self.slots.beside(&files.engine).next().unwrap_or(&files.worker).clone();
+            self.append(Entry::SnapshotDropped { run: id, execution, snapshot: snapshot.clone() }, now, out);
+            self.tell(&worker, Control::RemoveSnapshot { snapshot }, out);
+        }
+    }
+
+    /// Removes the files that an attempt failed with, because its step will not settle with that failure.
+    pub(super) fn discard_failed_files(&self, key: AttemptKey, out: &mut Decision) {
+        let attempt = self.state.attempt(key);
+        let is_kept = self.state.runs[&key.run].keeps_failures_for_people(key.step);
+        let failed = attempt.result().filter(|result| !result.outcome.is_passed() && !is_kept);
+        if let (Some(snapshot), Some(owner)) = (failed.and_then(|result| result.snapshot.clone()), &attempt.owner) {
+            self.tell(owner, Control::RemoveSnapshot { snapshot }, out);
+        }
+    }
+
+    /// Removes those of a worker's parked containers that no step will continue in: an earlier order may be lost with an
+    /// incarnation, or the run is forgotten.
+    pub(super) fn release_unneeded(&self, sender: Sender, parked: &[AttemptId], out: &mut Decision) {
+        for claim in parked {
+            if !self.is_needed(sender, claim) {
+                Self::reply(sender, Control::Release { claim: claim.clone() }, out);
+            }
+        }
+    }
+
+    fn is_needed(&self, sender: Sender, claim: &AttemptId) -> bool {
+        let Some(key) = self.state.key(claim) else { return false };
+        let attempt = self.state.attempt(key);
+        if attempt.end.is_none() {
+            // Its `finished` is still on its way, unless another worker owns it.
+            return attempt.owner.as_ref().is_none_or(|owner| owner == sender.worker);
+        }
+        let run = &self.state.runs[&key.run];
+        // Also if a child has taken the container since: the heartbeat may be older, and `release` would remove a snapshot
+        // as well.
+        run.available_files(run.original(key.step)).is_some_and(|files| {
+            (files.execution, files.attempt) == (claim.execution, claim.attempt) && files.worker == *sender.worker
+        })
+    }
+
+    /// The name under which people find an attempt's log: its step's; for a rebuild followed by `~` and a number.
+    pub fn log_name(&self, claim: &AttemptId) -> Option<StepName> {
+        let run = self.state.runs.get(&claim.run)?;
+        Some(run.log_name(run.find(&claim.execution)?))
+    }
+}

@@ -1,0 +1,84 @@
+//! The user retries a settled run.
+
+use longshore_protocol::{ExecutionId, RunId};
+
+use super::{Core, Decision};
+use crate::journal::{Entry, Millis, NotPassed};
+use crate::state::{Illegal, Run, State};
+
+/// Why a run cannot be retried.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NotRetried {
+    /// The run is not in memory.
+    Unknown,
+    /// The run is not settled.
+    Open,
+    /// Every step passed.
+    AllPassed,
+    /// No step ended as asked for, or each such step waits for one that did not pass and is not retried.
+    Nothing,
+}
+
+impl Core {
+    /// The steps that a retry would run, in the pipeline's order: those asked for and those that wait for them, without the
+    /// ones that wait for a step that did not pass and is not retried. A false condition is no reason to retry.
+    ///
+    /// # Errors
+    /// There is no such step, or the run cannot be retried.
+    pub fn retryable(&self, run: RunId, only: &[NotPassed]) -> Result<Vec<ExecutionId>, NotRetried> {
+        let run = self.state.runs.get(&run).ok_or(NotRetried::Unknown)?;
+        if run.outcome.is_none() {
+            return Err(NotRetried::Open);
+        }
+        // Per step: one that it waits for is retried; one that blocks it is not.
+        let (mut after_retried, mut blocked) = (vec![false; run.steps.len()], vec![false; run.steps.len()]);
+        let (mut chosen, mut all_passed) = (Vec::new(), true);
+        // In this order a step stands behind all that it waits for.
+        let submitted = run.users_steps().filter(|step| !run.graph.placeholder.contains_key(step));
+        for index in submitted.flat_map(|step| run.instances_of(step).chain([step])) {
+            let step = &run.steps[index];
+            let not_passed = step.outcome.as_ref().filter(|outcome| !outcome.is_passed() && !run.is_excused(index));
+            all_passed &= not_passed.is_none();
+            let wanted = not_passed.is_some_and(|it| only.is_empty() || only.iter().any(|only| only.covers(it)));
+            let retried = (wanted || after_retried[index]) && !blocked[index];
+            chosen.extend(retried.then_some(step.execution));
+            if let Some(&placeholder) = run.graph.placeholder.get(&index) {
+                after_retried[placeholder] |= retried;
+                blocked[placeholder] |= !retried && not_passed.is_some();
+            }
+            // A matrix is computed once: from then on its placeholder depends on its instances alone.
+            for &after in run.graph.dependents[index].iter().filter(|after| !run.graph.instances.contains_key(after)) {
+                after_retried[after] |= retried;
+                blocked[after] |= !retried && run.blocks(index, after);
+            }
+        }
+        match (chosen.is_empty(), all_passed) {
+            (false, _) => Ok(chosen),
+            (true, true) => Err(NotRetried::AllPassed),
+            (true, false) => Err(NotRetried::Nothing),
+        }
+    }
+
+    pub(super) fn retry(&mut self, run: RunId, only: &[NotPassed], now: Millis, out: &mut Decision) {
+        if let Ok(steps) = self.retryable(run, only) {
+            self.append(Entry::RetryAsked { run, only: only.to_vec(), steps }, now, out);
+        }
+    }
+
+    /// Loads a [forgotten](Self::forget) run from its own entries and those of its workers, in order. A run that is in memory
+    /// or not done is left as it is.
+    ///
+    /// # Errors
+    /// An entry cannot follow those before it. Nothing changed.
+    pub fn recall(&mut self, run: RunId, entries: impl IntoIterator<Item = (Millis, Entry)>) -> Result<(), Illegal> {
+        // Into a state of its own: in the live one, its workers may have left or restarted.
+        let mut past = State::default();
+        for (at, entry) in entries {
+            past.apply(&entry, at)?;
+        }
+        if let Some(recalled) = past.runs.remove(&run).filter(Run::is_done) {
+            self.state.runs.entry(run).or_insert(recalled);
+        }
+        Ok(())
+    }
+}

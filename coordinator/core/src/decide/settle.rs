@@ -1,0 +1,202 @@
+//! An attempt ended: its step is retried or settled, and others are skipped or cancelled because of it.
+
+use std::collections::BTreeSet;
+
+use longshore_protocol::event::AttemptId;
+use longshore_protocol::outcome::{CancelledBy, InfraCause, InfraStage, Outcome};
+use longshore_protocol::{RunId, WorkerId};
+
+use super::{Core, Decision};
+use crate::config::users_backoff;
+use crate::journal::{End, Entry, Millis, RetryCause};
+use crate::state::{AttemptKey, AttemptState, Run, Stage};
+
+impl Core {
+    /// P6: an attempt's job reached no worker. Ignored if a worker has claimed it meanwhile.
+    pub(super) fn job_gone(&mut self, key: AttemptKey, reason: &str, now: Millis, out: &mut Decision) {
+        let attempt = self.state.attempt(key);
+        if attempt.end.is_none() && attempt.owner.is_none() {
+            self.end_attempt(key, End::Gone { reason: reason.to_owned() }, now, out);
+        }
+    }
+
+    /// Appends how an attempt ended (P11). The entry marks the step as changed, so `next.rs` then calls
+    /// [`Self::retry_or_settle`].
+    pub(super) fn end_attempt(&mut self, key: AttemptKey, end: End, now: Millis, out: &mut Decision) {
+        let AttemptId { run, execution, attempt } = self.state.attempt_id(key);
+        self.append(Entry::Ended { run, execution, attempt, end }, now, out);
+        if self.state.attempt(key).missed_its_files() {
+            // At once, even if the step is cancelled: others may be about to start from the same files.
+            self.files_not_found(key, now, out);
+        } else if self.state.attempt(key).missed_its_image() {
+            self.copy_not_found(key);
+        } else {
+            self.copy_committed(key);
+        }
+        if self.state.attempt(key).detached {
+            self.discard_failed_files(key, out);
+        }
+        self.end_followers(key, now, out);
+        self.leave_leader(key, now, out);
+    }
+
+    /// An attempt ended: its step is retried or settled (promise 5).
+    pub(super) fn retry_or_settle(
+        &mut self,
+        id: RunId,
+        index: usize,
+        cancelled: Option<CancelledBy>,
+        now: Millis,
+        out: &mut Decision,
+    ) {
+        let step = self.state.step(id, index);
+        let attempt = step.attempts.last().expect("a step whose attempt ended has one");
+        let outcome = attempt.outcome();
+        match (self.retry_cause(id, index, attempt), cancelled, outcome) {
+            (Some(cause), None, _) => {
+                let wait = self.backoff(id, index, cause);
+                let execution = step.execution;
+                let retried = Entry::Retried { run: id, execution, because: cause, not_before_ms: now + wait };
+                self.discard_failed_files(AttemptKey { run: id, step: index, attempt: step.last() }, out);
+                self.append(retried, now, out);
+            }
+            // P13: a cancelled step is not retried.
+            (Some(_), Some(by), _) | (None, Some(by), None) => {
+                self.settle(id, index, Outcome::Cancelled { by }, now, out);
+            }
+            (None, _, Some(outcome)) => {
+                let poison = outcome.is_infra() && step.charged.lost >= self.config.lost_max;
+                let outcome = if poison { self.poison(id, index) } else { outcome };
+                self.settle(id, index, outcome, now, out);
+            }
+            (None, None, None) => unreachable!("a job that reached no worker is dispatched again without limit"),
+        }
+    }
+
+    /// Why a step whose attempt ended gets another one; `None` if it does not.
+    fn retry_cause(&self, id: RunId, index: usize, attempt: &AttemptState) -> Option<RetryCause> {
+        let charged = self.state.step(id, index).charged;
+        let Some(outcome) = attempt.outcome() else { return Some(RetryCause::Gone) };
+        if attempt.missed_its_files() {
+            return Some(RetryCause::Lineage);
+        }
+        match (outcome.cause(), &outcome) {
+            (Some(InfraCause::HandedBack), _) => Some(RetryCause::HandedBack),
+            (Some(InfraCause::GoVoid), _) => Some(RetryCause::GoVoid), // P18
+            // Another attempt would find no files either, would write the same ones, or would wait as long.
+            (Some(InfraCause::Lineage | InfraCause::ReservedNames), _)
+            | (_, Outcome::Infra { stage: InfraStage::Queue, .. }) => None,
+            (_, Outcome::Infra { .. }) => {
+                let again = charged.infra < self.config.infra_retries && charged.lost < self.config.lost_max;
+                again.then_some(RetryCause::Infra)
+            }
+            _ => {
+                let rule = self.state.runs[&id].users_rule(index);
+                let again = rule.is_some_and(|rule| rule.covers(&outcome) && charged.user < rule.max);
+                again.then_some(RetryCause::User)
+            }
+        }
+    }
+
+    fn backoff(&self, id: RunId, index: usize, cause: RetryCause) -> Millis {
+        let step = self.state.step(id, index);
+        let (execution, attempt, charged) = (step.execution, step.last(), step.charged);
+        match cause {
+            RetryCause::Infra => self.config.backoff(execution, attempt, charged.infra + 1),
+            // P26: the next follower runs at once.
+            RetryCause::Gone if step.attempts.last().is_some_and(|attempt| attempt.follows.is_some()) => 0,
+            // A queue that does not exist would return the next job as fast; and where a `go` comes too late, the
+            // coordinator is slow.
+            RetryCause::Gone | RetryCause::GoVoid => self.config.backoff(execution, attempt, charged.gone + 1),
+            RetryCause::User => {
+                let first = self.state.runs[&id].users_rule(index).map_or(0, |rule| rule.backoff_ms);
+                users_backoff(first, execution, attempt, charged.user + 1)
+            }
+            // It waits for a rebuild or for a free slot elsewhere, not for time.
+            RetryCause::Lineage | RetryCause::HandedBack => 0,
+        }
+    }
+
+    /// Promise 5: several workers were lost while they ran the step.
+    fn poison(&self, id: RunId, index: usize) -> Outcome {
+        let step = self.state.step(id, index);
+        // The last ones: those from before the user retried the run are forgiven.
+        let lost = step.attempts.iter().rev().filter(|attempt| matches!(attempt.end, Some(End::Lost { .. })));
+        let owners = lost.take(step.charged.lost as usize).filter_map(|attempt| attempt.owner.as_ref());
+        let mut workers: Vec<String> = owners.map(WorkerId::to_string).collect();
+        workers.reverse();
+        let reason = InfraCause::Poison.with(format_args!(
+            "{} workers were lost one after the other while they ran it: {}; find out what it does to its host (memory, \
+             disk, the Engine), then retry it with `longshore retry --only infra`",
+            step.charged.lost,
+            workers.join(", ")
+        ));
+        Outcome::infra(InfraStage::Lease, reason)
+    }
+
+    /// Settles a step. Steps that wait for it are skipped if it did not pass, and a failure cancels the rest of the run.
+    pub(super) fn settle(&mut self, id: RunId, index: usize, outcome: Outcome, now: Millis, out: &mut Decision) {
+        let execution = self.state.step(id, index).execution;
+        let passed = outcome.is_passed();
+        let failed = outcome.is_users_failure() || outcome.is_infra();
+        let rebuild_of = self.state.step(id, index).rebuild_of;
+        self.append_settled(id, index, Entry::Settled { run: id, execution, outcome }, now, out);
+        // P20: the outcome of a rebuild concerns only the steps that wait for its files.
+        if rebuild_of.is_none() {
+            if !passed {
+                self.skip_dependents(id, index, now, out);
+            }
+            if failed {
+                self.cancel_others(id, index, now, out);
+            }
+        }
+        self.settle_run(id, now, out);
+    }
+
+    /// Skips every step that needs one that did not pass. Cancelled ones settle as cancelled.
+    fn skip_dependents(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
+        let run = &self.state.runs[&id];
+        let because = run.planned(index).name.to_string();
+        let mut reached: BTreeSet<usize> = BTreeSet::new();
+        let mut ahead: BTreeSet<usize> = needing(run, index).collect();
+        while let Some(next) = ahead.pop_first() {
+            let run = &self.state.runs[&id];
+            if run.steps[next].stage == Stage::Settled || run.cancelled_by(next).is_some() || !reached.insert(next) {
+                continue;
+            }
+            ahead.extend(needing(run, next));
+            let execution = run.steps[next].execution;
+            let outcome = Outcome::Skipped { because: because.clone() };
+            self.append_settled(id, next, Entry::Settled { run: id, execution, outcome }, now, out);
+        }
+    }
+
+    /// The first failure cancels the rest of its run, except for steps with `keep_going`. If the failed step has that itself,
+    /// nothing is cancelled.
+    fn cancel_others(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
+        let run = &self.state.runs[&id];
+        let planned = run.planned(index);
+        if planned.keep_going || run.ended_by().is_some() || run.failed_first.is_some() {
+            return;
+        }
+        let would_end = |step: usize| run.steps[step].stage != Stage::Settled && !run.planned(step).outlives_failures;
+        if run.users_steps().any(would_end) {
+            let by = CancelledBy::Sibling(planned.name.to_string());
+            self.append(Entry::CancelAsked { run: id, by }, now, out);
+        }
+    }
+
+    /// Settles a run once every step is settled.
+    pub(super) fn settle_run(&mut self, id: RunId, now: Millis, out: &mut Decision) {
+        let run = &self.state.runs[&id];
+        if run.outcome.is_none() && run.all_settled() {
+            let outcome = run.verdict();
+            self.append(Entry::RunSettled { run: id, outcome }, now, out);
+        }
+    }
+}
+
+/// The steps that run only if this one passes.
+fn needing(run: &Run, step: usize) -> impl Iterator<Item = usize> {
+    run.graph.dependents[step].iter().copied().filter(move |after| !run.only_waits(step, *after))
+}

@@ -1,0 +1,195 @@
+//! Spreads the steps that start from one snapshot over the hosts of their pool (P23): shares them among the hosts that
+//! have it, and lets idle hosts fetch it where that takes less time than the steps would wait.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use longshore_protocol::control::Control;
+use longshore_protocol::transfer::{Fetch, Push};
+use longshore_protocol::{EngineId, PoolName, RunId, WorkerId};
+
+use super::fill_queues::ready_step;
+use super::placement::Placement;
+use super::{Core, Decision};
+use crate::journal::Millis;
+use crate::schedule::{Demand, DemandKey, Lane};
+use crate::state::{Run, StartSnapshot};
+
+/// Transfers of one worker at a time. An idle host must not fetch every snapshot that has steps waiting.
+const ORDERS_MAX: usize = 4;
+
+/// Hosts that fetch one snapshot at a time. More would share the store's network, and none would start soon.
+const FETCHES_MAX: usize = 16;
+
+/// Ancestors whose copies count in the cost of a move. A chain may have thousands.
+const ANCESTORS_MAX: usize = 16;
+
+impl Core {
+    /// Notes that a ready step waits for a host with its snapshot: in the lane of this Engine, or in none.
+    pub(super) fn add_demand(&mut self, id: RunId, index: usize, engine: Option<EngineId>, now: Millis) {
+        if let Some(key) = self.demand_key(id, index) {
+            self.demands.put(key, engine, (id, index), now);
+        }
+    }
+
+    pub(super) fn demand_key(&self, id: RunId, index: usize) -> Option<DemandKey> {
+        let run = &self.state.runs[&id];
+        let start = run.start_snapshot(index)?;
+        Some(Arc::new((run.planned(index).spec.pool.clone(), start.id, start.home.clone())))
+    }
+
+    /// Looks at the steps of one snapshot that still wait when the queues are full. `false` once nothing is left to do.
+    pub(super) fn spread(&mut self, now: Millis, out: &mut Decision) -> bool {
+        let Some(key) = self.demands.next_changed() else { return false };
+        let Some((id, index)) = self.demands.get(&key).map(Demand::any) else { return true };
+        let is_current = self.demand_key(id, index).as_ref() == Some(&key);
+        match (self.place(&self.state.runs[&id], index), self.demands.has_no_host((id, index))) {
+            (Placement::Beside(beside), false) if is_current => {
+                self.order_transfers(&key, (id, index), &beside.workers, now, out);
+                self.share_steps(&key, &beside.workers, now);
+            }
+            (Placement::Transfer, true) if is_current => self.order_transfers(&key, (id, index), &[], now, out),
+            // The snapshot has arrived, or is lost. The other steps follow, because this changes their demand.
+            _ => {
+                self.leave_lane(id, index);
+                self.changed.insert((id, index));
+            }
+        }
+        true
+    }
+
+    /// Gives each Engine that has the snapshot and none of its steps half of those in the longest lane. So tenants and
+    /// runs take turns on every host, and a step moves only a few times.
+    fn share_steps(&mut self, key: &DemandKey, holders: &[WorkerId], now: Millis) {
+        let open = holders.iter().filter_map(|worker| self.slots.of_worker(worker)).filter(|slots| slots.slots > 0);
+        let engines: BTreeSet<EngineId> = open.map(|slots| slots.engine.clone()).collect();
+        let lane_of = |engine: &EngineId| Lane::Engine(key.0.clone(), engine.clone());
+        for engine in &engines {
+            let Some(demand) = self.demands.get(key).filter(|demand| !demand.lanes.contains_key(&Some(engine.clone())))
+            else {
+                continue;
+            };
+            let Some((Some(from), steps)) = demand.lanes.iter().max_by_key(|(_, steps)| steps.len()) else { continue };
+            let starts_sooner = self.has_free_slot(&lane_of(engine)) && !self.has_free_slot(&lane_of(from));
+            let count = (steps.len() / 2).max(usize::from(starts_sooner));
+            let may_move = |(id, _): &&(RunId, usize)| {
+                self.slots.beside(engine).all(|worker| self.can_run(worker, &self.state.runs[id]))
+            };
+            for (id, index) in steps.iter().rev().take(count).filter(may_move).copied().collect::<Vec<_>>() {
+                let step = ready_step(&self.state.runs[&id], id, index);
+                self.ready.remove(&step);
+                self.ready.put(lane_of(engine), &step, self.state.step(id, index).ready_at);
+                self.demands.put(Arc::clone(key), Some(engine.clone()), (id, index), now);
+            }
+        }
+    }
+
+    /// Orders the fetches that are worth their cost, or the push that they need first.
+    fn order_transfers(
+        &mut self,
+        key: &DemandKey,
+        (id, index): (RunId, usize),
+        holders: &[WorkerId],
+        now: Millis,
+        out: &mut Decision,
+    ) {
+        let run = &self.state.runs[&id];
+        let (Some(start), Some(copies)) = (run.start_snapshot(index), self.fleet.transfers.get(&key.1)) else { return };
+        let receivers = self.receivers(key, &start, &self.bytes_held(run, index), holders, now);
+        if receivers.is_empty() || copies.pushing.is_some() {
+            return;
+        }
+        let (snapshot, base) = (start.id.clone(), run.image_name(index).reference);
+        let (workers, order) = if let Some(from) = copies.pushed.clone() {
+            let built_from = run.build(index).map(|build| build.bases.clone()).unwrap_or_default();
+            (receivers, Control::Fetch(Fetch { snapshot, base, built_from, from }))
+        } else {
+            let sender = self.senders(&start).into_iter().find(|worker| self.may_order(worker, &start));
+            (sender.into_iter().cloned().collect(), Control::Push(Push { snapshot, base, whole: copies.whole }))
+        };
+        for worker in workers {
+            self.tell(&worker, order.clone(), out);
+            self.fleet.transfers.ordered(&worker, &key.1, order.clone(), self.fleet.tick);
+        }
+    }
+
+    /// How many bytes of a step's snapshot each Engine has already, because it has the snapshot of an ancestor.
+    fn bytes_held<'a>(&'a self, run: &'a Run, index: usize) -> BTreeMap<&'a EngineId, u64> {
+        let ancestors = std::iter::successors(run.parent(index), |step| run.parent(*step)).take(ANCESTORS_MAX);
+        let mut held = BTreeMap::new();
+        for below in ancestors.filter_map(|step| run.start_snapshot(step)).filter(|below| below.bytes > 0) {
+            for engine in self.engines_with(&below) {
+                held.entry(engine).or_insert(below.bytes);
+            }
+        }
+        held
+    }
+
+    /// The workers that should fetch a snapshot now, one for each Engine.
+    fn receivers(
+        &self,
+        key: &DemandKey,
+        start: &StartSnapshot,
+        bytes_held: &BTreeMap<&EngineId, u64>,
+        holders: &[WorkerId],
+        now: Millis,
+    ) -> Vec<WorkerId> {
+        let (pool, snapshot, _) = &**key;
+        let (Some(demand), Some(copies)) = (self.demands.get(key), self.fleet.transfers.get(snapshot)) else {
+            return Vec::new();
+        };
+        let of_pool = |worker| self.slots.of_worker(worker).filter(|slots| slots.pool == *pool);
+        let held: usize = holders.iter().filter_map(of_pool).map(|slots| slots.slots).sum();
+        let mut coming: usize = copies.fetching.iter().filter_map(of_pool).map(|slots| slots.slots).sum();
+        let mut served = self.engines_with(start);
+        served.extend(copies.fetching.iter().filter_map(|worker| Some(&self.slots.of_worker(worker)?.engine)));
+        let cost_ms = |has: Option<&u64>| {
+            self.fleet.transfers.cost_ms(start.bytes.saturating_sub(*has.unwrap_or(&0)), copies.pushed.is_some())
+        };
+        let least_ms = cost_ms(bytes_held.values().max());
+        // Without any host, a busy one is better than none.
+        let busy = (held + coming == 0).then(|| self.slots.transferring(pool)).into_iter().flatten();
+        let mut receivers = Vec::new();
+        for (worker, slots) in self.slots.idle(pool).chain(busy) {
+            let enough = coming >= demand.len() || copies.fetching.len() + receivers.len() >= FETCHES_MAX;
+            let wait_ms = demand.wait_ms(held + coming, now);
+            if enough || wait_ms <= least_ms || (coming > 0 && slots.spare() == 0) {
+                break;
+            }
+            let pays = wait_ms > cost_ms(bytes_held.get(&slots.engine));
+            if pays && slots.slots > 0 && self.may_order(worker, start) && served.insert(&slots.engine) {
+                coming += slots.slots;
+                receivers.push(worker.clone());
+            }
+        }
+        receivers
+    }
+
+    fn may_order(&self, worker: &WorkerId, start: &StartSnapshot) -> bool {
+        let transfers = &self.fleet.transfers;
+        transfers.orders_of(worker).count() < ORDERS_MAX
+            && transfers.get(&start.id).is_some_and(|copies| copies.may_order(worker, self.fleet.tick))
+    }
+
+    /// The live workers of any pool that could push a snapshot.
+    pub(super) fn senders<'a>(&'a self, start: &StartSnapshot<'a>) -> Vec<&'a WorkerId> {
+        let beside = self.engines_with(start).into_iter().flat_map(|engine| self.slots.beside(engine));
+        beside.filter(|worker| self.slots.of_worker(worker).is_some_and(|slots| slots.transfers)).collect()
+    }
+
+    /// Whether a snapshot can get to a host of this pool that lacks it.
+    pub(super) fn can_transfer(&self, pool: &PoolName, start: &StartSnapshot) -> bool {
+        let Some(copies) = self.fleet.transfers.get(&start.id) else { return false };
+        let engines = self.engines_with(start);
+        copies.given_up(self.fleet.tick).is_none()
+            && (copies.pushed.is_some() || !self.senders(start).is_empty())
+            && self.slots.transferring(pool).any(|(_, slots)| !engines.contains(&slots.engine))
+    }
+
+    /// The Engines that have a snapshot, as far as is known.
+    pub(super) fn engines_with<'a>(&'a self, start: &StartSnapshot<'a>) -> BTreeSet<&'a EngineId> {
+        let copies = self.fleet.with_copy(&start.id).filter_map(|worker| Some(&self.slots.of_worker(worker)?.engine));
+        let lost = self.fleet.transfers.get(&start.id).map(|copies| &copies.lost);
+        copies.chain([start.home]).filter(|engine| lost.is_none_or(|lost| !lost.contains(*engine))).collect()
+    }
+}

@@ -1,0 +1,127 @@
+//! How much of each open log is stored, and when to ask for the rest (P14).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use longshore_protocol::output::{Offsets, STORED_EVERY_BYTES};
+
+use crate::state::AttemptKey;
+
+/// The open logs of all attempts that have an owner.
+#[derive(Debug, Default)]
+pub(crate) struct Logs {
+    logs: BTreeMap<AttemptKey, Log>,
+    /// The ticks at which to check whether a log with a known end has grown.
+    due: BTreeSet<(u64, AttemptKey)>,
+}
+
+/// Why a worker is told how much of a log is stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StoredNotice {
+    /// More is stored than before: said every [`STORED_EVERY_BYTES`].
+    Grown,
+    /// The worker sent stored output again, so an earlier notice may be lost. At most once a tick, since many messages
+    /// come at once.
+    Repeat,
+    /// A new incarnation knows nothing yet.
+    Joined,
+}
+
+#[derive(Debug, Default)]
+struct Log {
+    /// Without a gap from 0.
+    stored: Offsets,
+    /// What its worker was last told, in bytes of both streams.
+    told_bytes: u64,
+    told_at: Option<u64>,
+    /// The tick of its last growth.
+    grew: u64,
+    /// What was stored when the rest was last requested, and the tick.
+    asked: Option<(Offsets, u64)>,
+    due: Option<u64>,
+}
+
+impl Logs {
+    pub(crate) fn open(&mut self, key: AttemptKey, tick: u64) {
+        self.logs.insert(key, Log { grew: tick, ..Log::default() });
+    }
+
+    pub(crate) fn close(&mut self, key: AttemptKey) {
+        if let Some(Log { due: Some(due), .. }) = self.logs.remove(&key) {
+            self.due.remove(&(due, key));
+        }
+    }
+
+    /// Notes how much is stored; late messages never reduce it. Returns whether it grew.
+    pub(crate) fn stored(&mut self, key: AttemptKey, offsets: Offsets, tick: u64) -> bool {
+        let Some(log) = self.logs.get_mut(&key) else { return false };
+        let stored =
+            Offsets { stdout: log.stored.stdout.max(offsets.stdout), stderr: log.stored.stderr.max(offsets.stderr) };
+        let grown = stored != log.stored;
+        if grown {
+            log.stored = stored;
+            log.grew = tick;
+        }
+        grown
+    }
+
+    /// P15: whether to tell its worker how much is stored. The caller must do so then.
+    pub(crate) fn should_tell(&mut self, key: AttemptKey, notice: StoredNotice, tick: u64) -> bool {
+        let Some(log) = self.logs.get_mut(&key) else { return false };
+        let stored = log.stored.total();
+        let tell = match notice {
+            StoredNotice::Grown => stored >= log.told_bytes + STORED_EVERY_BYTES,
+            StoredNotice::Repeat => stored > 0 && log.told_at != Some(tick),
+            StoredNotice::Joined => stored > 0,
+        };
+        if tell {
+            (log.told_bytes, log.told_at) = (stored, Some(tick));
+        }
+        tell
+    }
+
+    /// The end of the stored output.
+    pub(crate) fn offsets(&self, key: AttemptKey) -> Offsets {
+        self.logs.get(&key).map(|log| log.stored).unwrap_or_default()
+    }
+
+    /// Its end is known and not stored yet: check again at this tick.
+    pub(crate) fn expect_rest(&mut self, key: AttemptKey, tick: u64) {
+        let Some(log) = self.logs.get_mut(&key) else { return };
+        if let Some(before) = log.due.replace(tick) {
+            self.due.remove(&(before, key));
+        }
+        self.due.insert((tick, key));
+    }
+
+    /// The logs to check now. The caller must close each or [expect](Self::expect_rest) it again.
+    pub(crate) fn take_due(&mut self, tick: u64) -> Vec<AttemptKey> {
+        let mut keys = Vec::new();
+        while let Some(&(due, key)) = self.due.first() {
+            if due > tick {
+                break;
+            }
+            self.due.pop_first();
+            if let Some(log) = self.logs.get_mut(&key) {
+                log.due = None;
+                keys.push(key);
+            }
+        }
+        keys
+    }
+
+    /// The tick of its last growth.
+    pub(crate) fn grew(&self, key: AttemptKey) -> u64 {
+        self.logs.get(&key).map_or(0, |log| log.grew)
+    }
+
+    /// Whether to request the output after what is stored: once per gap, however many messages arrive behind it, and again
+    /// after `patience` ticks without growth.
+    pub(crate) fn may_ask(&mut self, key: AttemptKey, tick: u64, patience: u64) -> bool {
+        let Some(log) = self.logs.get_mut(&key) else { return false };
+        if log.asked.is_some_and(|(stored, then)| stored == log.stored && tick < then + patience) {
+            return false;
+        }
+        log.asked = Some((log.stored, tick));
+        true
+    }
+}

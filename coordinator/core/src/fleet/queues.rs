@@ -1,0 +1,174 @@
+//! Dispatched jobs that no worker has claimed, and when one counts as gone (P6).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use longshore_protocol::WorkerId;
+
+use crate::journal::JobQueue;
+use crate::state::AttemptKey;
+
+/// Every queue with an unclaimed job.
+#[derive(Debug, Default)]
+pub(crate) struct Queues {
+    /// The next job's number. Numbers follow the order of dispatch, which is the order in the queue.
+    next: u64,
+    /// INVARIANT: none is empty.
+    by_name: BTreeMap<JobQueue, Queue>,
+    /// INVARIANT: the exact reverse of the queues' contents.
+    places: BTreeMap<AttemptKey, (JobQueue, u64)>,
+    /// Workers with a job in the outbox that is not on their queue yet: no deadline of theirs runs.
+    pub(crate) unpublished: BTreeSet<WorkerId>,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    jobs: BTreeMap<u64, Job>,
+    /// Of a pool: its jobs that may be gone, by the tick since when, so that the oldest is found at once.
+    suspects: BTreeSet<(u64, u64)>,
+    /// Of a worker: ticks in which it reported a free slot while a job waited here.
+    free_ticks: u64,
+    /// Of a worker: the last claimed job, and `free_ticks` at that moment. The jobs behind it have waited for a free slot
+    /// since then; the jobs before it were overtaken.
+    claimed: Option<(u64, u64)>,
+}
+
+#[derive(Debug)]
+struct Job {
+    key: AttemptKey,
+    /// In a pool's queue: the tick of its dispatch. In a worker's: `free_ticks` at that moment.
+    since: u64,
+    /// In a pool's queue: the tick since which it may be gone.
+    suspect: Option<u64>,
+}
+
+impl Queue {
+    fn suspect(&mut self, number: u64, tick: u64) {
+        if let Some(job) = self.jobs.get_mut(&number)
+            && job.suspect.is_none()
+        {
+            job.suspect = Some(tick);
+            self.suspects.insert((tick, number));
+        }
+    }
+}
+
+impl Queues {
+    /// A job was dispatched.
+    pub(crate) fn put(&mut self, name: JobQueue, key: AttemptKey, tick: u64) {
+        let number = self.next;
+        self.next += 1;
+        let queue = self.by_name.entry(name.clone()).or_default();
+        let since = if name.is_of_pool() { tick } else { queue.free_ticks };
+        queue.jobs.insert(number, Job { key, since, suspect: None });
+        self.places.insert(key, (name, number));
+    }
+
+    /// An attempt ended. Returns where its job was.
+    pub(crate) fn remove(&mut self, key: AttemptKey) -> Option<(JobQueue, u64)> {
+        let (name, number) = self.places.remove(&key)?;
+        let queue = self.by_name.get_mut(&name).expect("a place names a queue with jobs");
+        let job = queue.jobs.remove(&number).expect("a place names a job of its queue");
+        if let Some(tick) = job.suspect {
+            queue.suspects.remove(&(tick, number));
+        }
+        if queue.jobs.is_empty() {
+            self.by_name.remove(&name);
+        }
+        Some((name, number))
+    }
+
+    /// P6: a job was claimed, so the jobs dispatched before it should have been claimed too.
+    pub(crate) fn claimed(&mut self, key: AttemptKey, tick: u64) {
+        let Some((name, number)) = self.remove(key) else { return };
+        let Some(queue) = self.by_name.get_mut(&name) else { return };
+        if matches!(name, JobQueue::Worker(_)) {
+            if queue.claimed.is_none_or(|(last, _)| last < number) {
+                queue.claimed = Some((number, queue.free_ticks));
+            }
+            return;
+        }
+        // A claim costs what it changes: each job becomes a suspect once, and earlier suspects stand at the front.
+        let before = queue.jobs.range(..number).rev();
+        let overtaken: Vec<u64> =
+            before.take_while(|(_, job)| job.suspect.is_none()).map(|(number, _)| *number).collect();
+        for number in overtaken {
+            queue.suspect(number, tick);
+        }
+    }
+
+    /// P6: the broker reported a queue's length. It may wrongly report 0 while the queue has no leader; the next report that
+    /// counts all jobs corrects that.
+    pub(crate) fn length_reported(&mut self, name: &JobQueue, messages: u32, tick: u64) {
+        let Some(queue) = self.by_name.get_mut(name) else { return };
+        if messages == 0 {
+            // A job dispatched in this very tick may have arrived after the look.
+            let before: Vec<u64> =
+                queue.jobs.iter().filter(|(_, job)| job.since < tick).map(|(number, _)| *number).collect();
+            for number in before {
+                queue.suspect(number, tick);
+            }
+        } else if messages as usize >= queue.jobs.len() {
+            // All of them may be there: returned to the queue, or published late.
+            queue.suspects.clear();
+            for job in queue.jobs.values_mut() {
+                job.suspect = None;
+            }
+        }
+    }
+
+    /// A tick in which a worker reported a free slot. Returns the jobs in its queue that have waited too long for one.
+    pub(crate) fn free_tick(&mut self, worker: &WorkerId, deadline: u64) -> Vec<AttemptKey> {
+        let Some(queue) = self.by_name.get_mut(&JobQueue::Worker(worker.clone())) else { return Vec::new() };
+        if self.unpublished.contains(worker) {
+            return Vec::new();
+        }
+        queue.free_ticks += 1;
+        // Jobs stand in the order of dispatch, so the first one that is in time ends the search.
+        let overdue = |number: u64, job: &Job| {
+            let since = match queue.claimed {
+                Some((claimed, then)) if number > claimed => job.since.max(then),
+                _ => job.since,
+            };
+            queue.free_ticks - since >= deadline
+        };
+        queue.jobs.iter().take_while(|(number, job)| overdue(**number, job)).map(|(_, job)| job.key).collect()
+    }
+
+    /// The pools' jobs that have been suspects for a whole deadline.
+    pub(crate) fn overdue(&self, tick: u64, deadline: u64) -> Vec<AttemptKey> {
+        let due = |queue: &Queue| -> Vec<AttemptKey> {
+            let due = queue.suspects.iter().take_while(|(since, _)| tick - since >= deadline);
+            due.map(|(_, number)| queue.jobs[number].key).collect()
+        };
+        self.by_name.values().flat_map(due).collect()
+    }
+
+    /// The number of jobs before one in its queue, and the tick since which that one may be gone.
+    pub(crate) fn position(&self, key: AttemptKey) -> Option<(u64, Option<u64>)> {
+        let (name, number) = self.places.get(&key)?;
+        let queue = self.by_name.get(name)?;
+        let before = queue.jobs.range(..number).filter(|(_, job)| job.suspect.is_none()).count() as u64;
+        Some((before, queue.jobs.get(number)?.suspect))
+    }
+
+    /// The jobs in a worker's queue.
+    pub(crate) fn of_worker(&self, worker: &WorkerId) -> Vec<AttemptKey> {
+        let queue = self.by_name.get(&JobQueue::Worker(worker.clone()));
+        queue.map(|queue| queue.jobs.values().map(|job| job.key).collect()).unwrap_or_default()
+    }
+
+    /// All unclaimed jobs. Queues are kept short, so there are about as many as slots at most.
+    pub(crate) fn jobs(&self) -> impl Iterator<Item = AttemptKey> {
+        self.places.keys().copied()
+    }
+
+    /// The number of unclaimed jobs in a queue.
+    pub(crate) fn len(&self, name: &JobQueue) -> usize {
+        self.by_name.get(name).map_or(0, |queue| queue.jobs.len())
+    }
+
+    /// The pool queues with unclaimed jobs.
+    pub(crate) fn pools(&self) -> Vec<JobQueue> {
+        self.by_name.keys().filter(|name| name.is_of_pool()).cloned().collect()
+    }
+}

@@ -1,0 +1,179 @@
+//! The snapshots that open runs need: where their copies are, and which transfers are under way (P23).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use longshore_protocol::control::Control;
+use longshore_protocol::transfer::Location;
+use longshore_protocol::{EngineId, RunId, SnapshotId, WorkerId};
+
+use crate::journal::Millis;
+
+/// What moving an empty snapshot takes: four messages and a `docker load`.
+const MOVE_BASE_MS: Millis = 300;
+
+/// What a push or a fetch takes for each MB until one was measured: about a network of 1 Gbit/s.
+const FIRST_US_PER_MB: u64 = 10_000;
+
+/// Smaller transfers say nothing about the rate.
+const MEASURED_MB_MIN: u64 = 16;
+
+/// Failures in a row after which steps stop waiting for a snapshot. The waits between them add up to 7 s, beside the
+/// workers' own retries.
+const FAILURES_MAX: u32 = 4;
+
+/// The wait after a failure doubles from one tick up to 64.
+const DOUBLINGS_MAX: u32 = 6;
+
+#[derive(Debug, Default)]
+pub(crate) struct Transfers {
+    /// INVARIANT: each has a user.
+    snapshots: BTreeMap<SnapshotId, Copies>,
+    /// INVARIANT: the exact reverse of [`Copies::users`].
+    of_run: BTreeMap<RunId, BTreeSet<SnapshotId>>,
+    /// Unanswered pushes and fetches, each with the tick at which it was last sent. INVARIANT: the exact reverse of
+    /// [`Copies::pushing`] and [`Copies::fetching`].
+    orders: BTreeMap<WorkerId, BTreeMap<SnapshotId, (Control, u64)>>,
+    us_per_mb: Option<u64>,
+}
+
+/// What is known of one snapshot, beside what heartbeats list.
+#[derive(Debug, Default)]
+pub(crate) struct Copies {
+    /// The steps whose files it holds; `None` for a run's image.
+    pub(crate) users: BTreeSet<(RunId, Option<usize>)>,
+    /// Workers that fetched it. Their next heartbeat may be seconds away.
+    pub(crate) fetched: BTreeSet<WorkerId>,
+    /// Engines on which it was not found, whatever the journal or a heartbeat says.
+    pub(crate) lost: BTreeSet<EngineId>,
+    pub(crate) pushed: Option<Location>,
+    /// A host could not get the image below it.
+    pub(crate) whole: bool,
+    pub(crate) pushing: Option<WorkerId>,
+    pub(crate) fetching: BTreeSet<WorkerId>,
+    failures: u32,
+    /// The tick of the last failure, and its reason.
+    failed: Option<(u64, String)>,
+    /// The ticks before which workers whose transfer failed get no other order for it.
+    not_before: BTreeMap<WorkerId, u64>,
+}
+
+impl Copies {
+    pub(crate) fn fail(&mut self, worker: &WorkerId, reason: String, tick: u64) {
+        self.not_before.insert(worker.clone(), tick + (1 << self.failures.min(DOUBLINGS_MAX)));
+        self.failures += 1;
+        self.failed = Some((tick, reason));
+    }
+
+    pub(crate) fn arrived(&mut self, engine: &EngineId) {
+        // A host that loses each copy again must not keep steps waiting for ever.
+        if !self.lost.remove(engine) {
+            self.failures = 0;
+        }
+    }
+
+    pub(crate) fn may_order(&self, worker: &WorkerId, tick: u64) -> bool {
+        self.not_before.get(worker).is_none_or(|until| *until <= tick)
+    }
+
+    /// Why the steps that wait now should stop. Steps that come later get another try.
+    pub(crate) fn given_up(&self, tick: u64) -> Option<&str> {
+        let (at, reason) = self.failed.as_ref()?;
+        (self.failures >= FAILURES_MAX && *at == tick).then_some(reason)
+    }
+}
+
+impl Transfers {
+    pub(crate) fn add_user(&mut self, snapshot: SnapshotId, run: RunId, step: Option<usize>) -> &mut Copies {
+        self.of_run.entry(run).or_default().insert(snapshot.clone());
+        let copies = self.snapshots.entry(snapshot).or_default();
+        copies.users.insert((run, step));
+        copies
+    }
+
+    /// A run is settled: forgets the snapshots that no other run uses.
+    pub(crate) fn forget(&mut self, run: RunId) {
+        for snapshot in self.of_run.remove(&run).unwrap_or_default() {
+            let Some(copies) = self.snapshots.get_mut(&snapshot) else { continue };
+            copies.users.retain(|(user, _)| *user != run);
+            if copies.users.is_empty()
+                && let Some(copies) = self.snapshots.remove(&snapshot)
+            {
+                for worker in copies.pushing.iter().chain(&copies.fetching) {
+                    self.end_order(worker, &snapshot);
+                }
+            }
+        }
+    }
+
+    pub(crate) fn get(&self, snapshot: &SnapshotId) -> Option<&Copies> {
+        self.snapshots.get(snapshot)
+    }
+
+    pub(crate) fn get_mut(&mut self, snapshot: &SnapshotId) -> Option<&mut Copies> {
+        self.snapshots.get_mut(snapshot)
+    }
+
+    /// An Engine has pulled or committed a snapshot, whatever it lacked before.
+    pub(crate) fn found(&mut self, snapshot: &SnapshotId, engine: &EngineId) {
+        if let Some(copies) = self.snapshots.get_mut(snapshot) {
+            copies.lost.remove(engine);
+        }
+    }
+
+    pub(crate) fn pushed(&self) -> impl Iterator<Item = &Location> {
+        self.snapshots.values().filter_map(|copies| copies.pushed.as_ref())
+    }
+
+    /// Notes that a push or a fetch was sent.
+    pub(crate) fn ordered(&mut self, worker: &WorkerId, snapshot: &SnapshotId, order: Control, tick: u64) {
+        self.end_order(worker, snapshot);
+        let Some(copies) = self.snapshots.get_mut(snapshot) else { return };
+        if matches!(order, Control::Push(_)) {
+            copies.pushing = Some(worker.clone());
+        } else {
+            copies.fetching.insert(worker.clone());
+        }
+        self.orders.entry(worker.clone()).or_default().insert(snapshot.clone(), (order, tick));
+    }
+
+    pub(crate) fn end_order(&mut self, worker: &WorkerId, snapshot: &SnapshotId) -> Option<Control> {
+        let (order, _) = self.orders.get_mut(worker)?.remove(snapshot)?;
+        if let Some(copies) = self.snapshots.get_mut(snapshot) {
+            copies.pushing.take_if(|pushing| pushing == worker);
+            copies.fetching.remove(worker);
+        }
+        Some(order)
+    }
+
+    pub(crate) fn orders_of(&self, worker: &WorkerId) -> impl Iterator<Item = (&SnapshotId, &Control)> {
+        self.orders.get(worker).into_iter().flatten().map(|(snapshot, (order, _))| (snapshot, order))
+    }
+
+    /// The orders that were last sent `patience` ticks ago. The caller sends them again.
+    pub(crate) fn overdue(&mut self, tick: u64, patience: u64) -> Vec<(WorkerId, Control)> {
+        self.orders.retain(|_, orders| !orders.is_empty());
+        let mut overdue = Vec::new();
+        for (worker, orders) in &mut self.orders {
+            for (order, sent) in orders.values_mut().filter(|(_, sent)| *sent + patience <= tick) {
+                *sent = tick;
+                overdue.push((worker.clone(), order.clone()));
+            }
+        }
+        overdue
+    }
+
+    /// Learns from a push or a fetch. A quarter each time: the rate follows the last few.
+    pub(crate) fn measured(&mut self, bytes: u64, took_ms: Millis) {
+        let mb = bytes / 1_000_000;
+        if mb >= MEASURED_MB_MIN {
+            let rate = took_ms.saturating_mul(1000) / mb;
+            self.us_per_mb = Some(self.us_per_mb.map_or(rate, |before| before / 4 * 3 + rate / 4));
+        }
+    }
+
+    /// How long it would take until another host has a snapshot of this size.
+    pub(crate) fn cost_ms(&self, bytes: u64, is_pushed: bool) -> Millis {
+        let one_way = (bytes / 1_000_000).saturating_mul(self.us_per_mb.unwrap_or(FIRST_US_PER_MB)) / 1000;
+        MOVE_BASE_MS + if is_pushed { one_way } else { 2 * one_way }
+    }
+}

@@ -1,0 +1,348 @@
+//! What is journalled: facts and decisions, in the order in which they became true.
+
+use longshore_pipeline::Pipeline;
+use longshore_protocol::event::{AttemptId, Hello};
+use longshore_protocol::outcome::CancelledBy;
+use longshore_protocol::transfer::Transfer;
+use longshore_protocol::{Attempt, ExecutionId, Incarnation, Outcome, RunId, SnapshotId, WorkerId};
+use serde::{Deserialize, Serialize};
+
+use super::attempt::{CacheLook, End, JournaledBase, LogGap, RetryCause};
+use super::cache::{ImageName, Origin, ResolvedImage, SharedResult};
+use super::effect::JobQueue;
+use super::evaluation::Evaluation;
+use super::outcome::{NotPassed, RunOutcome};
+
+/// One entry of the journal. The state is the sum of its entries.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+pub enum Entry {
+    /// A run was accepted.
+    Submitted {
+        /// Its id.
+        run: RunId,
+        /// Its owner.
+        tenant: String,
+        /// The whole pipeline.
+        pipeline: Box<Pipeline>,
+    },
+    /// The end of a run was requested. If the user asks a second time, its clean-up steps end too.
+    CancelAsked {
+        /// The run.
+        run: RunId,
+        /// Who requested it.
+        by: CancelledBy,
+    },
+    /// The user cancelled one step. The rest of its run goes on, except for what waits for the step.
+    StepCancelAsked {
+        /// The run.
+        run: RunId,
+        /// The step.
+        execution: ExecutionId,
+    },
+    /// A settled run was reopened: these steps, which had not passed, run again with a new count of retries.
+    RetryAsked {
+        /// The run.
+        run: RunId,
+        /// What the user asked for; empty for every step that had not passed.
+        only: Vec<NotPassed>,
+        /// The steps, in the pipeline's order.
+        steps: Vec<ExecutionId>,
+    },
+    /// A worker's events up to this number are processed (P9).
+    #[serde(rename = "heard")]
+    EventsProcessed {
+        /// The worker.
+        worker: WorkerId,
+        /// The start of it that sent them.
+        incarnation: Incarnation,
+        /// The highest number.
+        number: u64,
+    },
+    /// A worker started an incarnation (P10). Entries of their own hold the records that it brought.
+    Joined {
+        /// The worker.
+        worker: WorkerId,
+        /// This start of it.
+        incarnation: Incarnation,
+        /// Its greeting, with `records` left empty.
+        hello: Hello,
+    },
+    /// A worker whose lease had ended sent a heartbeat again.
+    #[serde(rename = "back")]
+    WorkerReturned {
+        /// The worker.
+        worker: WorkerId,
+    },
+    /// A worker's lease ended (P8).
+    LeaseEnded {
+        /// The worker.
+        worker: WorkerId,
+    },
+    /// A step that uses the results of others is ready, and its condition holds.
+    Evaluated {
+        /// The run.
+        run: RunId,
+        /// The step.
+        execution: ExecutionId,
+        /// Its inputs, and its command or its instances.
+        evaluation: Box<Evaluation>,
+    },
+    /// An attempt's job was put on a queue.
+    Dispatched {
+        /// The run.
+        run: RunId,
+        /// The step.
+        execution: ExecutionId,
+        /// The attempt.
+        attempt: Attempt,
+        /// The queue.
+        queue: JobQueue,
+        /// The files that the attempt starts from.
+        base: JournaledBase,
+        /// Of a step with a cache key: which workers were asked for it. Missing in older journals.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        cache: Option<CacheLook>,
+    },
+    /// The first claim of an attempt (P5): the attempt has an owner from now on.
+    Accepted {
+        /// The run.
+        run: RunId,
+        /// The step.
+        execution: ExecutionId,
+        /// The attempt.
+        attempt: Attempt,
+        /// The owner.
+        worker: WorkerId,
+        /// The number of the event with the claim. Where a heartbeat had it first (P7), the number of the next event.
+        /// Older journals have 0 for that.
+        number: u64,
+    },
+    /// The command's process started.
+    Started {
+        /// The run.
+        run: RunId,
+        /// The step.
+        execution: ExecutionId,
+        /// The attempt.
+        attempt: Attempt,
+        /// The container's name, for people.
+        container: String,
+    },
+    /// An attempt ended (P11).
+    Ended {
+        /// The run.
+        run: RunId,
+        /// The step.
+        execution: ExecutionId,
+        /// The attempt.
+        attempt: Attempt,
+        /// How it ended.
+        end: End,
+    },
+    /// A step gets another attempt, not before this moment.
+    Retried {
+        /// The run.
+        run: RunId,
+        /// The step.
+        execution: ExecutionId,
+        /// The reason, for `why` and for the retry counters.
+        because: RetryCause,
+        /// Milliseconds since the Unix epoch.
+        not_before_ms: u64,
+    },
+    /// A step's outcome is final: once, until the user retries it (promise 1).
+    Settled {
+        /// The run.
+        run: RunId,
+        /// The step.
+        execution: ExecutionId,
+        /// The final outcome.
+        outcome: Outcome,
+    },
+    /// Every step of a run is settled.
+    RunSettled {
+        /// The run.
+        run: RunId,
+        /// The run's outcome.
+        outcome: RunOutcome,
+    },
+    /// The log of an attempt will not grow any more (P14).
+    LogClosed {
+        /// The run.
+        run: RunId,
+        /// The step.
+        execution: ExecutionId,
+        /// The attempt.
+        attempt: Attempt,
+        /// What is missing at its end.
+        gap: LogGap,
+    },
+    /// No step needs an ephemeral snapshot any more: its worker was told to remove it.
+    SnapshotDropped {
+        /// The run.
+        run: RunId,
+        /// The step whose files it holds.
+        execution: ExecutionId,
+        /// Its name.
+        snapshot: SnapshotId,
+    },
+    /// No step will continue in a parked container: its worker was told to remove it.
+    Released {
+        /// The run.
+        run: RunId,
+        /// The step whose files it holds.
+        execution: ExecutionId,
+    },
+    /// A step's files are gone or out of reach, and another step needs them (P20).
+    #[serde(rename = "left_lost")]
+    FilesLost {
+        /// The run.
+        run: RunId,
+        /// The step.
+        execution: ExecutionId,
+        /// For people.
+        reason: String,
+    },
+    /// A step runs again to rebuild its files, as an execution of its own (P20).
+    #[serde(rename = "remake_begun")]
+    RebuildStarted {
+        /// The run.
+        run: RunId,
+        /// The step.
+        execution: ExecutionId,
+        /// The new execution: [`ExecutionId::of_rebuild`].
+        #[serde(rename = "remake")]
+        rebuild: ExecutionId,
+    },
+    /// A push or a fetch of files that the run needs has ended (P23). It changes no state: `why` and a new leader read it.
+    Transferred {
+        /// The run.
+        run: RunId,
+        /// The step whose files they are; `None` for an image.
+        execution: Option<ExecutionId>,
+        /// Who pushed or fetched.
+        worker: WorkerId,
+        /// Its report.
+        transfer: Box<Transfer>,
+    },
+    /// From now on, an image's name stands for this content in the run (P24).
+    ImageResolved {
+        /// The run.
+        run: RunId,
+        /// The name.
+        name: ImageName,
+        /// `None`: no host has it (any more), so each worker takes what it finds under the name.
+        found: Option<ResolvedImage>,
+    },
+    /// An attempt gets no job: it follows an equal step, which has run (P25) or is running (P26).
+    Followed {
+        /// The run.
+        run: RunId,
+        /// The step.
+        execution: ExecutionId,
+        /// The attempt.
+        attempt: Attempt,
+        /// The equal step.
+        origin: Origin,
+        /// The log that is copied into the attempt's own.
+        log: AttemptId,
+    },
+    /// An attempt ended with the result of the step that it followed.
+    Reused {
+        /// The run.
+        run: RunId,
+        /// The step.
+        execution: ExecutionId,
+        /// The attempt.
+        attempt: Attempt,
+        /// The result.
+        shared: Box<SharedResult>,
+    },
+    /// A cancelled step left its attempt to the steps that follow it (P26). Its end no longer concerns the step.
+    Detached {
+        /// The run.
+        run: RunId,
+        /// The step.
+        execution: ExecutionId,
+        /// The attempt.
+        attempt: Attempt,
+    },
+}
+
+impl Entry {
+    /// Its run; `None` if it is about a worker.
+    pub fn run(&self) -> Option<RunId> {
+        match self {
+            Self::EventsProcessed { .. }
+            | Self::Joined { .. }
+            | Self::WorkerReturned { .. }
+            | Self::LeaseEnded { .. } => None,
+            Self::Submitted { run, .. }
+            | Self::CancelAsked { run, .. }
+            | Self::StepCancelAsked { run, .. }
+            | Self::RetryAsked { run, .. }
+            | Self::Evaluated { run, .. }
+            | Self::Dispatched { run, .. }
+            | Self::Accepted { run, .. }
+            | Self::Started { run, .. }
+            | Self::Ended { run, .. }
+            | Self::Retried { run, .. }
+            | Self::Settled { run, .. }
+            | Self::RunSettled { run, .. }
+            | Self::LogClosed { run, .. }
+            | Self::SnapshotDropped { run, .. }
+            | Self::Released { run, .. }
+            | Self::FilesLost { run, .. }
+            | Self::Transferred { run, .. }
+            | Self::ImageResolved { run, .. }
+            | Self::Followed { run, .. }
+            | Self::Reused { run, .. }
+            | Self::Detached { run, .. }
+            | Self::RebuildStarted { run, .. } => Some(*run),
+        }
+    }
+
+    /// Its `type` in the journal.
+    pub fn word(&self) -> &'static str {
+        match self {
+            Self::Submitted { .. } => "submitted",
+            Self::CancelAsked { .. } => "cancel_asked",
+            Self::StepCancelAsked { .. } => "step_cancel_asked",
+            Self::RetryAsked { .. } => "retry_asked",
+            Self::EventsProcessed { .. } => "heard",
+            Self::Joined { .. } => "joined",
+            Self::WorkerReturned { .. } => "back",
+            Self::LeaseEnded { .. } => "lease_ended",
+            Self::Evaluated { .. } => "evaluated",
+            Self::Dispatched { .. } => "dispatched",
+            Self::Accepted { .. } => "accepted",
+            Self::Started { .. } => "started",
+            Self::Ended { .. } => "ended",
+            Self::Retried { .. } => "retried",
+            Self::Settled { .. } => "settled",
+            Self::RunSettled { .. } => "run_settled",
+            Self::LogClosed { .. } => "log_closed",
+            Self::SnapshotDropped { .. } => "snapshot_dropped",
+            Self::Released { .. } => "released",
+            Self::FilesLost { .. } => "left_lost",
+            Self::RebuildStarted { .. } => "remake_begun",
+            Self::Transferred { .. } => "transferred",
+            Self::ImageResolved { .. } => "image_resolved",
+            Self::Followed { .. } => "followed",
+            Self::Reused { .. } => "reused",
+            Self::Detached { .. } => "detached",
+        }
+    }
+
+    /// Its run or worker, for messages.
+    pub fn subject(&self) -> String {
+        match self {
+            Self::EventsProcessed { worker, .. }
+            | Self::Joined { worker, .. }
+            | Self::WorkerReturned { worker }
+            | Self::LeaseEnded { worker } => format!("worker {worker}"),
+            _ => self.run().map(|run| format!("run {run}")).unwrap_or_default(),
+        }
+    }
+}

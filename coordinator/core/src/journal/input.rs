@@ -1,0 +1,135 @@
+//! What the core is told.
+
+use std::collections::BTreeSet;
+
+use longshore_pipeline::Pipeline;
+use longshore_protocol::event::{AttemptId, EventMessage};
+use longshore_protocol::heartbeat::Heartbeat;
+use longshore_protocol::outcome::CancelledBy;
+use longshore_protocol::output::Offsets;
+use longshore_protocol::{EngineId, Epoch, ExecutionId, RunId, SnapshotId, WorkerId};
+
+use super::cache::{CacheKey, CacheRecord};
+use super::effect::JobQueue;
+use super::outcome::NotPassed;
+
+/// Milliseconds since the Unix epoch, as the driver passed them in. The core compares them with each other only.
+pub type Millis = u64;
+
+/// Something happened. Every input may come twice, late, or never.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Input {
+    /// This coordinator became the leader (P21): every worker gets a full lease (P8).
+    Lead {
+        /// Its term.
+        epoch: Epoch,
+    },
+    /// A client submitted a run. Ignored if the id is known.
+    Submit {
+        /// Chosen by the client.
+        run: RunId,
+        /// From the client's token.
+        tenant: String,
+        /// Validated, with the blobs of its sources.
+        pipeline: Box<Pipeline>,
+    },
+    /// Someone cancelled a run. Ignored if it is unknown or settled.
+    Cancel {
+        /// The run.
+        run: RunId,
+        /// Who asked.
+        by: CancelledBy,
+    },
+    /// The user cancelled some steps of a run. Unknown and settled ones are ignored.
+    CancelSteps {
+        /// The run.
+        run: RunId,
+        /// The steps.
+        steps: Vec<ExecutionId>,
+    },
+    /// The user wants a settled run's steps retried that did not pass. Ignored where
+    /// [`Core::retryable`](crate::Core::retryable) refuses.
+    Retry {
+        /// The run.
+        run: RunId,
+        /// Only steps that ended like this; empty for all.
+        only: Vec<NotPassed>,
+    },
+    /// A worker's numbered event (P9).
+    Event(EventMessage),
+    /// A worker's heartbeat (P7).
+    Heartbeat(Heartbeat),
+    /// A tick came back through the heartbeat queue (P8). Ignored if another leader sent it.
+    Tick {
+        /// The sender's term.
+        epoch: Epoch,
+    },
+    /// The broker reported the length of a job queue (P6).
+    QueueLength {
+        /// The queue.
+        queue: JobQueue,
+        /// Jobs in it.
+        messages: u32,
+    },
+    /// Workers whose next job is still in the outbox: nobody can claim it yet (P6). Sent before each tick.
+    Unpublished {
+        /// The workers.
+        workers: BTreeSet<WorkerId>,
+    },
+    /// The broker returned a job, because its queue does not exist.
+    Unroutable {
+        /// The job's attempt.
+        claim: AttemptId,
+    },
+    /// Output is stored without a gap from 0 up to here (P14).
+    Stored {
+        /// The attempt.
+        claim: AttemptId,
+        /// The end of the stored output.
+        offsets: Offsets,
+    },
+    /// Output arrived that does not continue what is stored: some before it is missing (P14).
+    Gap {
+        /// The attempt.
+        claim: AttemptId,
+        /// The end of the stored output.
+        stored: Offsets,
+    },
+    /// The answer to one of [`Core::cache_lookups`](crate::Core::cache_lookups) (P25).
+    LookedUp {
+        /// The key.
+        key: CacheKey,
+        /// Its record, with every change that was decided so far.
+        record: Option<Box<CacheRecord>>,
+    },
+    /// The log that an attempt follows is closed, and all that could be read of it is copied.
+    LogCopied {
+        /// The follower.
+        claim: AttemptId,
+        /// The end of its stored output.
+        stored: Offsets,
+        /// Whether the other log had no gap.
+        whole: bool,
+    },
+    /// The runs that kept these snapshots were deleted (P27). Those that an open run needs stay.
+    RemoveSnapshots {
+        /// Each with an Engine that has it, whatever heartbeats have listed.
+        snapshots: Vec<(SnapshotId, EngineId)>,
+    },
+    /// An operator drains a worker, or no longer (P30).
+    Drain {
+        /// The worker.
+        worker: WorkerId,
+        /// Whether it shall take no more jobs.
+        draining: bool,
+    },
+    /// A user waits for a debug session (P31). It is not journalled: nothing of it is kept.
+    Debug {
+        /// The worker that shall serve it.
+        worker: WorkerId,
+        /// Its id.
+        session: ExecutionId,
+    },
+    /// Time passed: a backoff or a deadline may be over.
+    WakeUp,
+}

@@ -1,0 +1,36 @@
+//! The pure core: decides what to dispatch, retry, cancel, skip and settle.
+//!
+//! It does no I/O, reads no clock and draws no random number. [`Core::apply`] takes one [`Input`](journal::Input) and
+//! returns a [`Decision`]: journal entries to save, and effects to publish. Every decision is an entry, so that the
+//! journal alone restores the state, and replay decides nothing.
+//!
+//! The folders are layers: none imports from one below it in this list.
+//!
+//! | folder | holds |
+//! |---|---|
+//! | `journal` | plain data: inputs, entries, effects |
+//! | `state` | what the journal adds up to; `apply` changes it by one entry, or rejects the entry |
+//! | `fleet` | what heartbeats report and the journal does not hold: silence, free slots, open queues and logs |
+//! | `schedule` | which ready step goes next: lanes, fair shares, slots, concurrency groups |
+//! | `decide` | [`Core`]: an input becomes entries, and these lead to more until nothing is left to decide |
+//! | `view` | what people are shown |
+//! | `why` | explains from the journal why a step is in its state |
+//!
+//! An input costs what it changes: only a new leader scans everything.
+
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)] // pure: see clippy.toml
+
+mod config;
+mod decide;
+mod fleet;
+pub mod journal;
+pub mod lineage;
+mod schedule;
+mod state;
+pub mod view;
+pub mod why;
+
+pub use config::CoreConfig;
+pub use decide::{Core, Decision, Fenced, NotRetried, OutputCheck};
+pub use schedule::WEIGHT_MAX;
+pub use state::{Illegal, State};

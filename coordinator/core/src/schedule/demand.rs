@@ -1,0 +1,106 @@
+//! Ready steps by the snapshot that they start from: what makes a transfer worth its cost (P23).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use longshore_protocol::{EngineId, PoolName, RunId, SnapshotId};
+
+use crate::journal::Millis;
+
+/// How long a step is assumed to take until a sibling has ended. Small snapshots move at once then, and large ones when
+/// steps have waited as long as the move takes.
+const FIRST_STEP_MS: Millis = 1000;
+
+/// With the Engine that had the snapshot first. Two runs may have found one image on different hosts, and all steps of a
+/// demand must be able to run in the same places.
+pub(crate) type DemandKey = Arc<(PoolName, SnapshotId, EngineId)>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Demands {
+    /// INVARIANT: none is empty.
+    all: BTreeMap<DemandKey, Demand>,
+    /// INVARIANT: the exact reverse of their contents.
+    places: BTreeMap<(RunId, usize), (DemandKey, Option<EngineId>)>,
+    changed: BTreeSet<DemandKey>,
+}
+
+/// The steps of one pool that wait to start from one snapshot.
+#[derive(Debug)]
+pub(crate) struct Demand {
+    /// By the Engine in whose lane they wait; `None` while no host of the pool can run them. INVARIANT: none is empty.
+    pub(crate) lanes: BTreeMap<Option<EngineId>, BTreeSet<(RunId, usize)>>,
+    /// When the first one came, or a sibling last ended.
+    progress_at: Millis,
+    step_ms: Option<Millis>,
+}
+
+impl Demand {
+    pub(crate) fn len(&self) -> usize {
+        self.lanes.values().map(BTreeSet::len).sum()
+    }
+
+    /// One of its steps; one without a host, if there is any.
+    pub(crate) fn any(&self) -> (RunId, usize) {
+        *self.lanes.values().flatten().next().expect("no demand is empty")
+    }
+
+    /// How long its last step would wait for one of so many slots.
+    pub(crate) fn wait_ms(&self, slots: usize, now: Millis) -> Millis {
+        let step_ms = self.step_ms.unwrap_or(FIRST_STEP_MS).max(now.saturating_sub(self.progress_at));
+        if slots == 0 { Millis::MAX } else { step_ms.saturating_mul(self.len().div_ceil(slots) as u64) }
+    }
+}
+
+impl Demands {
+    /// Adds a step, or moves it to the lane of another Engine.
+    pub(crate) fn put(&mut self, key: DemandKey, engine: Option<EngineId>, step: (RunId, usize), now: Millis) {
+        self.remove(step);
+        let entry = self.all.entry(key);
+        let key = Arc::clone(entry.key());
+        let demand = entry.or_insert_with(|| Demand { lanes: BTreeMap::new(), progress_at: now, step_ms: None });
+        demand.lanes.entry(engine.clone()).or_default().insert(step);
+        self.changed.insert(Arc::clone(&key));
+        self.places.insert(step, (key, engine));
+    }
+
+    pub(crate) fn remove(&mut self, step: (RunId, usize)) {
+        let Some((key, engine)) = self.places.remove(&step) else { return };
+        let demand = self.all.get_mut(&key).expect("a place names a demand");
+        let lane = demand.lanes.get_mut(&engine).expect("a place names a lane");
+        lane.remove(&step);
+        if lane.is_empty() {
+            demand.lanes.remove(&engine);
+        }
+        if demand.lanes.is_empty() {
+            self.all.remove(&key);
+        } else {
+            self.changed.insert(key);
+        }
+    }
+
+    pub(crate) fn get(&self, key: &DemandKey) -> Option<&Demand> {
+        self.all.get(key)
+    }
+
+    /// Whether a step waits until a host of its pool has fetched its snapshot.
+    pub(crate) fn has_no_host(&self, step: (RunId, usize)) -> bool {
+        self.places.get(&step).is_some_and(|(_, engine)| engine.is_none())
+    }
+
+    /// A step that started from the snapshot has ended. A quarter each time: the average follows the last few.
+    pub(crate) fn sibling_ended(&mut self, key: DemandKey, took_ms: Millis, now: Millis) {
+        let Some(demand) = self.all.get_mut(&key) else { return };
+        demand.step_ms = Some(demand.step_ms.map_or(took_ms, |before| (before * 3 + took_ms) / 4));
+        demand.progress_at = now;
+        self.changed.insert(key);
+    }
+
+    /// Time has passed, or a transfer has ended.
+    pub(crate) fn mark_all_changed(&mut self) {
+        self.changed.extend(self.all.keys().cloned());
+    }
+
+    pub(crate) fn next_changed(&mut self) -> Option<DemandKey> {
+        self.changed.pop_first()
+    }
+}

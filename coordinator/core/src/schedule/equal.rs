@@ -1,0 +1,95 @@
+//! Steps by their cache key: which wait for a lookup, which one runs, and which follow it (P25, P26).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use longshore_protocol::event::AttemptId;
+use longshore_protocol::{Attempt, ExecutionId, RunId};
+
+use crate::journal::CacheKey;
+use crate::state::AttemptKey;
+
+type Steps = BTreeSet<(RunId, usize)>;
+
+#[derive(Debug, Default)]
+pub(crate) struct EqualSteps {
+    /// Steps that wait for the record of their key. INVARIANT: no set is empty, here and below.
+    looking: BTreeMap<CacheKey, Steps>,
+    /// Steps that found no result, and wait for their turn to run.
+    missed: BTreeMap<CacheKey, Steps>,
+    /// INVARIANT: the exact reverse of `looking` and `missed`.
+    waiting: BTreeMap<(RunId, usize), CacheKey>,
+    /// The newest attempt of each key, from its dispatch until it has failed or its record is made.
+    running: BTreeMap<CacheKey, AttemptKey>,
+    /// The key of each attempt, for the same time.
+    keys: BTreeMap<AttemptKey, CacheKey>,
+    /// Unfinished attempts, by the one that they follow.
+    followers: BTreeMap<(ExecutionId, Attempt), BTreeSet<AttemptKey>>,
+}
+
+impl EqualSteps {
+    pub(crate) fn look_up(&mut self, key: CacheKey, step: (RunId, usize)) {
+        self.stop_waiting(step);
+        self.looking.entry(key.clone()).or_default().insert(step);
+        self.waiting.insert(step, key);
+    }
+
+    pub(crate) fn lookups(&self) -> impl Iterator<Item = &CacheKey> {
+        self.looking.keys()
+    }
+
+    /// Returns the steps that waited for this lookup. They count as missed until they stop waiting.
+    pub(crate) fn looked_up(&mut self, key: &CacheKey) -> Steps {
+        let Some(steps) = self.looking.remove(key) else { return Steps::new() };
+        self.missed.entry(key.clone()).or_default().extend(&steps);
+        steps
+    }
+
+    pub(crate) fn has_missed(&self, key: &CacheKey, step: (RunId, usize)) -> bool {
+        self.missed.get(key).is_some_and(|steps| steps.contains(&step))
+    }
+
+    pub(crate) fn stop_waiting(&mut self, step: (RunId, usize)) {
+        let Some(key) = self.waiting.remove(&step) else { return };
+        remove(&mut self.looking, &key, &step);
+        remove(&mut self.missed, &key, &step);
+    }
+
+    /// An attempt was dispatched. Returns the equal steps that were about to run too.
+    pub(crate) fn runs(&mut self, key: CacheKey, attempt: AttemptKey) -> Steps {
+        let others = self.missed.get(&key).cloned().unwrap_or_default();
+        self.running.insert(key.clone(), attempt);
+        self.keys.insert(attempt, key);
+        others
+    }
+
+    pub(crate) fn running(&self, key: &CacheKey) -> Option<AttemptKey> {
+        self.running.get(key).copied()
+    }
+
+    /// No further step may follow this attempt.
+    pub(crate) fn close(&mut self, attempt: AttemptKey) {
+        if let Some(key) = self.keys.remove(&attempt)
+            && self.running(&key) == Some(attempt)
+        {
+            self.running.remove(&key);
+        }
+    }
+
+    pub(crate) fn follow(&mut self, leader: &AttemptId, follower: AttemptKey) {
+        self.followers.entry((leader.execution, leader.attempt)).or_default().insert(follower);
+    }
+
+    pub(crate) fn unfollow(&mut self, leader: &AttemptId, follower: AttemptKey) {
+        remove(&mut self.followers, &(leader.execution, leader.attempt), &follower);
+    }
+
+    pub(crate) fn followers(&self, leader: &AttemptId) -> impl Iterator<Item = AttemptKey> + use<'_> {
+        self.followers.get(&(leader.execution, leader.attempt)).into_iter().flatten().copied()
+    }
+}
+
+fn remove<K: Ord, V: Ord>(sets: &mut BTreeMap<K, BTreeSet<V>>, key: &K, value: &V) {
+    if sets.get_mut(key).is_some_and(|set| set.remove(value) && set.is_empty()) {
+        sets.remove(key);
+    }
+}

@@ -1,0 +1,335 @@
+//! Weighted fair shares of slot-time.
+//!
+//! Start-time fair queueing (Goyal, Vin, Cheng: "Start-time Fair Queueing", SIGCOMM 1996) on slot-milliseconds, once among
+//! the tenants of a pool and once among each tenant's runs there. Each has an account of the slot-time that it received,
+//! divided by its weight; of those with waiting steps, the one that received least goes next. Two things differ from packets:
+//!
+//! * Nobody knows how long a step will take. An attempt is paid for when it is dispatched, by what its tenant's attempts took
+//!   lately; again while it runs longer than that; and the surplus is refunded when it ends. So running attempts cost more
+//!   as time passes, where stride scheduling would charge all of them alike.
+//! * A tenant that returns after a pause starts where the others are: at what the last chosen one had consumed, or at the
+//!   least that any waiting one has received. Unused time is no credit, and advance payments count only for the time that
+//!   has passed, because the rest may be refunded.
+//!
+//! Pools have separate accounts: a slot in one is of no use to a step of another.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use longshore_protocol::{PoolName, RunId};
+
+use super::least_first::LeastFirst;
+use crate::journal::{JobQueue, Millis};
+
+/// The first payment for a tenant's attempts, and the least for any, ms. A second: build steps take longer and pay as they
+/// run, and of many attempts dispatched at one moment each one counts.
+const FIRST_PAY_MS: u64 = 1_000;
+
+/// Received milliseconds are counted in thousandths, so that weights up to a thousand can divide them.
+const SCALE: u64 = 1_000;
+
+/// How much more a run may have received than another of its tenant and still continue in its parked containers, in
+/// slot-milliseconds. A minute: a small run finishes in one go, so that a thousand of them do not park a thousand
+/// containers, and a large one gives way soon.
+const AHEAD_MS: u64 = 60_000;
+
+/// Weights are whole numbers from 1 to this.
+pub const WEIGHT_MAX: u32 = 1_000;
+
+/// Whether one run received so much less than another that it goes before that one's parked containers.
+pub(crate) fn is_behind(one: u64, other: u64) -> bool {
+    one.saturating_add(AHEAD_MS * SCALE) < other
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct FairShare {
+    pools: BTreeMap<PoolName, Pool>,
+    /// What was paid for each attempt that has not ended.
+    bills: BTreeMap<(RunId, usize), Bill>,
+    /// When the payment for each running attempt is used up.
+    due: BTreeSet<(Millis, RunId, usize)>,
+}
+
+#[derive(Debug, Default)]
+struct Pool {
+    tenants: BTreeMap<Arc<str>, Tenant>,
+    /// What the last chosen tenant had consumed then, lowered to the least that a waiting one has after a refund.
+    reached: u64,
+}
+
+#[derive(Debug)]
+struct Tenant {
+    weight: u64,
+    account: Account,
+    /// A moving average of what its attempts take, ms.
+    usual_ms: u64,
+    /// INVARIANT: one per unsettled run that waits here or for which an attempt was paid here.
+    runs: BTreeMap<RunId, Account>,
+    /// As [`Pool::reached`], among its runs.
+    reached: u64,
+    /// Runs with unclaimed jobs in the pool's queue.
+    queued: LeastFirst<RunId, u64>,
+}
+
+/// The account of a tenant or a run in one pool.
+#[derive(Debug, Default)]
+struct Account {
+    received: u64,
+    /// Steps that wait.
+    waiting: usize,
+    /// Unclaimed jobs in the pool's queue.
+    queued: usize,
+    /// Attempts that have not ended.
+    open: usize,
+    /// What was paid for those, ms.
+    paid_ms: u64,
+    /// How many of them have an owner, and the sum of the times since when.
+    owned: u64,
+    owned_since: u64,
+}
+
+impl Account {
+    /// What was received by now; of advance payments only the time that has passed.
+    fn consumed(&self, now: Millis, weight: u64) -> u64 {
+        let passed = (self.owned * now).saturating_sub(self.owned_since);
+        self.received.saturating_sub(self.paid_ms.saturating_sub(passed) * SCALE / weight)
+    }
+
+    fn opened(&mut self, paid_ms: u64) {
+        self.open += 1;
+        self.paid_ms += paid_ms;
+    }
+
+    fn owned(&mut self, at: Millis) {
+        self.owned += 1;
+        self.owned_since += at;
+    }
+
+    fn closed(&mut self, bill: &Bill) {
+        // The account may be younger than the bill: its run was forgotten and then retried.
+        self.open = self.open.saturating_sub(1);
+        self.paid_ms = self.paid_ms.saturating_sub(bill.paid_ms);
+        if let Some(at) = bill.accepted_at {
+            self.owned = self.owned.saturating_sub(1);
+            self.owned_since = self.owned_since.saturating_sub(at);
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Bill {
+    pool: PoolName,
+    tenant: Arc<str>,
+    paid_ms: u64,
+    accepted_at: Option<Millis>,
+    /// Its job is unclaimed in the pool's queue.
+    queued: bool,
+}
+
+impl FairShare {
+    /// A step waits for a slot of this pool.
+    pub(crate) fn waits(&mut self, pool: &PoolName, tenant: &Arc<str>, weight: u32, run: RunId) {
+        let pool = self.pools.entry(pool.clone()).or_default();
+        if pool.tenant(tenant, weight).account.waiting == 0 {
+            let waiting = pool.tenants.values().filter(|tenant| tenant.account.waiting > 0);
+            let least = waiting.map(|tenant| tenant.account.received).min().unwrap_or(0);
+            let start = least.max(pool.reached);
+            let account = &mut pool.tenant(tenant, weight).account;
+            account.received = account.received.max(start);
+        }
+        let tenant = pool.tenant(tenant, weight);
+        tenant.account.waiting += 1;
+        let run = tenant.runs.entry(run).or_default();
+        if run.waiting == 0 {
+            run.received = run.received.max(tenant.reached);
+        }
+        run.waiting += 1;
+    }
+
+    pub(crate) fn stops_waiting(&mut self, pool: &PoolName, tenant: &str, run: RunId) {
+        let Some(tenant) = self.pools.get_mut(pool).and_then(|pool| pool.tenants.get_mut(tenant)) else { return };
+        tenant.account.waiting -= 1;
+        if let Some(run) = tenant.runs.get_mut(&run) {
+            run.waiting -= 1;
+        }
+    }
+
+    /// What a tenant received here. If two received the same, the one with fewer open attempts goes first.
+    pub(crate) fn of_tenant(&self, pool: &PoolName, tenant: &str) -> (u64, usize) {
+        let tenant = self.pools.get(pool).and_then(|pool| pool.tenants.get(tenant));
+        tenant.map_or((0, 0), Tenant::received)
+    }
+
+    /// What each of a tenant's runs received here.
+    pub(crate) fn of_runs(&self, pool: &PoolName, tenant: &str) -> impl Fn(RunId) -> u64 {
+        let tenant = self.pools.get(pool).and_then(|pool| pool.tenants.get(tenant));
+        move |run| tenant.and_then(|tenant| tenant.runs.get(&run)).map_or(0, |run| run.received)
+    }
+
+    /// An attempt was dispatched: its tenant pays in advance.
+    pub(crate) fn dispatched(
+        &mut self,
+        step: (RunId, usize),
+        queue: &JobQueue,
+        pool: &PoolName,
+        (tenant, weight): (&Arc<str>, u32),
+        at: Millis,
+    ) {
+        let queued = queue.is_of_pool();
+        let of_pool = self.pools.entry(pool.clone()).or_default();
+        let of_tenant = of_pool.tenant(tenant, weight);
+        let paid_ms = of_tenant.usual_ms;
+        let before = of_tenant.account.consumed(at, of_tenant.weight);
+        let run = of_tenant.runs.entry(step.0).or_default();
+        of_tenant.reached = of_tenant.reached.max(run.consumed(at, 1));
+        run.opened(paid_ms);
+        if queued {
+            of_tenant.account.queued += 1;
+            run.queued += 1;
+            of_tenant.queued.insert(&step.0);
+        }
+        of_tenant.account.opened(paid_ms);
+        of_pool.reached = of_pool.reached.max(before);
+        self.pay(pool, tenant, step.0, paid_ms);
+        let bill = Bill { pool: pool.clone(), tenant: Arc::clone(tenant), paid_ms, accepted_at: None, queued };
+        self.bills.insert(step, bill);
+    }
+
+    /// A worker claimed an attempt: its time counts from now on.
+    pub(crate) fn accepted(&mut self, step: (RunId, usize), at: Millis) {
+        self.left_queue(step);
+        let Some(bill) = self.bills.get_mut(&step) else { return };
+        bill.accepted_at = Some(at);
+        self.due.insert((at + bill.paid_ms, step.0, step.1));
+        let (pool, tenant) = (bill.pool.clone(), Arc::clone(&bill.tenant));
+        self.each_account(&pool, &tenant, step.0, |account| account.owned(at));
+    }
+
+    fn left_queue(&mut self, step: (RunId, usize)) {
+        let Some(bill) = self.bills.get_mut(&step).filter(|bill| bill.queued) else { return };
+        bill.queued = false;
+        let pool = self.pools.get_mut(&bill.pool).expect("a bill names a pool");
+        let tenant = pool.tenants.get_mut(&bill.tenant).expect("a bill names a tenant");
+        tenant.account.queued -= 1;
+        let run = tenant.runs.get_mut(&step.0).expect("a run with a bill has an account");
+        run.queued -= 1;
+        if run.queued == 0 {
+            tenant.queued.remove(&step.0);
+        }
+    }
+
+    /// Whether the pool's queue holds a job of a tenant that received less, or of a run of the same tenant that did.
+    pub(crate) fn less_is_queued(&mut self, pool: &PoolName, tenant: &str, run: RunId) -> bool {
+        let received = self.of_tenant(pool, tenant);
+        let Some(pool) = self.pools.get_mut(pool) else { return false };
+        let less =
+            |(other, of): (&Arc<str>, &Tenant)| &**other != tenant && of.account.queued > 0 && of.received() < received;
+        if pool.tenants.iter().any(less) {
+            return true;
+        }
+        let Some(Tenant { runs, queued, .. }) = pool.tenants.get_mut(tenant) else { return false };
+        let of_run = |run: &RunId| runs.get(run).map_or(0, |run| run.received);
+        queued.first(of_run).is_some_and(|first| first != run && is_behind(of_run(&first), of_run(&run)))
+    }
+
+    /// Pays again for attempts that have used up their payment. A quarter more each time: so an attempt costs a few dozen
+    /// payments however long it runs, and is never paid more than a quarter in advance.
+    pub(crate) fn time_passed(&mut self, now: Millis) {
+        while let Some(&(at, run, step)) = self.due.first() {
+            if at > now {
+                break;
+            }
+            self.due.pop_first();
+            let Some(bill) = self.bills.get_mut(&(run, step)) else { continue };
+            let elapsed = now.saturating_sub(bill.accepted_at.unwrap_or(now));
+            let more = elapsed.saturating_sub(bill.paid_ms) + (elapsed / 4).max(FIRST_PAY_MS);
+            bill.paid_ms += more;
+            let until = bill.accepted_at.unwrap_or(now) + bill.paid_ms;
+            let (pool, tenant) = (bill.pool.clone(), Arc::clone(&bill.tenant));
+            self.due.insert((until, run, step));
+            self.pay(&pool, &tenant, run, more);
+            self.each_account(&pool, &tenant, run, |account| account.paid_ms += more);
+        }
+    }
+
+    /// An attempt ended: the surplus is refunded.
+    pub(crate) fn ended(&mut self, step: (RunId, usize), at: Millis) {
+        self.left_queue(step);
+        let Some(bill) = self.bills.remove(&step) else { return };
+        let took = bill.accepted_at.map(|accepted| {
+            self.due.remove(&(accepted + bill.paid_ms, step.0, step.1));
+            at.saturating_sub(accepted)
+        });
+        self.each_account(&bill.pool, &bill.tenant, step.0, |account| account.closed(&bill));
+        let Some(tenant) = self.pools.get_mut(&bill.pool).and_then(|pool| pool.tenants.get_mut(&bill.tenant)) else {
+            return;
+        };
+        if let Some(took) = took {
+            // An eighth each time: the average follows the last dozen attempts.
+            tenant.usual_ms = (tenant.usual_ms * 7 + took.max(FIRST_PAY_MS)) / 8;
+        }
+        let took = took.unwrap_or(0);
+        if took > bill.paid_ms {
+            self.pay(&bill.pool, &bill.tenant, step.0, took - bill.paid_ms);
+        } else {
+            self.refund(&bill, step.0, bill.paid_ms - took);
+        }
+    }
+
+    fn refund(&mut self, bill: &Bill, run_id: RunId, ms: u64) {
+        let Some(pool) = self.pools.get_mut(&bill.pool) else { return };
+        let Some(tenant) = pool.tenants.get_mut(&bill.tenant) else { return };
+        tenant.account.received = tenant.account.received.saturating_sub(ms * SCALE / tenant.weight);
+        if let Some(run) = tenant.runs.get_mut(&run_id) {
+            run.received = run.received.saturating_sub(ms * SCALE);
+            if run.waiting > 0 {
+                tenant.reached = tenant.reached.min(run.received);
+            }
+        }
+        tenant.queued.lowered(&run_id);
+        if tenant.account.waiting > 0 {
+            pool.reached = pool.reached.min(tenant.account.received);
+        }
+    }
+
+    /// A run is settled: none of its steps will wait.
+    pub(crate) fn forget(&mut self, run: RunId) {
+        for tenant in self.pools.values_mut().flat_map(|pool| pool.tenants.values_mut()) {
+            tenant.runs.remove(&run);
+        }
+    }
+
+    /// Changes the accounts of a tenant and of its run.
+    fn each_account(&mut self, pool: &PoolName, tenant: &str, run: RunId, change: impl Fn(&mut Account)) {
+        let Some(tenant) = self.pools.get_mut(pool).and_then(|pool| pool.tenants.get_mut(tenant)) else { return };
+        change(&mut tenant.account);
+        if let Some(run) = tenant.runs.get_mut(&run) {
+            change(run);
+        }
+    }
+
+    fn pay(&mut self, pool: &PoolName, tenant: &str, run: RunId, ms: u64) {
+        let Some(tenant) = self.pools.get_mut(pool).and_then(|pool| pool.tenants.get_mut(tenant)) else { return };
+        tenant.account.received += ms * SCALE / tenant.weight;
+        tenant.runs.entry(run).or_default().received += ms * SCALE;
+    }
+}
+
+impl Tenant {
+    fn received(&self) -> (u64, usize) {
+        (self.account.received, self.account.open)
+    }
+}
+
+impl Pool {
+    fn tenant(&mut self, tenant: &Arc<str>, weight: u32) -> &mut Tenant {
+        self.tenants.entry(Arc::clone(tenant)).or_insert_with(|| Tenant {
+            weight: u64::from(weight.clamp(1, WEIGHT_MAX)),
+            account: Account::default(),
+            usual_ms: FIRST_PAY_MS,
+            runs: BTreeMap::new(),
+            reached: 0,
+            queued: LeastFirst::default(),
+        })
+    }
+}

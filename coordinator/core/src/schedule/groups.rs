@@ -1,0 +1,104 @@
+//! Concurrency groups: at most so many steps of a tenant's group at a time.
+//!
+//! A step holds its place from its turn until its attempt has ended (P11), by its owner's report or with its lease. Waiting
+//! steps are ordered by priority, then age. None overtakes another: if the first one may not begin, neither may the rest.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use longshore_protocol::RunId;
+
+use crate::journal::Millis;
+
+/// A tenant and its group.
+pub(crate) type GroupName = (Arc<str>, String);
+
+#[derive(Debug, Default)]
+pub(crate) struct Groups {
+    /// INVARIANT: none is empty.
+    groups: BTreeMap<GroupName, Group>,
+    /// Groups in which a step may be able to begin.
+    changed: BTreeSet<GroupName>,
+}
+
+#[derive(Debug, Default)]
+struct Group {
+    holders: BTreeSet<(RunId, usize)>,
+    waiting: BTreeMap<(Reverse<i32>, Millis, RunId, usize), u32>,
+}
+
+/// A step that wants a place.
+#[derive(Clone, Debug)]
+pub(crate) struct GroupMember {
+    pub(crate) step: (RunId, usize),
+    pub(crate) priority: i32,
+    /// Since when it is ready.
+    pub(crate) since: Millis,
+    /// The most steps that may run at the same time, this one included.
+    pub(crate) max: u32,
+}
+
+impl GroupMember {
+    fn key(&self) -> (Reverse<i32>, Millis, RunId, usize) {
+        (Reverse(self.priority), self.since, self.step.0, self.step.1)
+    }
+}
+
+impl Groups {
+    pub(crate) fn holds(&self, name: &GroupName, step: (RunId, usize)) -> bool {
+        self.groups.get(name).is_some_and(|group| group.holders.contains(&step))
+    }
+
+    /// The steps that hold a place.
+    pub(crate) fn holders(&self, name: &GroupName) -> impl Iterator<Item = (RunId, usize)> {
+        self.groups.get(name).into_iter().flat_map(|group| group.holders.iter().copied())
+    }
+
+    /// The number of steps that wait before this one; `None` if it does not wait.
+    pub(crate) fn position(&self, name: &GroupName, group_member: &GroupMember) -> Option<usize> {
+        let waiting = &self.groups.get(name)?.waiting;
+        waiting.contains_key(&group_member.key()).then(|| waiting.range(..group_member.key()).count())
+    }
+
+    pub(crate) fn wait(&mut self, name: GroupName, group_member: &GroupMember) {
+        let group = self.groups.entry(name.clone()).or_default();
+        group.waiting.insert(group_member.key(), group_member.max);
+        self.changed.insert(name);
+    }
+
+    /// The step was dispatched, so it holds a place.
+    pub(crate) fn hold(&mut self, name: GroupName, group_member: &GroupMember) {
+        let group = self.groups.entry(name).or_default();
+        group.waiting.remove(&group_member.key());
+        group.holders.insert(group_member.step);
+    }
+
+    /// The step neither holds a place nor waits for one any more.
+    pub(crate) fn leave(&mut self, name: &GroupName, group_member: &GroupMember) {
+        let Some(group) = self.groups.get_mut(name) else { return };
+        let was_there = group.holders.remove(&group_member.step) | group.waiting.remove(&group_member.key()).is_some();
+        if group.holders.is_empty() && group.waiting.is_empty() {
+            self.groups.remove(name);
+        } else if was_there {
+            self.changed.insert(name.clone());
+        }
+    }
+
+    /// Gives free places to the steps whose turn it is, and returns those.
+    pub(crate) fn admit(&mut self) -> Vec<(RunId, usize)> {
+        let mut admitted = Vec::new();
+        for name in std::mem::take(&mut self.changed) {
+            let Some(group) = self.groups.get_mut(&name) else { continue };
+            while let Some(first) = group.waiting.first_entry() {
+                if group.holders.len() >= *first.get() as usize {
+                    break;
+                }
+                let ((_, _, run, step), _) = first.remove_entry();
+                group.holders.insert((run, step));
+                admitted.push((run, step));
+            }
+        }
+        admitted
+    }
+}

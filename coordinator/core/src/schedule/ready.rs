@@ -1,0 +1,219 @@
+//! Steps that are ready and wait for room on a queue.
+//!
+//! They wait in *lanes*, by where they can go, so that a lane without room costs nothing, however many steps wait in it.
+//! Within a lane they are sorted by tenant, priority, run and step, and a choice looks at the first of each.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use longshore_protocol::{EngineId, PoolName, RunId, WorkerId};
+
+use super::fair_share::FairShare;
+use super::least_first::LeastFirst;
+use crate::journal::Millis;
+
+/// Where steps can go.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Lane {
+    /// One worker: the files are in a parked container there.
+    Worker(PoolName, WorkerId),
+    /// Any worker of the pool beside this Engine, which has the files.
+    Engine(PoolName, EngineId),
+    /// Any worker of the pool.
+    Pool(PoolName),
+}
+
+impl Lane {
+    pub(crate) fn pool(&self) -> &PoolName {
+        let (Self::Worker(pool, _) | Self::Engine(pool, _) | Self::Pool(pool)) = self;
+        pool
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Ready {
+    /// INVARIANT: none is empty.
+    lanes: BTreeMap<Lane, Waiting>,
+    /// The lane of each step, and since when it is ready. INVARIANT: the exact reverse of the lanes' contents.
+    places: BTreeMap<RunId, BTreeMap<u32, (Arc<Lane>, Millis)>>,
+    /// Lanes that may have room now. Workers' lanes first: a step that continues in a parked container frees it.
+    changed: BTreeSet<Lane>,
+}
+
+#[derive(Debug)]
+struct Waiting {
+    lane: Arc<Lane>,
+    steps: usize,
+    /// How many of them became ready at each moment.
+    since: BTreeMap<Millis, u32>,
+    /// For a pool's lane, where many tenants may wait. Few wait in the others, which are searched one by one.
+    order: LeastFirst<Arc<str>, (u64, usize)>,
+    /// INVARIANT: none is empty.
+    tenants: BTreeMap<Arc<str>, BTreeMap<Reverse<i32>, Level>>,
+}
+
+/// The runs of one tenant and one priority.
+#[derive(Debug, Default)]
+struct Level {
+    order: LeastFirst<RunId, u64>,
+    /// INVARIANT: none is empty.
+    runs: BTreeMap<RunId, BTreeSet<Place>>,
+}
+
+/// Deeper steps first, so that a chain ends and frees its parked container before another begins. Then the pipeline's order.
+type Place = (Reverse<u32>, u32);
+
+/// A step, with what is needed to find it in its lane.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ReadyStep {
+    pub(crate) tenant: Arc<str>,
+    pub(crate) priority: i32,
+    pub(crate) run: RunId,
+    pub(crate) step: usize,
+    pub(crate) depth: u32,
+}
+
+impl ReadyStep {
+    fn place(&self) -> Place {
+        (Reverse(self.depth), index(self.step))
+    }
+}
+
+fn index(step: usize) -> u32 {
+    u32::try_from(step).expect("steps are counted in 32 bits")
+}
+
+impl Ready {
+    pub(crate) fn lane_of(&self, run: RunId, step: usize) -> Option<&Arc<Lane>> {
+        self.places.get(&run)?.get(&index(step)).map(|(lane, _)| lane)
+    }
+
+    pub(crate) fn put(&mut self, lane: Lane, step: &ReadyStep, since: Millis) {
+        let waiting = self.lanes.entry(lane).or_insert_with_key(|lane| Waiting {
+            lane: Arc::new(lane.clone()),
+            steps: 0,
+            since: BTreeMap::new(),
+            order: LeastFirst::default(),
+            tenants: BTreeMap::new(),
+        });
+        waiting.steps += 1;
+        *waiting.since.entry(since).or_default() += 1;
+        self.places.entry(step.run).or_default().insert(index(step.step), (Arc::clone(&waiting.lane), since));
+        waiting.order.insert(&step.tenant);
+        let levels = waiting.tenants.entry(Arc::clone(&step.tenant)).or_default();
+        let level = levels.entry(Reverse(step.priority)).or_default();
+        level.order.insert(&step.run);
+        level.runs.entry(step.run).or_default().insert(step.place());
+        let lane = Lane::clone(&waiting.lane);
+        self.changed.insert(lane);
+    }
+
+    /// Returns the lane in which the step waited.
+    pub(crate) fn remove(&mut self, step: &ReadyStep) -> Option<Arc<Lane>> {
+        let of_run = self.places.get_mut(&step.run)?;
+        let (lane, since) = of_run.remove(&index(step.step))?;
+        if of_run.is_empty() {
+            self.places.remove(&step.run);
+        }
+        let waiting = self.lanes.get_mut(&*lane).expect("a place names a lane");
+        waiting.steps -= 1;
+        let of_moment = waiting.since.get_mut(&since).expect("a place names a moment of its lane");
+        *of_moment -= 1;
+        if *of_moment == 0 {
+            waiting.since.remove(&since);
+        }
+        let levels = waiting.tenants.get_mut(&step.tenant).expect("a place names its tenant's lane");
+        let level = levels.get_mut(&Reverse(step.priority)).expect("a step keeps its priority");
+        let steps = level.runs.get_mut(&step.run).expect("a place names its run's lane");
+        steps.remove(&step.place());
+        if steps.is_empty() {
+            level.order.remove(&step.run);
+            level.runs.remove(&step.run);
+        }
+        if level.runs.is_empty() {
+            levels.remove(&Reverse(step.priority));
+        }
+        if levels.is_empty() {
+            waiting.order.remove(&step.tenant);
+            waiting.tenants.remove(&step.tenant);
+        }
+        if waiting.tenants.is_empty() {
+            self.lanes.remove(&*lane);
+        }
+        Some(lane)
+    }
+
+    /// The step whose turn it is in a lane.
+    pub(crate) fn first(&mut self, lane: &Lane, shares: &FairShare) -> Option<ReadyStep> {
+        let waiting = self.lanes.get_mut(lane)?;
+        let received = |tenant: &Arc<str>| shares.of_tenant(lane.pool(), tenant);
+        let tenant = match lane {
+            Lane::Pool(_) => waiting.order.first(received)?,
+            Lane::Worker(..) | Lane::Engine(..) => {
+                waiting.tenants.keys().min_by_key(|tenant| received(tenant))?.clone()
+            }
+        };
+        self.first_of(lane, &tenant, shares)
+    }
+
+    /// The same among one tenant's steps.
+    pub(crate) fn first_of(&mut self, lane: &Lane, tenant: &Arc<str>, shares: &FairShare) -> Option<ReadyStep> {
+        let levels = self.lanes.get_mut(lane)?.tenants.get_mut(tenant)?;
+        let mut level = levels.first_entry()?;
+        let Reverse(priority) = *level.key();
+        let Level { order, runs } = level.get_mut();
+        let of_runs = shares.of_runs(lane.pool(), tenant);
+        let run = match lane {
+            Lane::Pool(_) => order.first(|run| of_runs(*run))?,
+            Lane::Worker(..) | Lane::Engine(..) => *runs.keys().min_by_key(|run| of_runs(**run))?,
+        };
+        let &(Reverse(depth), step) = runs.get(&run)?.first()?;
+        Some(ReadyStep { tenant: Arc::clone(tenant), priority, run, step: step as usize, depth })
+    }
+
+    /// A tenant got slot-time back for this run, so its turn may come sooner.
+    pub(crate) fn refunded(&mut self, pool: &PoolName, tenant: &Arc<str>, run: RunId) {
+        let Some(waiting) = self.lanes.get_mut(&Lane::Pool(pool.clone())) else { return };
+        waiting.order.lowered(tenant);
+        for level in waiting.tenants.get_mut(tenant).into_iter().flat_map(BTreeMap::values_mut) {
+            level.order.lowered(&run);
+        }
+    }
+
+    /// The number of steps in a lane.
+    pub(crate) fn len(&self, lane: &Lane) -> usize {
+        self.lanes.get(lane).map_or(0, |waiting| waiting.steps)
+    }
+
+    /// The number of steps in all lanes of each pool.
+    pub(crate) fn by_pool(&self) -> BTreeMap<&PoolName, usize> {
+        let mut pools = BTreeMap::new();
+        for (lane, waiting) in &self.lanes {
+            *pools.entry(lane.pool()).or_default() += waiting.steps;
+        }
+        pools
+    }
+
+    /// For each lane its pool, and since when its oldest step is ready.
+    pub(crate) fn oldest(&self) -> impl Iterator<Item = (&PoolName, Millis)> {
+        self.lanes.iter().filter_map(|(lane, waiting)| Some((lane.pool(), *waiting.since.first_key_value()?.0)))
+    }
+
+    /// A lane may have room now, or another turn.
+    pub(crate) fn mark_changed(&mut self, lane: Lane) {
+        if self.lanes.contains_key(&lane) {
+            self.changed.insert(lane);
+        }
+    }
+
+    pub(crate) fn next_changed(&mut self) -> Option<Lane> {
+        self.changed.pop_first()
+    }
+
+    pub(crate) fn steps_in(&self, lane: &Lane) -> Vec<(RunId, usize)> {
+        let tenants = self.lanes.get(lane).into_iter().flat_map(|waiting| waiting.tenants.values());
+        let runs = tenants.flat_map(BTreeMap::values).flat_map(|level| &level.runs);
+        runs.flat_map(|(run, steps)| steps.iter().map(|(_, step)| (*run, *step as usize))).collect()
+    }
+}

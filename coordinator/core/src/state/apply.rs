@@ -1,0 +1,263 @@
+//! Changes the state by one entry, or rejects the entry.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use longshore_pipeline::Pipeline;
+use longshore_protocol::event::Hello;
+use longshore_protocol::outcome::{CancelledBy, InfraCause};
+use longshore_protocol::{Attempt, ExecutionId, Incarnation, Outcome, RunId, WorkerId};
+
+use super::check::{Checked, Illegal, ensure};
+use super::compact::CompactPipeline;
+use super::shared::Follows;
+use super::{AttemptKey, AttemptState, Graph, Run, Stage, State, Step, Tally, Worker, recipes};
+use crate::journal::{Entry, LogGap, Millis, RunOutcome};
+
+impl State {
+    /// Changes the state by one entry, written at `at`. A rejected entry changes nothing.
+    pub fn apply(&mut self, entry: &Entry, at: Millis) -> Result<(), Illegal> {
+        let checked = match entry {
+            Entry::Submitted { run, tenant, pipeline } => self.submitted(*run, tenant, pipeline, at),
+            Entry::CancelAsked { run, by } => self.cancel_asked(*run, by),
+            Entry::RetryAsked { run, steps, .. } => self.retry_asked(*run, steps, at),
+            Entry::StepCancelAsked { run, execution } => self.step_cancel_asked(*run, *execution),
+            Entry::EventsProcessed { worker, incarnation, number } => self.heard(worker, *incarnation, *number),
+            Entry::Joined { worker, incarnation, hello } => self.joined(worker, *incarnation, hello),
+            Entry::WorkerReturned { worker } => self.set_alive(worker, true),
+            Entry::LeaseEnded { worker } => self.set_alive(worker, false),
+            Entry::Evaluated { run, execution, evaluation } => self.evaluated(*run, *execution, evaluation, at),
+            Entry::Dispatched { run, execution, attempt, queue, base, .. } => {
+                let new = AttemptState::new(Some(queue.clone()), Some(base.clone()), at);
+                self.dispatched(*run, *execution, *attempt, new)
+            }
+            Entry::Accepted { run, execution, attempt, worker, number } => {
+                self.accepted(*run, *execution, *attempt, (worker, *number), at)
+            }
+            Entry::Started { run, execution, attempt, container } => {
+                self.started(*run, *execution, *attempt, container, at)
+            }
+            Entry::Ended { run, execution, attempt, end } => self.ended(*run, *execution, *attempt, end, at),
+            Entry::Retried { run, execution, because, not_before_ms } => {
+                self.retried(*run, *execution, *because, *not_before_ms)
+            }
+            Entry::Settled { run, execution, outcome } => self.settled(*run, *execution, outcome, at),
+            Entry::RunSettled { run, outcome } => self.run_settled(*run, *outcome, at),
+            Entry::LogClosed { run, execution, attempt, gap } => self.log_closed(*run, *execution, *attempt, *gap),
+            Entry::SnapshotDropped { run, execution, .. } => self.snapshot_dropped(*run, *execution),
+            Entry::Released { run, execution } => self.released(*run, *execution),
+            Entry::FilesLost { run, execution, reason } => self.files_lost(*run, *execution, reason),
+            Entry::RebuildStarted { run, execution, rebuild } => self.rebuild_started(*run, *execution, *rebuild, at),
+            Entry::Transferred { run, .. } => self.run(*run).map(drop),
+            Entry::ImageResolved { run, name, found } => self.image_resolved(*run, name, found.as_ref()),
+            Entry::Followed { run, execution, attempt, origin, log } => {
+                self.followed(*run, *execution, *attempt, Follows { origin: origin.clone(), log: log.clone() }, at)
+            }
+            Entry::Reused { run, execution, attempt, shared } => self.reused(*run, *execution, *attempt, shared, at),
+            Entry::Detached { run, execution, attempt } => self.detached(*run, *execution, *attempt),
+        };
+        checked.map_err(|why| Illegal { entry: entry.word(), of: entry.subject(), why })
+    }
+
+    pub(super) fn run(&mut self, run: RunId) -> Result<&mut Run, &'static str> {
+        self.runs.get_mut(&run).ok_or("there is no such run")
+    }
+
+    /// The run, and the index of the step.
+    pub(super) fn of(&mut self, run: RunId, execution: ExecutionId) -> Result<(&mut Run, usize), &'static str> {
+        let run = self.run(run)?;
+        let step = run.find(&execution).ok_or("the run has no such execution")?;
+        Ok((run, step))
+    }
+
+    fn submitted(&mut self, id: RunId, tenant: &str, pipeline: &Pipeline, at: Millis) -> Checked {
+        ensure(!self.runs.contains_key(&id), "the run was submitted before")?;
+        let graph = Graph::of(pipeline)?;
+        let steps: Vec<Step> = (pipeline.steps.iter().enumerate())
+            .map(|(index, planned)| {
+                let execution = ExecutionId::of_step(id, &planned.name);
+                let step = Step::new(execution, graph.blockers[index], graph.children[index], None);
+                Step { ready_at: at, ..step }
+            })
+            .collect();
+        let mut run = Run {
+            id,
+            tenant: Arc::from(tenant),
+            pipeline: CompactPipeline::new(tenant, pipeline, recipes::of_steps(tenant, pipeline, &graph)),
+            graph,
+            submitted_at: at,
+            settled_at: None,
+            retried_at: None,
+            retries: 0,
+            outcome: None,
+            cancelled: false,
+            stopped_by: None,
+            cleanup_cancelled: false,
+            failed_first: None,
+            executions: steps.iter().map(|step| step.execution).collect(),
+            steps,
+            hidden: Vec::new(),
+            rendered_bytes: 0,
+            tally: Tally::default(),
+            rebuilds_open: 0,
+            logs_open: 0,
+            logs_detached: 0,
+            images: BTreeMap::new(),
+        };
+        for step in (0..pipeline.steps.len()).filter(|step| pipeline.steps[*step].is_cached()) {
+            run.resolve_for_key(step);
+        }
+        self.runs.insert(id, run);
+        Ok(())
+    }
+
+    fn cancel_asked(&mut self, run: RunId, by: &CancelledBy) -> Checked {
+        let run = self.run(run)?;
+        ensure(run.outcome.is_none(), "the run is settled")?;
+        ensure(run.is_new_cancel(by), "it was cancelled before")?;
+        match by {
+            CancelledBy::User => {
+                run.cleanup_cancelled = run.cancelled;
+                run.cancelled = true;
+            }
+            CancelledBy::RunTimeout => {
+                ensure(run.pipeline.timeout_ms.is_some(), "the run has no timeout")?;
+                run.stopped_by = Some(by.clone());
+            }
+            CancelledBy::NewerRun => {
+                ensure(run.pipeline.group.is_some(), "the run is in no group")?;
+                run.stopped_by = Some(by.clone());
+            }
+            CancelledBy::Sibling(step) => run.failed_first = Some(step.clone()),
+        }
+        Ok(())
+    }
+
+    fn step_cancel_asked(&mut self, run: RunId, execution: ExecutionId) -> Checked {
+        let (run, step) = self.of(run, execution)?;
+        let step = &mut run.steps[step];
+        ensure(step.rebuild_of.is_none(), "a rebuild is no step of the user's")?;
+        ensure(step.stage != Stage::Settled, "the step is settled")?;
+        ensure(!step.cancelled, "the user cancelled it before")?;
+        step.cancelled = true;
+        Ok(())
+    }
+
+    fn heard(&mut self, worker: &WorkerId, incarnation: Incarnation, number: u64) -> Checked {
+        let worker = self.workers.get_mut(worker).ok_or("the worker never joined")?;
+        ensure(worker.incarnation == incarnation, "another incarnation is current")?;
+        ensure(worker.number < number, "the event was processed before")?; // P9
+        worker.number = number;
+        Ok(())
+    }
+
+    fn joined(&mut self, id: &WorkerId, incarnation: Incarnation, hello: &Hello) -> Checked {
+        let known = self.workers.get(id);
+        // P10: an older start is stale; the same start with another nonce is a copied disk.
+        ensure(known.is_none_or(|known| known.incarnation.start < incarnation.start), "a later start is known")?;
+        let known = self.workers.remove(id);
+        let (mut owned, mut spooled) = known.map(|known| (known.owned, known.spooled)).unwrap_or_default();
+        // The new incarnation must report whatever it has from its first heartbeat on.
+        owned.values_mut().chain(spooled.values_mut()).for_each(|number| *number = 0);
+        let worker = Worker { incarnation, hello: hello.clone(), number: 0, alive: true, owned, spooled };
+        self.workers.insert(id.clone(), worker);
+        Ok(())
+    }
+
+    fn set_alive(&mut self, worker: &WorkerId, alive: bool) -> Checked {
+        let worker = self.workers.get_mut(worker).ok_or("the worker never joined")?;
+        ensure(worker.alive != alive, "nothing changes")?;
+        worker.alive = alive;
+        Ok(())
+    }
+
+    fn settled(&mut self, run: RunId, execution: ExecutionId, outcome: &Outcome, at: Millis) -> Checked {
+        let (run, index) = self.of(run, execution)?;
+        if outcome.is_passed() && run.graph.instances.contains_key(&index) {
+            ensure(run.steps[index].stage != Stage::Settled, "the step is settled")?;
+            let passed = |instance: usize| run.steps[instance].has_passed();
+            ensure(run.instances_of(index).all(passed), "an instance of it has not passed")?;
+        } else {
+            may_settle(&run.steps[index], outcome)?;
+        }
+        let parent = run.parent(index);
+        let step = &mut run.steps[index];
+        step.stage = Stage::Settled;
+        step.outcome = Some(outcome.clone());
+        if let Some(parent) = parent {
+            run.steps[parent].children -= 1;
+        }
+        if let Some(of) = run.steps[index].rebuild_of {
+            // P20: a rebuild changes the files of the original step, and nothing else.
+            let files = run.steps[index].files.take();
+            run.rebuilds_open -= 1;
+            if outcome.is_passed() {
+                run.steps[of].files = files;
+            } else {
+                run.steps[of].rebuild_failed |= !matches!(outcome, Outcome::Cancelled { .. });
+            }
+            run.release_ancestors(of);
+            return Ok(());
+        }
+        run.tally.settled += 1;
+        run.tally.failed += u32::from(outcome.is_users_failure());
+        run.tally.infra += u32::from(outcome.is_infra());
+        run.tally.cancelled += u32::from(matches!(outcome, Outcome::Cancelled { .. }));
+        for dependent in run.unblocked_by(index) {
+            run.steps[dependent].blockers -= 1;
+            run.steps[dependent].ready_at = at;
+        }
+        run.release_ancestors(index);
+        Ok(())
+    }
+
+    fn run_settled(&mut self, run: RunId, outcome: RunOutcome, at: Millis) -> Checked {
+        let run = self.run(run)?;
+        ensure(run.outcome.is_none(), "the run is settled")?;
+        ensure(run.all_settled(), "a step is not settled")?;
+        ensure(run.verdict() == outcome, "its steps ended otherwise")?;
+        run.outcome = Some(outcome);
+        run.settled_at = Some(at);
+        Ok(())
+    }
+
+    fn log_closed(&mut self, id: RunId, execution: ExecutionId, attempt: Attempt, gap: LogGap) -> Checked {
+        let (run, index) = self.of(id, execution)?;
+        let number = (attempt.0 as usize).wrapping_sub(1);
+        let closing = run.steps[index].attempts.get_mut(number).ok_or("there is no such attempt")?;
+        ensure(closing.has_log(), "no worker wrote to this log")?;
+        ensure(closing.end.is_some(), "the attempt has not ended")?;
+        ensure(closing.log.is_none(), "the log is closed")?;
+        closing.log = Some(gap);
+        run.logs_open -= 1;
+        run.logs_detached -= u32::from(closing.detached);
+        let Some(owner) = closing.owner.clone() else { return Ok(()) };
+        let worker = self.workers.get_mut(&owner).expect("an owner has joined");
+        worker.spooled.remove(&AttemptKey { run: id, step: index, attempt });
+        Ok(())
+    }
+}
+
+/// Whether a step's outcome can follow from its last attempt.
+fn may_settle(step: &Step, outcome: &Outcome) -> Checked {
+    match step.stage {
+        Stage::Settled => Err("the step is settled"),          // promise 1
+        Stage::Attempting => Err("its attempt has not ended"), // P11
+        Stage::Ended => {
+            let last = step.attempts.last().and_then(AttemptState::outcome);
+            let cancelled = matches!(outcome, Outcome::Cancelled { .. });
+            let passed = last.as_ref().is_some_and(Outcome::is_passed);
+            // Promise 2: a step passes if and only if its owner said so.
+            ensure(outcome.is_passed() == passed, "its attempt ended otherwise")?;
+            // Promise 5: the last attempt does not know which workers were lost before it.
+            let poison = outcome.cause() == Some(InfraCause::Poison)
+                && step.charged.lost > 0
+                && last.as_ref().is_some_and(Outcome::is_infra);
+            ensure(cancelled || poison || last.as_ref() == Some(outcome), "its attempt ended otherwise")
+        }
+        Stage::Waiting { .. } => {
+            let never_begun = matches!(outcome, Outcome::Cancelled { .. } | Outcome::Skipped { .. });
+            ensure(never_begun, "no attempt ended that way")
+        }
+    }
+}

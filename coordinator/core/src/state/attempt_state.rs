@@ -1,0 +1,82 @@
+//! What the journal says of one attempt.
+
+use longshore_protocol::event::AttemptResult;
+use longshore_protocol::outcome::InfraCause;
+use longshore_protocol::{InfraStage, Outcome, WorkerId};
+
+use super::shared::Follows;
+use crate::journal::{End, JobQueue, JournaledBase, LogGap, Millis};
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct AttemptState {
+    /// `None` if no worker could run it.
+    pub(crate) queue: Option<JobQueue>,
+    /// `None` likewise.
+    pub(crate) base: Option<JournaledBase>,
+    pub(crate) dispatched_at: Millis,
+    /// INVARIANT: never changes once set (P5).
+    pub(crate) owner: Option<WorkerId>,
+    pub(crate) accepted_at: Option<Millis>,
+    pub(crate) started_at: Option<Millis>,
+    pub(crate) container: Option<String>,
+    /// INVARIANT: never changes once set (P11).
+    pub(crate) end: Option<End>,
+    pub(crate) ended_at: Option<Millis>,
+    /// Set when its log is closed.
+    pub(crate) log: Option<LogGap>,
+    /// The equal step whose result it takes. INVARIANT: then it has neither a queue nor an owner.
+    pub(crate) follows: Option<Box<Follows>>,
+    /// It runs only for its followers (P26).
+    pub(crate) detached: bool,
+}
+
+impl AttemptState {
+    pub(crate) fn new(queue: Option<JobQueue>, base: Option<JournaledBase>, dispatched_at: Millis) -> Self {
+        Self {
+            queue,
+            base,
+            dispatched_at,
+            owner: None,
+            accepted_at: None,
+            started_at: None,
+            container: None,
+            end: None,
+            ended_at: None,
+            log: None,
+            follows: None,
+            detached: false,
+        }
+    }
+
+    /// Its outcome, as its step would be settled with it. `None` while it is under way, and if its job reached no worker.
+    pub(crate) fn outcome(&self) -> Option<Outcome> {
+        match self.end.as_ref()? {
+            End::Finished(AttemptResult { outcome, .. }) => Some(outcome.clone()),
+            End::Lost { reason } => Some(Outcome::infra(InfraStage::Lease, reason.as_str())),
+            End::Expired { reason } => Some(Outcome::infra(InfraStage::Queue, reason.as_str())),
+            End::Gone { .. } | End::Withdrawn => None,
+        }
+    }
+
+    /// Its result, if its owner reported one or it reused one.
+    pub(crate) fn result(&self) -> Option<&AttemptResult> {
+        if let Some(End::Finished(result)) = &self.end { Some(result) } else { None }
+    }
+
+    /// Whether anybody writes its log.
+    pub(crate) fn has_log(&self) -> bool {
+        self.owner.is_some() || self.follows.is_some()
+    }
+
+    /// Whether it ended because its host could not get its image.
+    pub(crate) fn missed_its_image(&self) -> bool {
+        self.result().is_some_and(|result| result.outcome.cause() == Some(InfraCause::ImageMissing))
+    }
+
+    /// Whether it ended because its parent's files were not where it was sent.
+    pub(crate) fn missed_its_files(&self) -> bool {
+        let sent_after = matches!(self.base, Some(JournaledBase::Parent { .. } | JournaledBase::Snapshot { .. }));
+        let Some(End::Finished(AttemptResult { outcome, .. })) = &self.end else { return false };
+        sent_after && outcome.cause() == Some(InfraCause::SnapshotLost)
+    }
+}

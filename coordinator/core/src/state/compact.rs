@@ -1,0 +1,177 @@
+//! A run's pipeline as the core keeps it. Ten thousand steps of a matrix differ in name and command only, so the rest
+//! is stored once.
+
+use std::collections::BTreeMap;
+use std::ops::Deref;
+use std::sync::Arc;
+
+use longshore_pipeline::{
+    Concurrency, Deferred, Parent, Pipeline, PlannedInput, PlannedStep, Retry, RunGroup, SnapshotRule, SourceDir, When,
+};
+use longshore_protocol::StepName;
+use longshore_protocol::cache::RecipeHash;
+use longshore_protocol::job::{Command, StepSpec};
+
+use crate::journal::PlannedInstance;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct CompactPipeline {
+    pub(crate) name: String,
+    pub(crate) labels: BTreeMap<String, String>,
+    pub(crate) timeout_ms: Option<u64>,
+    pub(crate) no_cache: bool,
+    pub(crate) group: Option<RunGroup>,
+    /// Only workers that know all of today's keys get its steps (P28).
+    pub(crate) is_extended: bool,
+    pub(crate) has_cleanup: bool,
+    /// By the index of the run's steps. A hidden step has a filler here if instances were appended after it.
+    pub(crate) steps: Vec<CompactStep>,
+}
+
+/// A step of the pipeline: its own part, and what it shares with others ([`Common`]).
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct CompactStep {
+    pub(crate) name: StepName,
+    /// Its recipe, if it is cached.
+    pub(crate) cached: Option<Box<RecipeHash>>,
+    text: Text,
+    common: Arc<Common>,
+}
+
+/// The part of a command that differs from step to step.
+#[derive(Clone, Debug, PartialEq)]
+enum Text {
+    Script(Box<str>),
+    Argv(Box<[String]>),
+}
+
+/// The part that many steps share, as in [`PlannedStep`].
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Common {
+    /// `None` if it continues with a step's files.
+    pub(crate) image: Option<String>,
+    /// With an empty command text: see [`CompactStep::whole_spec`].
+    pub(crate) spec: StepSpec,
+    pub(crate) sources: Vec<SourceDir>,
+    pub(crate) retry: Retry,
+    pub(crate) has_cache_key: bool,
+    pub(crate) cache_ttl_ms: Option<u64>,
+    pub(crate) snapshot: SnapshotRule,
+    pub(crate) keep_going: bool,
+    pub(crate) priority: i32,
+    pub(crate) queue_timeout_ms: Option<u64>,
+    pub(crate) concurrency: Option<Concurrency>,
+    pub(crate) when: When,
+    /// The failure of another step does not cancel it: it has `keep_going`, or is there for that case.
+    pub(crate) outlives_failures: bool,
+    pub(crate) inputs: Vec<PlannedInput>,
+    pub(crate) deferred: Option<Box<Deferred>>,
+}
+
+impl Deref for CompactStep {
+    type Target = Common;
+
+    fn deref(&self) -> &Common {
+        &self.common
+    }
+}
+
+impl CompactPipeline {
+    /// `cached` has one recipe per step: see [`recipes`](super::recipes).
+    pub(crate) fn new(tenant: &str, pipeline: &Pipeline, cached: Vec<Option<Box<RecipeHash>>>) -> Self {
+        let mut steps: Vec<CompactStep> = Vec::with_capacity(pipeline.steps.len());
+        for (step, cached) in pipeline.steps.iter().zip(cached) {
+            let (text, common) = split(tenant, step);
+            // The instances of a matrix stand together, or alternate with those of one other.
+            let before = steps.iter().rev().take(2).find(|before| *before.common == common);
+            let common = before.map_or_else(|| Arc::new(common), |before| Arc::clone(&before.common));
+            steps.push(CompactStep { name: step.name.clone(), cached, text, common });
+        }
+        Self {
+            name: pipeline.name.clone(),
+            labels: pipeline.labels.clone(),
+            timeout_ms: pipeline.timeout_ms,
+            no_cache: pipeline.no_cache,
+            group: pipeline.concurrency.clone(),
+            is_extended: pipeline.is_extended(),
+            has_cleanup: pipeline.steps.iter().any(|step| !step.when.is_passed()),
+            steps,
+        }
+    }
+}
+
+fn split(tenant: &str, step: &PlannedStep) -> (Text, Common) {
+    let PlannedStep { name: _, parent, needs: _, spec, sources, retry, cache_key, cache, .. } = step;
+    let (text, rest) = match &spec.command {
+        Command::Script { script, shell } => {
+            (Text::Script(Box::from(&**script)), Command::Script { script: String::new(), shell: shell.clone() })
+        }
+        Command::Argv(argv) => (Text::Argv(Box::from(&**argv)), Command::Argv(Vec::new())),
+    };
+    let image = match parent {
+        Parent::Image(image) => {
+            Some(spec.extras.build.as_ref().map_or_else(|| image.clone(), |it| it.reference(tenant)))
+        }
+        Parent::Step(_) => None,
+    };
+    let keep_going = step.keep_going || !step.when.is_passed();
+    let common = Common {
+        image,
+        spec: StepSpec { command: rest, ..spec.clone() },
+        sources: sources.clone(),
+        retry: retry.clone(),
+        has_cache_key: cache_key.is_some(),
+        cache_ttl_ms: cache.as_ref().and_then(|cache| cache.ttl_ms),
+        snapshot: step.snapshot,
+        keep_going,
+        priority: step.priority,
+        queue_timeout_ms: step.queue_timeout_ms,
+        concurrency: step.concurrency.clone(),
+        when: step.when,
+        outlives_failures: step.keep_going || step.follows_failures(),
+        inputs: step.inputs.clone(),
+        deferred: step.deferred.clone(),
+    };
+    (text, common)
+}
+
+impl CompactStep {
+    /// Whether it must be evaluated before it runs.
+    pub(crate) fn uses_results(&self) -> bool {
+        !self.when.is_passed() || !self.inputs.is_empty() || self.deferred.is_some()
+    }
+
+    /// Whether it stands for the instances of a computed matrix.
+    pub(crate) fn is_placeholder(&self) -> bool {
+        self.deferred.as_ref().is_some_and(|deferred| deferred.matrix.is_some())
+    }
+
+    /// Those instances. The ones with the same image share all but their names.
+    pub(super) fn instances(&self, instances: &[PlannedInstance]) -> Vec<Self> {
+        let mut by_image = BTreeMap::new();
+        let steps = instances.iter().map(|PlannedInstance { name, image, .. }| {
+            let common = by_image.entry(image).or_insert_with(|| {
+                let image = image.clone().or_else(|| self.image.clone());
+                Arc::new(Common { image, inputs: Vec::new(), deferred: None, ..Common::clone(&self.common) })
+            });
+            Self {
+                name: name.clone(),
+                cached: self.cached.clone(),
+                text: self.text.clone(),
+                common: Arc::clone(common),
+            }
+        });
+        steps.collect()
+    }
+
+    /// What a job says of the step, except for its packed sources.
+    pub(crate) fn whole_spec(&self) -> StepSpec {
+        let mut spec = self.common.spec.clone();
+        match (&self.text, &mut spec.command) {
+            (Text::Script(text), Command::Script { script, .. }) => (**text).clone_into(script),
+            (Text::Argv(text), Command::Argv(argv)) => *argv = text.to_vec(),
+            _ => unreachable!("a text has its command's kind"),
+        }
+        spec
+    }
+}

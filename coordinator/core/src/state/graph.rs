@@ -1,0 +1,93 @@
+//! A pipeline's edges by index.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use longshore_pipeline::{Parent, Pipeline, When};
+
+/// Which step waits for which. Derived from the pipeline when a run is submitted; a computed matrix adds to it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Graph {
+    /// Per step: the step whose files it continues with.
+    pub(crate) parent: Vec<Option<usize>>,
+    /// Per step: every step that waits for it, by `from` or `needs`, ascending.
+    pub(crate) dependents: Vec<Vec<usize>>,
+    /// Per step: the number of steps that it waits for.
+    pub(crate) blockers: Vec<u32>,
+    /// Per step: the number of steps between its files and their image.
+    pub(crate) depth: Vec<u32>,
+    /// Per step: its ancestor that starts from an image, or itself.
+    pub(crate) root: Vec<usize>,
+    /// Per step: the number of steps that continue with its files.
+    pub(crate) children: Vec<u32>,
+    /// Of each step with `when: failed`: the steps that it waits for.
+    pub(crate) awaited: BTreeMap<usize, Vec<usize>>,
+    /// A step, and a later one whose condition asks for its outcome.
+    pub(crate) asked: BTreeSet<(usize, usize)>,
+    /// Of each placeholder whose matrix is computed: its instances. It waits for them.
+    pub(crate) instances: BTreeMap<usize, Range<usize>>,
+    /// The reverse of `instances`.
+    pub(crate) placeholder: BTreeMap<usize, usize>,
+}
+
+impl Graph {
+    /// INVARIANT: a step waits for steps with a lower index only; later, a placeholder also for its instances.
+    pub(crate) fn of(pipeline: &Pipeline) -> Result<Self, &'static str> {
+        let count = pipeline.steps.len();
+        let mut graph = Self {
+            parent: vec![None; count],
+            dependents: vec![Vec::new(); count],
+            blockers: vec![0; count],
+            depth: vec![0; count],
+            root: (0..count).collect(),
+            children: vec![0; count],
+            ..Self::default()
+        };
+        let mut indices = BTreeMap::new();
+        for (index, step) in pipeline.steps.iter().enumerate() {
+            for name in step.waits_for() {
+                let before: usize = *indices.get(name).ok_or("a step waits for one that does not stand before it")?;
+                // A step may name its parent under `needs` too, and still waits for it once.
+                if graph.dependents[before].last() != Some(&index) {
+                    graph.dependents[before].push(index);
+                    graph.blockers[index] += 1;
+                }
+                if step.when == When::Failed {
+                    graph.awaited.entry(index).or_default().push(before);
+                }
+            }
+            let asked = step.deferred.iter().flat_map(|deferred| &deferred.may_fail);
+            graph.asked.extend(asked.filter_map(|name| Some((*indices.get(name)?, index))));
+            if let Parent::Step(name) = &step.parent {
+                let parent = indices[name];
+                graph.parent[index] = Some(parent);
+                graph.children[parent] += 1;
+                graph.depth[index] = graph.depth[parent] + 1;
+                graph.root[index] = graph.root[parent];
+            }
+            if indices.insert(&step.name, index).is_some() {
+                return Err("two steps have the same name");
+            }
+        }
+        Ok(graph)
+    }
+
+    /// Appends a placeholder's instances. Hidden steps may stand before them, which get no edges.
+    pub(super) fn add_instances(&mut self, placeholder: usize, instances: Range<usize>) {
+        let parent = self.parent[placeholder];
+        for step in self.parent.len()..instances.end {
+            let is_instance = instances.contains(&step);
+            self.parent.push(parent.filter(|_| is_instance));
+            self.dependents.push(if is_instance { vec![placeholder] } else { Vec::new() });
+            self.blockers.push(0);
+            self.depth.push(self.depth[placeholder]);
+            self.root.push(parent.map_or(step, |parent| self.root[parent]));
+            self.children.push(0);
+        }
+        if let Some(parent) = parent {
+            self.dependents[parent].extend(instances.clone());
+        }
+        self.placeholder.extend(instances.clone().map(|instance| (instance, placeholder)));
+        self.instances.insert(placeholder, instances);
+    }
+}

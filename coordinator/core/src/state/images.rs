@@ -1,0 +1,105 @@
+//! What the names of a run's images stand for (P24).
+
+use longshore_protocol::event::AttemptResult;
+use longshore_protocol::extras::{Build, ImageContents};
+use longshore_protocol::{ImageHash, RunId};
+
+use super::check::{Checked, ensure};
+use super::{Run, State};
+use crate::journal::{ImageName, ResolvedImage};
+
+/// An image whose name must be resolved: cache keys depend on it, or a host lacked it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct RunImage {
+    pub(crate) resolved: bool,
+    pub(crate) found: Option<ResolvedImage>,
+    /// A host could not get it, so steps go only to hosts that have it.
+    pub(crate) scarce: bool,
+}
+
+impl Run {
+    /// The image that a step's files start from.
+    pub(crate) fn image_name(&self, step: usize) -> ImageName {
+        let root = &self.pipeline.steps[self.graph.root[self.original(step)]];
+        let reference = root.image.clone().expect("a step without a parent has an image");
+        ImageName { reference, pool: root.spec.pool.clone() }
+    }
+
+    /// `None` if each worker may resolve the name by itself.
+    pub(crate) fn image(&self, step: usize) -> Option<&RunImage> {
+        if self.images.is_empty() { None } else { self.images.get(&self.image_name(step)) }
+    }
+
+    pub(crate) fn resolved_image(&self, step: usize) -> Option<&ResolvedImage> {
+        self.image(step)?.found.as_ref()
+    }
+
+    /// How the image that a step's files start from is built, if it is not pulled.
+    pub(crate) fn build(&self, step: usize) -> Option<&Build> {
+        self.pipeline.steps[self.graph.root[self.original(step)]].spec.extras.build.as_deref()
+    }
+
+    /// What stands for a step's image in its cache key. Two builds of the same files differ, so those count instead.
+    pub(crate) fn image_in_key(&self, step: usize) -> Option<ImageHash> {
+        self.build(step).map(|build| build.hash(&self.tenant)).or_else(|| Some(self.resolved_image(step)?.image))
+    }
+
+    pub(super) fn resolve_for_key(&mut self, step: usize) {
+        if self.build(step).is_none() {
+            self.must_resolve(step);
+        }
+        if self.pipeline.is_extended {
+            let names: Vec<_> = self.in_key(step).flat_map(|step| self.other_images(step)).collect();
+            for name in names {
+                self.images.entry(name).or_default();
+            }
+        }
+    }
+
+    /// The images of a step's services, and the bases of its builds.
+    pub(crate) fn other_images(&self, step: usize) -> impl Iterator<Item = ImageName> {
+        let spec = &self.planned(step).spec;
+        spec.extras.other_images().map(|reference| ImageName { reference: reference.clone(), pool: spec.pool.clone() })
+    }
+
+    /// What those are in this run; `None` until all are resolved. One that no host has is left out: a stage of a
+    /// Dockerfile that is not built may name it.
+    pub(crate) fn other_contents(&self, step: usize) -> Option<ImageContents> {
+        let mut contents = ImageContents::new();
+        for name in self.other_images(step) {
+            let image = self.images.get(&name).filter(|image| image.resolved)?;
+            contents.extend(image.found.as_ref().map(|found| (name.reference, found.image)));
+        }
+        Some(contents)
+    }
+
+    /// Whether a result of a step was made with the other images that its key says, also by the ancestors in that key.
+    pub(crate) fn had_other_images(&self, step: usize, result: &AttemptResult) -> bool {
+        let had = |ancestor: usize| {
+            let result = self.steps[ancestor].attempts.last().and_then(|attempt| attempt.result());
+            let found = result.map(|result| result.other_images.clone()).unwrap_or_default();
+            self.other_contents(ancestor) == Some(found)
+        };
+        !self.pipeline.is_extended
+            || (self.other_contents(step).as_ref() == Some(&result.other_images) && self.in_key(step).skip(1).all(had))
+    }
+
+    /// A step, and its ancestors below the nearest cached one. For that one, its execution stands in a key.
+    fn in_key(&self, step: usize) -> impl Iterator<Item = usize> {
+        let uncached_parent = |step: &usize| self.parent(*step).filter(|parent| self.planned(*parent).cached.is_none());
+        std::iter::successors(Some(step), uncached_parent)
+    }
+
+    pub(super) fn must_resolve(&mut self, step: usize) -> &mut RunImage {
+        self.images.entry(self.image_name(step)).or_default()
+    }
+}
+
+impl State {
+    pub(super) fn image_resolved(&mut self, run: RunId, name: &ImageName, found: Option<&ResolvedImage>) -> Checked {
+        let image = self.run(run)?.images.get_mut(name).ok_or("the run need not resolve this image")?;
+        ensure(!image.resolved || (image.found.is_some() && found.is_none()), "the image is resolved")?;
+        (image.resolved, image.found) = (true, found.cloned());
+        Ok(())
+    }
+}

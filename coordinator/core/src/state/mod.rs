@@ -1,0 +1,383 @@
+//! What the journal adds up to. Only [`State::apply`] changes it.
+
+mod apply;
+mod attempt_state;
+mod attempts;
+mod check;
+mod compact;
+mod evaluated;
+mod files;
+mod graph;
+mod images;
+mod recipes;
+mod reopen;
+mod results;
+mod shared;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use foldhash::fast::FixedState;
+use indexmap::IndexSet;
+use longshore_pipeline::Retry;
+use longshore_protocol::event::{AttemptId, Hello};
+use longshore_protocol::outcome::CancelledBy;
+use longshore_protocol::{Attempt, ExecutionId, Incarnation, Outcome, RunId, StepName, WorkerId};
+
+pub(crate) use self::attempt_state::AttemptState;
+pub use self::check::Illegal;
+use self::compact::{CompactPipeline, CompactStep};
+use self::evaluated::Evaluated;
+pub(crate) use self::files::{StartSnapshot, StepFiles};
+pub(crate) use self::graph::Graph;
+use self::images::RunImage;
+use super::journal::{End, ImageName, Millis, RunOutcome};
+
+/// Every run in memory, and every worker that ever joined.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct State {
+    pub(crate) runs: BTreeMap<RunId, Run>,
+    pub(crate) workers: BTreeMap<WorkerId, Worker>,
+}
+
+/// Names an attempt within the core: shorter than an [`AttemptId`], and found without a search.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct AttemptKey {
+    pub(crate) run: RunId,
+    pub(crate) step: usize,
+    pub(crate) attempt: Attempt,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Run {
+    pub(crate) id: RunId,
+    pub(crate) tenant: Arc<str>,
+    pub(crate) pipeline: CompactPipeline,
+    pub(crate) graph: Graph,
+    pub(crate) submitted_at: Millis,
+    pub(crate) settled_at: Option<Millis>,
+    /// When the user retried it last.
+    pub(crate) retried_at: Option<Millis>,
+    /// How often the user retried it.
+    pub(crate) retries: u32,
+    pub(crate) outcome: Option<RunOutcome>,
+    /// The user cancelled all of it.
+    pub(crate) cancelled: bool,
+    /// Its timeout or a newer run of its group, if that came before the user's cancel.
+    pub(crate) stopped_by: Option<CancelledBy>,
+    /// The user cancelled it twice: its clean-up steps end too.
+    pub(crate) cleanup_cancelled: bool,
+    /// The step whose failure cancelled the others.
+    pub(crate) failed_first: Option<String>,
+    /// INVARIANT: first the pipeline's steps in its order, then instances of computed matrices and hidden steps that rebuild
+    /// files (P20), as they were added.
+    pub(crate) steps: Vec<Step>,
+    /// The hidden ones among them.
+    pub(crate) hidden: Vec<usize>,
+    /// The length of all inputs, and of all that was rendered with values of steps.
+    pub(crate) rendered_bytes: usize,
+    /// The steps' executions. INVARIANT: in the order of `steps`. Its hash has a fixed seed, so that nothing varies between
+    /// runs; crafted names could slow down look-ups of their own run only, which has at most ten thousand steps.
+    pub(crate) executions: IndexSet<ExecutionId, FixedState>,
+    /// Of the steps that are not hidden.
+    pub(crate) tally: Tally,
+    /// Hidden steps that are not settled.
+    pub(crate) rebuilds_open: u32,
+    /// Attempts with an open log (P14).
+    pub(crate) logs_open: u32,
+    /// The detached ones among them (P26).
+    pub(crate) logs_detached: u32,
+    /// The images whose names must be resolved (P24).
+    pub(crate) images: BTreeMap<ImageName, RunImage>,
+}
+
+/// How many steps are settled, and how they ended.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct Tally {
+    pub(crate) settled: u32,
+    pub(crate) failed: u32,
+    pub(crate) infra: u32,
+    pub(crate) cancelled: u32,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Step {
+    pub(crate) execution: ExecutionId,
+    pub(crate) stage: Stage,
+    /// Steps that [block](Run::blocks) it.
+    pub(crate) blockers: u32,
+    /// When it could first be dispatched: its blockers had passed and its backoff was over. Unused before. An attempt whose
+    /// job reached no worker (P6) does not change it.
+    pub(crate) ready_at: Millis,
+    /// Unsettled steps that continue with its files.
+    pub(crate) children: u32,
+    /// Steps for which its files are kept: unsettled children, and settled ones whose own files are still needed but exist
+    /// only in a container, where a fault could destroy them (P20).
+    pub(crate) files_needed_by: u32,
+    /// Whether it is counted in its parent's `files_needed_by`.
+    pub(crate) needs_parent: bool,
+    /// INVARIANT: index n holds attempt n + 1.
+    pub(crate) attempts: Vec<AttemptState>,
+    pub(crate) outcome: Option<Outcome>,
+    /// The user cancelled this step and not its run.
+    pub(crate) cancelled: bool,
+    pub(crate) charged: Charged,
+    /// Its files, or what replaced them since. Boxed, because few of a million steps have any.
+    pub(crate) files: Option<Box<StepFiles>>,
+    /// What it took from the results of other steps.
+    pub(crate) evaluated: Option<Box<Evaluated>>,
+    /// Of a hidden step: the step whose files it rebuilds.
+    pub(crate) rebuild_of: Option<usize>,
+    /// The hidden steps that rebuilt its files, in order. INVARIANT: only the last one may be unsettled.
+    pub(crate) rebuilds: Vec<usize>,
+    /// Rebuilds from before the user retried the run: they no longer count towards the limit.
+    pub(crate) rebuilds_forgiven: usize,
+    /// A rebuild failed: there will be no other.
+    pub(crate) rebuild_failed: bool,
+    /// Why its files were lost; of a hidden step, why those were that it rebuilds. For people.
+    pub(crate) lost_because: Option<String>,
+}
+
+/// Where a step is between two decisions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stage {
+    /// Without an attempt; the next one may begin at this moment.
+    Waiting { not_before: Millis },
+    /// Its last attempt is under way.
+    Attempting,
+    /// Its last attempt has ended, and the consequence is not decided.
+    Ended,
+    /// Final.
+    Settled,
+}
+
+/// What a step's attempts were charged to.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct Charged {
+    pub(crate) infra: u32,
+    pub(crate) user: u32,
+    /// Charged to nobody; counted for the backoff.
+    pub(crate) gone: u32,
+    /// Workers lost while they owned it.
+    pub(crate) lost: u32,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Worker {
+    pub(crate) incarnation: Incarnation,
+    pub(crate) hello: Hello,
+    /// Its events are processed up to this number (P9).
+    pub(crate) number: u64,
+    /// INVARIANT: between two inputs, a worker without a lease owns no unfinished attempt: nothing would ever end it.
+    pub(crate) alive: bool,
+    /// Its unfinished attempts, each with the event number from which on it must report them (P7).
+    pub(crate) owned: BTreeMap<AttemptKey, u64>,
+    /// Its finished attempts with an open log, with the same number.
+    pub(crate) spooled: BTreeMap<AttemptKey, u64>,
+}
+
+/// How a worker is related to an attempt that it speaks of (P12).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ownership {
+    /// There is no such attempt: its run was forgotten or never existed.
+    Unknown,
+    /// The attempt is current and has no owner.
+    Unowned(AttemptKey),
+    /// The attempt is current, and this worker owns it.
+    Owner(AttemptKey),
+    /// This worker owned the attempt and reported `finished`.
+    Finished(AttemptKey),
+    /// Another worker owns the attempt, or it ended without a report of this one.
+    Stale,
+}
+
+impl State {
+    pub(crate) fn key(&self, claim: &AttemptId) -> Option<AttemptKey> {
+        let run = self.runs.get(&claim.run)?;
+        let step = run.find(&claim.execution)?;
+        run.steps[step].attempt(claim.attempt)?;
+        Some(AttemptKey { run: claim.run, step, attempt: claim.attempt })
+    }
+
+    /// INVARIANT: a key names an existing attempt, and does not outlive its run.
+    pub(crate) fn attempt(&self, key: AttemptKey) -> &AttemptState {
+        let run = self.runs.get(&key.run).expect("a key's run is in memory");
+        run.steps[key.step].attempt(key.attempt).expect("a key's attempt exists")
+    }
+
+    pub(crate) fn step(&self, run: RunId, step: usize) -> &Step {
+        &self.runs.get(&run).expect("an indexed run is in memory").steps[step]
+    }
+
+    /// The id by which messages name an attempt.
+    pub(crate) fn attempt_id(&self, key: AttemptKey) -> AttemptId {
+        AttemptId { run: key.run, execution: self.step(key.run, key.step).execution, attempt: key.attempt }
+    }
+
+    /// P12: what a worker may say of an attempt.
+    pub(crate) fn ownership(&self, worker: &WorkerId, claim: &AttemptId) -> Ownership {
+        let Some(key) = self.key(claim) else { return Ownership::Unknown };
+        let attempt = self.attempt(key);
+        match (&attempt.end, &attempt.owner) {
+            (None, None) => Ownership::Unowned(key),
+            (None, Some(owner)) if owner == worker => Ownership::Owner(key),
+            (Some(End::Finished(_)), Some(owner)) if owner == worker => Ownership::Finished(key),
+            _ => Ownership::Stale,
+        }
+    }
+}
+
+impl Run {
+    pub(crate) fn find(&self, execution: &ExecutionId) -> Option<usize> {
+        self.executions.get_index_of(execution)
+    }
+
+    /// The step of an entry that the state accepted.
+    pub(crate) fn index(&self, execution: &ExecutionId) -> usize {
+        self.find(execution).expect("the state accepted the entry, so its run has the step")
+    }
+
+    /// The steps that are not hidden.
+    pub(crate) fn users_steps(&self) -> impl Iterator<Item = usize> {
+        (0..self.steps.len()).filter(|step| self.steps[*step].rebuild_of.is_none())
+    }
+
+    /// Their number.
+    pub(crate) fn users_count(&self) -> usize {
+        self.steps.len() - self.hidden.len()
+    }
+
+    /// Who wants the whole run to end.
+    pub(crate) fn ended_by(&self) -> Option<CancelledBy> {
+        if self.cancelled { Some(CancelledBy::User) } else { self.stopped_by.clone() }
+    }
+
+    /// Whether a cancel would change anything.
+    pub(crate) fn is_new_cancel(&self, by: &CancelledBy) -> bool {
+        match by {
+            CancelledBy::User => !self.cancelled || (self.pipeline.has_cleanup && !self.cleanup_cancelled),
+            CancelledBy::RunTimeout | CancelledBy::NewerRun => self.ended_by().is_none(),
+            CancelledBy::Sibling(_) => self.failed_first.is_none(),
+        }
+    }
+
+    /// Who wants a step to end. A step with `keep_going` ignores the failure of others, and a clean-up step the first
+    /// cancel of its run. A rebuild goes on while a step waits for it.
+    pub(crate) fn cancelled_by(&self, step: usize) -> Option<CancelledBy> {
+        if self.steps[step].cancelled {
+            return Some(CancelledBy::User);
+        }
+        if let Some(by) = self.ended_by() {
+            let serves_cleanup = self.steps[step].rebuild_of.is_some() || !self.planned(step).when.is_passed();
+            let is_spared = serves_cleanup && self.pipeline.has_cleanup && !self.cleanup_cancelled;
+            if !is_spared {
+                return Some(by);
+            }
+        }
+        if let Some(of) = self.steps[step].rebuild_of {
+            return (self.steps[of].children == 0).then(|| self.who_ended_children(of));
+        }
+        let failed = self.failed_first.as_ref()?;
+        (!self.pipeline.steps[step].outlives_failures).then(|| CancelledBy::Sibling(failed.clone()))
+    }
+
+    /// Why no child waits for a step's files any more.
+    fn who_ended_children(&self, step: usize) -> CancelledBy {
+        let mut children = self.children_of(step).filter_map(|child| self.steps[child].outcome.as_ref());
+        let because = children.find_map(|outcome| match outcome {
+            Outcome::Skipped { because } => Some(because.clone()),
+            _ => None,
+        });
+        let failed = || because.or_else(|| self.failed_first.clone()).map(CancelledBy::Sibling);
+        self.ended_by().or_else(failed).unwrap_or(CancelledBy::User)
+    }
+
+    /// The pipeline's step that a hidden one rebuilds; any other step itself.
+    pub(crate) fn original(&self, step: usize) -> usize {
+        self.steps[step].rebuild_of.unwrap_or(step)
+    }
+
+    /// The step's part of the pipeline; of a hidden step, that of the step it rebuilds.
+    pub(crate) fn planned(&self, step: usize) -> &CompactStep {
+        &self.pipeline.steps[self.original(step)]
+    }
+
+    /// The user's `retry` rule. A rebuild has none: it is the fleet's own work (P20).
+    pub(crate) fn users_rule(&self, step: usize) -> Option<&Retry> {
+        self.steps[step].rebuild_of.is_none().then(|| &self.pipeline.steps[step].retry)
+    }
+
+    /// The step whose files it continues with.
+    pub(crate) fn parent(&self, step: usize) -> Option<usize> {
+        self.graph.parent[self.original(step)]
+    }
+
+    /// The name under which people see it: `build`, or `build~2` for the second rebuild of `build`. No step's name has a
+    /// `~`.
+    pub(crate) fn log_name(&self, step: usize) -> StepName {
+        let name = &self.planned(step).name;
+        let Some(of) = self.steps[step].rebuild_of else { return name.clone() };
+        let n = self.steps[of].rebuilds.iter().take_while(|rebuild| **rebuild != step).count() + 1;
+        StepName::from(format!("{name}~{n}"))
+    }
+
+    /// Whether all of its steps and rebuilds are settled.
+    pub(crate) fn all_settled(&self) -> bool {
+        self.tally.settled as usize == self.users_count() && self.rebuilds_open == 0
+    }
+
+    /// Whether it is settled and its logs are closed: it changes only if the user retries it.
+    pub(crate) fn is_done(&self) -> bool {
+        self.outcome.is_some() && self.logs_open == 0
+    }
+
+    /// The run's outcome, once every step is settled. A skipped step follows one that did not pass, or a false
+    /// condition, which does not count.
+    pub(crate) fn verdict(&self) -> RunOutcome {
+        match self.tally {
+            Tally { failed: 1.., .. } => RunOutcome::Failed,
+            Tally { cancelled: 1.., .. } if self.stopped_by == Some(CancelledBy::RunTimeout) => RunOutcome::TimedOut,
+            Tally { infra: 1.., .. } => RunOutcome::Infra,
+            Tally { cancelled: 1.., .. } => RunOutcome::Cancelled,
+            Tally { .. } => RunOutcome::Passed,
+        }
+    }
+}
+
+impl Step {
+    pub(crate) fn new(execution: ExecutionId, blockers: u32, children: u32, rebuild_of: Option<usize>) -> Self {
+        Self {
+            execution,
+            stage: Stage::Waiting { not_before: 0 },
+            blockers,
+            ready_at: 0,
+            children,
+            files_needed_by: children,
+            needs_parent: true,
+            attempts: Vec::new(),
+            outcome: None,
+            cancelled: false,
+            charged: Charged::default(),
+            files: None,
+            evaluated: None,
+            rebuild_of,
+            rebuilds: Vec::new(),
+            rebuilds_forgiven: 0,
+            rebuild_failed: false,
+            lost_because: None,
+        }
+    }
+
+    pub(crate) fn has_passed(&self) -> bool {
+        self.outcome.as_ref().is_some_and(Outcome::is_passed)
+    }
+
+    pub(crate) fn attempt(&self, attempt: Attempt) -> Option<&AttemptState> {
+        self.attempts.get((attempt.0 as usize).checked_sub(1)?)
+    }
+
+    /// The number of the last attempt; 0 before the first.
+    pub(crate) fn last(&self) -> Attempt {
+        Attempt(u32::try_from(self.attempts.len()).expect("attempts are counted in 32 bits"))
+    }
+}

@@ -1,0 +1,97 @@
+//! The user retries a settled run: the steps that did not pass run again.
+//!
+//! What passed stays, unless it ran after one of them. The others keep counting their attempts, so that fences stay
+//! unique, and earlier charges are forgiven. Files that were removed meanwhile are rebuilt (P20).
+
+use std::collections::BTreeSet;
+
+use longshore_protocol::{ExecutionId, Outcome, RunId};
+
+use super::check::{Checked, ensure};
+use super::{Charged, Run, Stage, State};
+use crate::journal::{Millis, input_bytes};
+
+impl State {
+    pub(super) fn retry_asked(&mut self, run: RunId, steps: &[ExecutionId], at: Millis) -> Checked {
+        let run = self.run(run)?;
+        ensure(run.outcome.is_some(), "the run is not settled")?;
+        ensure(!steps.is_empty(), "no step is named")?;
+        let mut reopened = BTreeSet::new();
+        for execution in steps {
+            let index = run.find(execution).ok_or("the run has no such execution")?;
+            let step = &run.steps[index];
+            ensure(step.rebuild_of.is_none(), "a rebuild is no step of the user's")?;
+            let passed = step.has_passed();
+            ensure(!passed || run.pipeline.is_extended, "the step passed")?;
+            ensure(reopened.insert(index), "the step is named twice")?;
+        }
+        for stays in run.users_steps().filter(|step| !reopened.contains(step)) {
+            let blocks = |after: &usize| reopened.contains(after) && run.blocks(stays, *after);
+            ensure(!run.graph.dependents[stays].iter().any(blocks), "a step that it waits for has not passed")?;
+        }
+        run.outcome = None;
+        run.settled_at = None;
+        run.retried_at = Some(at);
+        run.retries += 1;
+        run.cancelled = false;
+        run.stopped_by = None;
+        run.cleanup_cancelled = false;
+        run.failed_first = None;
+        // An image that no host had may exist by now.
+        run.images.values_mut().for_each(|image| image.resolved = image.found.is_some());
+        for step in &mut run.steps {
+            step.rebuild_failed = false;
+            step.rebuilds_forgiven = step.rebuilds.len();
+        }
+        for index in reopened {
+            run.reopen(index, at);
+        }
+        Ok(())
+    }
+}
+
+impl Run {
+    /// INVARIANT: in a settled run no step needs another's files, and every step is settled.
+    fn reopen(&mut self, index: usize, at: Millis) {
+        for dependent in self.unblocked_by(index) {
+            self.steps[dependent].blockers += 1;
+        }
+        let step = &mut self.steps[index];
+        // An instance stays what its matrix made it.
+        if let Some(evaluated) = step.evaluated.take_if(|_| !self.graph.placeholder.contains_key(&index)) {
+            self.rendered_bytes -= evaluated.rendered.bytes() + evaluated.inputs.iter().map(input_bytes).sum::<usize>();
+        }
+        step.files = None;
+        let Some(outcome) = step.outcome.take() else { return };
+        step.stage = Stage::Waiting { not_before: 0 };
+        step.ready_at = at;
+        step.cancelled = false;
+        step.charged = Charged::default();
+        step.needs_parent = true;
+        self.tally.settled -= 1;
+        self.tally.failed -= u32::from(outcome.is_users_failure());
+        self.tally.infra -= u32::from(outcome.is_infra());
+        self.tally.cancelled -= u32::from(matches!(outcome, Outcome::Cancelled { .. }));
+        let Some(parent) = self.parent(index) else { return };
+        self.steps[parent].children += 1;
+        self.steps[parent].files_needed_by += 1;
+        self.keep_ancestors(parent);
+    }
+
+    /// The reverse of [`Run::release_ancestors`]: a step without committed files needs its parent's, to be rebuilt from
+    /// them, even if that happens much later.
+    fn keep_ancestors(&mut self, step: usize) {
+        let mut at = Some(step);
+        while let Some(step) = at {
+            let committed = self.available_files(step).is_some_and(|files| files.snapshot.is_some());
+            if committed || self.needs_parents_files(step) {
+                return;
+            }
+            self.steps[step].needs_parent = true;
+            at = self.parent(step);
+            if let Some(parent) = at {
+                self.steps[parent].files_needed_by += 1;
+            }
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! Attempts that take the result of an equal step, and attempts that run only for such followers (P25, P26).
+//!
+//! No check here looks at another run, so the entries of each run can be replayed and deleted by themselves.
+
+use longshore_pipeline::SnapshotRule;
+use longshore_protocol::cache::RecipeHash;
+use longshore_protocol::event::AttemptId;
+use longshore_protocol::{Attempt, ExecutionId, RunId, SnapshotId};
+
+use super::check::{Checked, ensure};
+use super::evaluated::hash_of;
+use super::{AttemptState, Run, Stage, State, Step};
+use crate::journal::{CacheKey, End, Millis, Origin, SharedResult};
+
+/// Whom an attempt follows.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Follows {
+    pub(crate) origin: Origin,
+    pub(crate) log: AttemptId,
+}
+
+impl Run {
+    /// The key of a cached step that is ready, once its image is resolved.
+    ///
+    /// A cached ancestor that ran again, after its `ttl` for example, has other files under the same recipe. So the key
+    /// says which execution of the nearest one it continues.
+    ///
+    /// What the step and its ancestors up to that one took from other steps counts too, and so do their other images.
+    /// Files of a failure have no key.
+    pub(crate) fn cache_key(&self, step: usize) -> Option<CacheKey> {
+        let (recipe, image) = (self.planned(step).cached.as_deref()?, self.image_in_key(step)?);
+        let mut recipe = self.with_evaluation(recipe.clone(), self.original(step))?;
+        let mut ancestors = std::iter::successors(self.parent(step), |step| self.parent(*step));
+        let cached = loop {
+            let Some(ancestor) = ancestors.next() else { return Some(CacheKey::new(&recipe, image)) };
+            if self.pipeline.is_extended && !self.steps[ancestor].outcome.as_ref()?.is_passed() {
+                return None;
+            }
+            recipe = self.with_evaluation(recipe, ancestor)?;
+            if self.planned(ancestor).cached.is_some() {
+                break ancestor;
+            }
+        };
+        let ran = match &self.steps[cached].attempts.last()?.follows {
+            Some(follows) => ExecutionId::of_step(follows.origin.run, &follows.origin.step),
+            None => self.steps[cached].execution,
+        };
+        Some(CacheKey::new(&recipe.of_attempt(ran, Attempt(0)), image))
+    }
+
+    /// Adds what was not known at submission.
+    fn with_evaluation(&self, mut recipe: RecipeHash, step: usize) -> Option<RecipeHash> {
+        if self.other_images(step).next().is_some() {
+            recipe = recipe.with(&hash_of(&self.other_contents(step)?));
+        }
+        match &self.steps[step].evaluated {
+            Some(evaluated) => Some(recipe.with(&evaluated.hash)),
+            None => (!self.planned(step).uses_results()).then_some(recipe),
+        }
+    }
+
+    /// Whether a step with a key commits its files. The record of a test, or of a row of an evaluation, needs none.
+    pub(crate) fn caches_files(&self, step: usize) -> bool {
+        let planned = self.planned(step);
+        self.graph.children[self.original(step)] > 0
+            || planned.has_cache_key
+            || planned.snapshot == SnapshotRule::Always
+    }
+
+    /// The name under which a worker looks for a step's cached files by itself, because the step has no key.
+    pub(crate) fn local_cache_name(&self, step: usize) -> Option<SnapshotId> {
+        let planned = self.planned(step);
+        let recipe = planned.cached.as_deref()?;
+        let any_age = planned.cache_ttl_ms.is_none() && !self.pipeline.no_cache;
+        // A worker that finds files has no outputs and values to report.
+        (any_age && !self.pipeline.is_extended && self.resolved_image(step).is_none())
+            .then(|| SnapshotId::cached(recipe))
+    }
+
+    /// The name under which an attempt of a cached step commits its files, without the image.
+    pub(crate) fn cached_name(&self, step: usize, attempt: Attempt) -> Option<SnapshotId> {
+        let recipe = self.planned(step).cached.as_deref()?;
+        let own = || SnapshotId::cached(&recipe.of_attempt(self.steps[step].execution, attempt));
+        Some(self.local_cache_name(step).unwrap_or_else(own))
+    }
+
+    /// Who ran the command for an attempt of a step.
+    pub(crate) fn origin(&self, id: RunId, step: usize, attempt: &AttemptState) -> Origin {
+        match &attempt.follows {
+            Some(follows) => follows.origin.clone(),
+            None => Origin { run: id, step: self.planned(step).name.clone(), at_ms: attempt.dispatched_at },
+        }
+    }
+
+    /// Whether it is settled, and only attempts that run for other runs keep it from being done.
+    pub(crate) fn is_detached(&self) -> bool {
+        self.outcome.is_some() && self.logs_open > 0 && self.logs_open == self.logs_detached
+    }
+}
+
+impl Step {
+    /// Whether an attempt of it is still running for its followers.
+    pub(crate) fn runs_detached(&self) -> bool {
+        self.attempts.iter().any(|attempt| attempt.detached && attempt.end.is_none())
+    }
+}
+
+impl State {
+    pub(super) fn followed(
+        &mut self,
+        run: RunId,
+        execution: ExecutionId,
+        attempt: Attempt,
+        follows: Follows,
+        at: Millis,
+    ) -> Checked {
+        let (of, step) = self.of(run, execution)?;
+        // Not its key: up to format 4, a step with services had one before their images were resolved.
+        ensure(of.planned(step).cached.is_some(), "the step has no cache key")?;
+        let new = AttemptState { follows: Some(Box::new(follows)), ..AttemptState::new(None, None, at) };
+        self.dispatched(run, execution, attempt, new)?;
+        self.run(run)?.logs_open += 1;
+        Ok(())
+    }
+
+    pub(super) fn reused(
+        &mut self,
+        run: RunId,
+        execution: ExecutionId,
+        attempt: Attempt,
+        shared: &SharedResult,
+        at: Millis,
+    ) -> Checked {
+        let (run, step) = self.of(run, execution)?;
+        let current = Self::current(run, step, attempt)?;
+        ensure(current.follows.is_some(), "the attempt follows no other")?;
+        current.end = Some(End::Finished(shared.result.clone()));
+        current.ended_at = Some(at);
+        run.steps[step].stage = Stage::Ended;
+        run.keep_files(step, &shared.result, shared.engine.clone(), shared.worker.clone());
+        Ok(())
+    }
+
+    pub(super) fn detached(&mut self, run: RunId, execution: ExecutionId, attempt: Attempt) -> Checked {
+        let (run, step) = self.of(run, execution)?;
+        ensure(run.cancelled_by(step).is_some(), "the step is not cancelled")?;
+        let current = Self::current(run, step, attempt)?;
+        ensure(current.owner.is_some() && !current.detached, "no worker runs the attempt for its step")?;
+        current.detached = true;
+        run.steps[step].stage = Stage::Ended;
+        run.logs_detached += 1;
+        Ok(())
+    }
+}

@@ -1,0 +1,75 @@
+//! How many steps wait for a worker, and for how long: what the metrics show.
+
+use std::collections::BTreeMap;
+
+use longshore_protocol::PoolName;
+
+use crate::decide::Core;
+use crate::journal::{Entry, Millis};
+use crate::state::{Run, Stage};
+
+/// How long an attempt waited until a journal entry, in ms.
+pub enum Waited<'a> {
+    /// From ready to dispatched.
+    Dispatched(Millis),
+    /// Until a worker claimed it.
+    Claimed { pool: &'a PoolName, since_ready: Millis, since_dispatch: Millis },
+    /// From claimed to started.
+    Started { pool: &'a PoolName, since_claim: Millis },
+}
+
+impl Core {
+    /// The number of ready steps that are not dispatched, for each pool that has or had a worker. `None` counts those of all
+    /// other pools together, since pipeline files can name any.
+    pub fn ready_by_pool(&self) -> Vec<(Option<PoolName>, usize)> {
+        let mut waiting = self.ready.by_pool();
+        for (run, step) in self.without_first_worker() {
+            *waiting.entry(&run.planned(step).spec.pool).or_default() += 1;
+        }
+        let mut known: Vec<_> =
+            (self.slots.pools()).map(|pool| (Some(pool.clone()), waiting.get(pool).copied().unwrap_or(0))).collect();
+        let all: usize = waiting.values().sum();
+        known.push((None, all - known.iter().map(|(_, count)| count).sum::<usize>()));
+        known
+    }
+
+    /// For each pool with steps that wait for a worker, dispatched or not: since when the oldest is ready. Steps that wait
+    /// for a concurrency group do not count, because more workers would not help them.
+    pub fn oldest_by_pool(&self) -> BTreeMap<&PoolName, Millis> {
+        let queued = self.fleet.queues.jobs().map(|key| (&self.state.runs[&key.run], key.step));
+        let others = queued.chain(self.without_first_worker());
+        let others = others.map(|(run, step)| (&run.planned(step).spec.pool, run.steps[step].ready_at));
+        let mut oldest = BTreeMap::new();
+        for (pool, since) in self.ready.oldest().chain(others) {
+            oldest.entry(pool).and_modify(|known: &mut Millis| *known = since.min(*known)).or_insert(since);
+        }
+        oldest
+    }
+
+    /// Steps that need a first worker to resolve their image: a pool that scales from zero must see them.
+    fn without_first_worker(&self) -> impl Iterator<Item = (&Run, usize)> {
+        let stranded = self.stranded.iter().filter_map(|(id, step)| Some((self.state.runs.get(id)?, *step)));
+        stranded.filter(|(run, step)| run.parent(*step).is_none() && run.steps[*step].stage != Stage::Settled)
+    }
+
+    /// How long an attempt had waited when an entry was written. For entries that were written just now.
+    pub fn waited(&self, entry: &Entry, at: Millis) -> Option<Waited<'_>> {
+        let (Entry::Dispatched { run, execution, attempt, .. }
+        | Entry::Accepted { run, execution, attempt, .. }
+        | Entry::Started { run, execution, attempt, .. }) = entry
+        else {
+            return None;
+        };
+        let run = self.state.runs.get(run)?;
+        let index = run.find(execution)?;
+        let (step, pool) = (&run.steps[index], &run.planned(index).spec.pool);
+        let (attempt, since_ready) = (step.attempt(*attempt)?, at.saturating_sub(step.ready_at));
+        Some(match entry {
+            Entry::Accepted { .. } => {
+                Waited::Claimed { pool, since_ready, since_dispatch: at.saturating_sub(attempt.dispatched_at) }
+            }
+            Entry::Started { .. } => Waited::Started { pool, since_claim: at.saturating_sub(attempt.accepted_at?) },
+            _ => Waited::Dispatched(since_ready),
+        })
+    }
+}

@@ -1,0 +1,81 @@
+//! What the live core knows of a step beyond the journal, for `longshore why`.
+
+use longshore_protocol::{EngineId, ExecutionId, RunId, WorkerId};
+
+use super::waiting::WaitsFor;
+use crate::decide::Core;
+use crate::journal::Millis;
+use crate::state::AttemptKey;
+
+/// A step at this moment. A tick is a second that came back through the broker (P8).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LiveStep {
+    /// The time of the request.
+    pub now_ms: Millis,
+    /// What the step waits for, unless a worker has it.
+    pub waits: Option<WaitsFor>,
+    /// Live workers of its pool.
+    pub workers: u32,
+    /// Their free slots, as last reported.
+    pub slots_free: u32,
+    /// Unclaimed jobs before its own in the queue.
+    pub queue_before: Option<u64>,
+    /// Its job left the queue and no worker claimed it: in so many ticks it counts as gone (P6).
+    pub gone_in_ticks: Option<u64>,
+    /// Ticks since the last heartbeat of the attempt's owner.
+    pub owner_silent_ticks: u64,
+    /// The length of a lease.
+    pub lease_ticks: u64,
+    /// P15: its output fills its share of the worker's disk.
+    pub output_full: bool,
+    /// P20: its parent's files are there, but no live worker can use or rebuild them.
+    pub reach: Option<Reach>,
+}
+
+/// Where files are that no step can reach.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reach {
+    /// The Engine.
+    pub engine: EngineId,
+    /// The worker that wrote them.
+    pub worker: WorkerId,
+    /// Whether that worker is alive, though it cannot help.
+    pub alive: bool,
+}
+
+impl Core {
+    /// What is known of a step now; `None` if it is unknown or its run was forgotten.
+    pub fn present(&self, id: RunId, execution: ExecutionId, now: Millis) -> Option<LiveStep> {
+        let run = self.state.runs.get(&id)?;
+        let index = run.find(&execution)?;
+        let (step, pool) = (&run.steps[index], &run.planned(index).spec.pool);
+        let serving = self.state.workers.iter().filter(|(_, worker)| worker.alive && worker.hello.pool == *pool);
+        let (workers, slots_free) =
+            serving.fold((0, 0), |(count, free), (id, _)| (count + 1, free + self.fleet.slots_free(id).unwrap_or(0)));
+        let key = AttemptKey { run: id, step: index, attempt: step.last() };
+        let position = self.fleet.queues.position(key);
+        let deadline = u64::from(self.config.accept_deadline_ticks);
+        let attempt = step.attempts.last().filter(|attempt| attempt.end.is_none());
+        let owner = attempt.and_then(|attempt| attempt.owner.as_ref());
+        let files = run.parent(index).and_then(|parent| run.available_files(parent));
+        let out_of_reach = files.filter(|_| self.stranded.contains(&(id, index)));
+        Some(LiveStep {
+            now_ms: now,
+            waits: self.waits_for(id, index),
+            workers,
+            slots_free,
+            queue_before: position.map(|(before, _)| before),
+            gone_in_ticks: position
+                .and_then(|(_, suspect)| suspect)
+                .map(|since| (since + deadline).saturating_sub(self.fleet.tick)),
+            owner_silent_ticks: owner.map_or(0, |owner| self.fleet.silence(owner)),
+            lease_ticks: u64::from(self.config.lease_ticks),
+            output_full: owner.is_some_and(|owner| self.fleet.is_full(owner, &self.state.attempt_id(key))),
+            reach: out_of_reach.map(|files| Reach {
+                engine: files.engine.clone(),
+                worker: files.worker.clone(),
+                alive: self.state.workers.get(&files.worker).is_some_and(|worker| worker.alive),
+            }),
+        })
+    }
+}

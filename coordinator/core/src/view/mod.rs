@@ -1,0 +1,249 @@
+//! What people are shown: the API answers with these types, and the store's read tables hold them as JSON.
+
+mod backlog;
+mod live;
+mod missing;
+mod steps;
+mod waiting;
+
+use std::collections::BTreeMap;
+
+use longshore_protocol::event::{Phases, Usage};
+use longshore_protocol::extras::Outputs;
+use longshore_protocol::output::Offsets;
+use longshore_protocol::{Attempt, EngineId, ExecutionId, Outcome, PoolName, RunId, SnapshotId, StepName, WorkerId};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+pub use self::backlog::Waited;
+pub use self::live::{LiveStep, Reach};
+pub use self::missing::Missing;
+pub use self::waiting::WaitsFor;
+use super::journal::Millis;
+pub use super::journal::{Origin, RunOutcome};
+
+/// A run in a list.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct RunSummary {
+    /// Its id.
+    pub run: RunId,
+    /// The pipeline's name.
+    pub name: String,
+    /// Its owner.
+    pub tenant: String,
+    /// Its labels.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
+    /// When it was submitted.
+    pub submitted_at_ms: Millis,
+    /// When its last step was settled.
+    pub settled_at_ms: Option<Millis>,
+    /// When the user retried it last.
+    #[serde(default)]
+    pub retried_at_ms: Option<Millis>,
+    /// How often the user retried it.
+    #[serde(default)]
+    pub retries: u32,
+    /// How it ended, once it is settled.
+    pub outcome: Option<RunOutcome>,
+    /// Whether it is being cancelled.
+    pub cancelling: bool,
+    /// It is settled, but a command of it still runs for equal steps of other runs (P26). Streams do not wait for that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub detached: bool,
+    /// The number of its steps. In JSON not `steps`, which a [`RunView`] has beside it.
+    #[serde(rename = "steps_total")]
+    pub steps: u32,
+    /// The number of settled steps.
+    pub steps_settled: u32,
+}
+
+impl RunSummary {
+    /// Its labels, each as `key=value`.
+    pub fn label_texts(&self) -> impl Iterator<Item = String> {
+        self.labels.iter().map(|(key, value)| format!("{key}={value}"))
+    }
+
+    /// How long it took since its submission or last retry; `None` while it is not settled.
+    pub fn took_ms(&self) -> Option<Millis> {
+        let begun = self.retried_at_ms.unwrap_or(self.submitted_at_ms);
+        self.settled_at_ms.map(|settled| settled.saturating_sub(begun))
+    }
+}
+
+/// A run with its steps, in the pipeline's order; then the instances of computed matrices.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct RunView {
+    /// As in the list.
+    #[serde(flatten)]
+    pub summary: RunSummary,
+    /// Every step.
+    pub steps: Vec<StepView>,
+}
+
+/// A step of a run.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct StepView {
+    /// Its name.
+    pub step: StepName,
+    /// Its execution.
+    pub execution: ExecutionId,
+    /// What it is doing now.
+    pub phase: StepPhase,
+    /// How it ended, once it is settled.
+    pub outcome: Option<Outcome>,
+    /// Whether the user cancelled this step and it is not settled yet.
+    #[serde(default)]
+    pub cancelling: bool,
+    /// Whether it passed with the result of an equal step.
+    pub cached: bool,
+    /// The files, values and summary that it handed out, once it is settled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outputs: Option<Box<Outputs>>,
+    /// Every attempt, the first one first.
+    pub attempts: Vec<AttemptView>,
+    /// Rebuilds of its files after they were lost (P20). They change nothing above.
+    #[serde(default, rename = "remakes")]
+    pub rebuilds: Vec<RebuildView>,
+}
+
+/// A rebuild of a step's files (P20).
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct RebuildView {
+    /// The name of its log: `build~1` for the first rebuild of `build`.
+    pub name: StepName,
+    /// Its own execution.
+    pub execution: ExecutionId,
+    /// Why the files were lost, for people. `None` if they had been removed because no step needed them, until files behind
+    /// them were lost.
+    pub because: Option<String>,
+    /// What it is doing now.
+    pub phase: StepPhase,
+    /// How it ended, once it is settled.
+    pub outcome: Option<Outcome>,
+    /// Every attempt, the first one first.
+    pub attempts: Vec<AttemptView>,
+}
+
+/// What a step is doing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum StepPhase {
+    /// For other steps, its turn, or the backoff of a retry.
+    Waiting,
+    /// For a worker: its job is on a queue.
+    Queued,
+    /// A worker has claimed it and prepares its container.
+    Preparing,
+    /// Its command runs.
+    Running,
+    /// It has its final outcome.
+    Settled,
+}
+
+/// One attempt at a step.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct AttemptView {
+    /// Its number, from 1.
+    pub attempt: Attempt,
+    /// Its owner.
+    pub worker: Option<WorkerId>,
+    /// Its container's name.
+    pub container: Option<String>,
+    /// When its job was put on a queue.
+    pub dispatched_at_ms: Millis,
+    /// When a worker claimed it.
+    pub accepted_at_ms: Option<Millis>,
+    /// When its command started.
+    pub started_at_ms: Option<Millis>,
+    /// When it ended.
+    pub ended_at_ms: Option<Millis>,
+    /// How it ended. `None` also if its job reached no worker or was withdrawn.
+    pub outcome: Option<Outcome>,
+    /// The snapshot of its files.
+    pub snapshot: Option<SnapshotId>,
+    /// Whether its container was parked, so that a child could continue in it.
+    #[serde(default)]
+    pub parked: bool,
+    /// Final offsets, once known.
+    pub output: Option<Offsets>,
+    /// How long each phase took.
+    pub phases: Option<Phases>,
+    /// What its command used, if a supervisor could measure it.
+    #[serde(default)]
+    pub usage: Option<Usage>,
+    /// Whether its log will not grow any more.
+    pub log_closed: bool,
+    /// The equal step that ran the command in its place.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<Origin>,
+}
+
+/// A worker, as the coordinator sees it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub struct WorkerView {
+    /// Its id.
+    pub worker: WorkerId,
+    /// Its host's name.
+    pub host: String,
+    /// The Engine beside it.
+    pub engine: EngineId,
+    /// The pool that it serves.
+    pub pool: PoolName,
+    /// Its version, with its commit after a `+` if that is known.
+    pub version: String,
+    /// How many steps it runs at the same time.
+    pub slots: u32,
+    /// How many of them are free, as last reported.
+    pub slots_free: u32,
+    /// How many attempts it has claimed and not finished. `None` from older coordinators.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub running: Option<u32>,
+    /// Whether its lease holds.
+    pub alive: bool,
+    /// Seconds since its last heartbeat (P8).
+    pub silent_ticks: u32,
+    /// The snapshots on its Engine.
+    pub snapshots: u32,
+    /// Its parked containers.
+    #[serde(default)]
+    pub parked: u32,
+    /// Free bytes on its Engine's disk, if it can see them.
+    pub disk_free_bytes: Option<u64>,
+    /// Whether it takes no steps, because that disk is nearly full.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub disk_full: bool,
+    /// Whether it takes no steps, because an operator has drained it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub draining: bool,
+    /// Whether it takes no steps, because the API refuses its token.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub token_refused: bool,
+}
+
+/// A step whose attempt a worker has.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct RunningStep {
+    /// The worker.
+    pub worker: WorkerId,
+    /// The run.
+    pub run: RunId,
+    /// The run's name.
+    pub name: String,
+    /// The run's tenant.
+    pub tenant: String,
+    /// The name of the step or rebuild.
+    pub step: StepName,
+}
+
+/// A snapshot that live workers have listed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SnapshotView {
+    /// Its name as an image.
+    pub snapshot: SnapshotId,
+    /// The workers whose Engines have it.
+    pub workers: Vec<WorkerId>,
+    /// Whether a step of an open run may still start from it.
+    pub needed: bool,
+}

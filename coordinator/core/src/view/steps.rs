@@ -1,0 +1,178 @@
+//! Makes the views of runs, steps and workers.
+
+use longshore_protocol::event::AttemptResult;
+use longshore_protocol::{RunId, WorkerId};
+
+use super::{
+    AttemptView, RebuildView, RunSummary, RunView, RunningStep, SnapshotView, StepPhase, StepView, WorkerView,
+};
+use crate::decide::Core;
+use crate::journal::End;
+use crate::state::{AttemptState, Run, Stage, Step};
+
+impl Core {
+    /// A run with its steps; `None` if it is not in memory.
+    pub fn run_view(&self, run: RunId) -> Option<RunView> {
+        let state = self.state.runs.get(&run)?;
+        let steps = state.users_steps().map(|index| step_view(state, index)).collect();
+        Some(RunView { summary: summary(run, state), steps })
+    }
+
+    /// One step of a run, by its index. Hidden steps have no view.
+    pub fn step_view(&self, run: RunId, index: usize) -> Option<StepView> {
+        let run = self.state.runs.get(&run)?;
+        run.steps.get(index)?.rebuild_of.is_none().then(|| step_view(run, index))
+    }
+
+    /// Whether a computed matrix appended this step to its run.
+    pub fn is_instance(&self, run: RunId, index: usize) -> bool {
+        self.state.runs.get(&run).is_some_and(|run| run.graph.placeholder.contains_key(&index))
+    }
+
+    /// What each step of a run is doing, by its index.
+    pub fn step_phases(&self, run: RunId) -> impl Iterator<Item = (usize, StepPhase)> {
+        let run = self.state.runs.get(&run).into_iter();
+        run.flat_map(|run| run.users_steps().map(|index| (index, phase(&run.steps[index]))))
+    }
+
+    /// A run without its steps.
+    pub fn run_summary(&self, run: RunId) -> Option<RunSummary> {
+        self.state.runs.get(&run).map(|state| summary(run, state))
+    }
+
+    /// Every worker that ever joined, by id.
+    pub fn workers(&self) -> Vec<WorkerView> {
+        let workers = self.state.workers.iter();
+        let view = workers.map(|(id, worker)| {
+            let status = self.fleet.workers.get(id);
+            WorkerView {
+                worker: id.clone(),
+                host: worker.hello.host.clone(),
+                engine: worker.hello.engine.clone(),
+                pool: worker.hello.pool.clone(),
+                version: worker.hello.version.clone(),
+                slots: worker.hello.slots,
+                slots_free: status.and_then(|status| status.slots_free).unwrap_or(0),
+                running: u32::try_from(worker.owned.len()).ok(),
+                alive: worker.alive,
+                silent_ticks: u32::try_from(self.fleet.silence(id)).unwrap_or(u32::MAX),
+                snapshots: status.map_or(0, |status| u32::try_from(status.snapshots.len()).unwrap_or(u32::MAX)),
+                parked: status.map_or(0, |status| status.parked),
+                disk_free_bytes: status.and_then(|status| status.disk_free_bytes),
+                disk_full: self.fleet.disk_is_full(id),
+                token_refused: status.is_some_and(|status| status.token_refused),
+                draining: status.is_some_and(|status| status.draining),
+            }
+        });
+        view.collect()
+    }
+
+    /// What the workers have claimed and not finished, by worker.
+    pub fn running(&self) -> impl Iterator<Item = RunningStep> {
+        self.state.workers.iter().flat_map(move |(id, worker)| {
+            worker.owned.keys().map(move |key| {
+                let run = &self.state.runs[&key.run];
+                let (name, tenant) = (run.pipeline.name.clone(), run.tenant.to_string());
+                RunningStep { worker: id.clone(), run: key.run, name, tenant, step: run.log_name(key.step) }
+            })
+        })
+    }
+
+    /// P30, P31: whether a worker is alive and understands `drain` and `debug`.
+    pub fn takes_requests(&self, worker: &WorkerId) -> bool {
+        self.state.workers.get(worker).is_some_and(|worker| worker.alive && worker.hello.key.is_some())
+    }
+
+    /// The snapshots on the Engines of live workers, by name.
+    pub fn snapshots(&self) -> Vec<SnapshotView> {
+        let all = self.fleet.snapshots().map(|(snapshot, workers)| SnapshotView {
+            snapshot: snapshot.clone(),
+            workers: workers.iter().filter(|worker| self.slots.of_worker(worker).is_some()).cloned().collect(),
+            needed: self.needs_snapshot(snapshot),
+        });
+        all.filter(|view| !view.workers.is_empty()).collect()
+    }
+}
+
+fn summary(id: RunId, run: &Run) -> RunSummary {
+    RunSummary {
+        run: id,
+        name: run.pipeline.name.clone(),
+        tenant: run.tenant.to_string(),
+        labels: run.pipeline.labels.clone(),
+        submitted_at_ms: run.submitted_at,
+        settled_at_ms: run.settled_at,
+        retried_at_ms: run.retried_at,
+        retries: run.retries,
+        outcome: run.outcome,
+        cancelling: run.ended_by().is_some() && run.outcome.is_none(),
+        detached: run.is_detached(),
+        steps: u32::try_from(run.users_count()).unwrap_or(u32::MAX),
+        steps_settled: run.tally.settled,
+    }
+}
+
+fn step_view(run: &Run, index: usize) -> StepView {
+    let step = &run.steps[index];
+    let end = step.attempts.last().and_then(|attempt| attempt.end.as_ref());
+    StepView {
+        step: run.planned(index).name.clone(),
+        execution: step.execution,
+        phase: phase(step),
+        outcome: step.outcome.clone(),
+        cancelling: step.cancelled && step.outcome.is_none(),
+        cached: matches!(end, Some(End::Finished(AttemptResult { cached: true, .. }))),
+        outputs: run.outputs(index).cloned().map(Box::new),
+        attempts: attempt_views(step),
+        rebuilds: step.rebuilds.iter().map(|rebuild| rebuild_view(run, *rebuild)).collect(),
+    }
+}
+
+fn rebuild_view(run: &Run, index: usize) -> RebuildView {
+    let step = &run.steps[index];
+    RebuildView {
+        name: run.log_name(index),
+        execution: step.execution,
+        because: step.lost_because.clone(),
+        phase: phase(step),
+        outcome: step.outcome.clone(),
+        attempts: attempt_views(step),
+    }
+}
+
+fn attempt_views(step: &Step) -> Vec<AttemptView> {
+    (1..).zip(&step.attempts).map(|(number, attempt)| attempt_view(number, attempt)).collect()
+}
+
+fn phase(step: &Step) -> StepPhase {
+    match (step.stage, step.attempts.last()) {
+        (Stage::Settled, _) => StepPhase::Settled,
+        (Stage::Attempting, Some(AttemptState { started_at: Some(_), .. } | AttemptState { follows: Some(_), .. })) => {
+            StepPhase::Running
+        }
+        (Stage::Attempting, Some(AttemptState { owner: Some(_), .. })) => StepPhase::Preparing,
+        (Stage::Attempting, _) => StepPhase::Queued,
+        (Stage::Waiting { .. } | Stage::Ended, _) => StepPhase::Waiting,
+    }
+}
+
+fn attempt_view(number: u32, attempt: &AttemptState) -> AttemptView {
+    let result = attempt.result();
+    AttemptView {
+        attempt: longshore_protocol::Attempt(number),
+        worker: attempt.owner.clone(),
+        container: attempt.container.clone(),
+        dispatched_at_ms: attempt.dispatched_at,
+        accepted_at_ms: attempt.accepted_at,
+        started_at_ms: attempt.started_at,
+        ended_at_ms: attempt.ended_at,
+        outcome: attempt.outcome(),
+        snapshot: result.and_then(|result| result.snapshot.clone()),
+        output: result.map(|result| result.output),
+        parked: result.is_some_and(|result| result.parked),
+        phases: result.map(|result| result.phases),
+        usage: result.and_then(|result| result.usage),
+        log_closed: attempt.log.is_some() || (attempt.end.is_some() && !attempt.has_log()),
+        origin: attempt.follows.as_ref().map(|follows| follows.origin.clone()),
+    }
+}

@@ -1,0 +1,166 @@
+//! What a step waits for.
+
+use longshore_protocol::{PoolName, RunId, StepName, WorkerId};
+
+use crate::decide::{Core, group_member};
+use crate::journal::{ImageName, JobQueue, Millis};
+use crate::schedule::Lane;
+use crate::state::Stage;
+
+/// The next thing that a step waits for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum WaitsFor {
+    /// Steps that have not passed.
+    Steps(Vec<StepName>),
+    /// The end of an older run of its concurrency group.
+    Run(RunId),
+    /// The backoff of its retry.
+    Backoff {
+        /// Its end, in milliseconds since the Unix epoch.
+        until_ms: Millis,
+    },
+    /// A rebuild of its parent's lost files (P20).
+    Rebuild {
+        /// Its parent.
+        of: StepName,
+    },
+    /// A worker that has its parent's files, or could rebuild them.
+    Files {
+        /// Its parent.
+        of: StepName,
+        /// The worker that had them last.
+        worker: WorkerId,
+    },
+    /// A host of its pool that has fetched the files that it starts from (P23).
+    Transfer,
+    /// A worker's answer to what its image's name stands for (P24).
+    Image {
+        /// The name.
+        reference: String,
+    },
+    /// A place in its concurrency group.
+    Group {
+        /// The group's name.
+        group: String,
+        /// The group's limit for this step.
+        max: u32,
+        /// The steps that hold a place, until their attempts have ended (P11).
+        held_by: Vec<(RunId, StepName)>,
+        /// The number of steps that wait before it.
+        before: usize,
+    },
+    /// A worker of its pool: none is alive.
+    Worker {
+        /// The pool.
+        pool: PoolName,
+    },
+    /// A worker of its pool that knows all keys of its pipeline (P28).
+    NewerWorker {
+        /// The pool.
+        pool: PoolName,
+    },
+    /// Its turn: the queues that it could go to are full.
+    Turn {
+        /// The pool.
+        pool: PoolName,
+        /// The slots of its live workers; 0 if none takes steps.
+        slots: usize,
+        /// Unclaimed jobs in the queue that it waits for.
+        queued: usize,
+        /// The steps that wait for the same queue, this one included.
+        waiting: usize,
+        /// Its priority: within a tenant, the highest goes first.
+        priority: i32,
+    },
+    /// A worker that claims its job, which is on this queue.
+    Claim(JobQueue),
+}
+
+impl Core {
+    /// What a step waits for. `None` if a worker has it, or it is settled.
+    pub fn waits_for(&self, id: RunId, index: usize) -> Option<WaitsFor> {
+        let run = self.state.runs.get(&id)?;
+        let step = run.steps.get(index)?;
+        let last = step.attempts.last();
+        let not_before = match step.stage {
+            Stage::Settled | Stage::Ended => return None,
+            Stage::Attempting => {
+                let queue = last.filter(|attempt| attempt.owner.is_none())?.queue.clone()?;
+                return Some(WaitsFor::Claim(queue));
+            }
+            Stage::Waiting { not_before } => not_before,
+        };
+        if step.blockers > 0 {
+            let blocks = |before: &usize| run.blocks(*before, index) && run.graph.dependents[*before].contains(&index);
+            let blockers = run.users_steps().filter(blocks).map(|before| run.planned(before).name.clone());
+            return Some(WaitsFor::Steps(blockers.collect()));
+        }
+        if let Some(older) = self.run_before(id) {
+            return Some(WaitsFor::Run(older));
+        }
+        if self.lacks_newer_worker(run, index) {
+            return Some(WaitsFor::NewerWorker { pool: run.planned(index).spec.pool.clone() });
+        }
+        if let Some(waits) = self.waits_for_turn(id, index) {
+            return Some(waits);
+        }
+        if self.demands.has_no_host((id, index)) {
+            return Some(WaitsFor::Transfer);
+        }
+        if run.parent(index).is_none() && run.image(index).is_some_and(|image| !image.resolved) {
+            let ImageName { reference, pool } = run.image_name(index);
+            return Some(if self.slots.of_pool(&pool).workers == 0 {
+                WaitsFor::Worker { pool }
+            } else {
+                WaitsFor::Image { reference }
+            });
+        }
+        if let Some(parent) = run.parent(index) {
+            let of = run.planned(parent).name.clone();
+            if run.open_rebuild(parent).is_some() {
+                return Some(WaitsFor::Rebuild { of });
+            }
+            if self.stranded.contains(&(id, index))
+                && let Some(files) = &run.steps[parent].files
+            {
+                return Some(WaitsFor::Files { of, worker: files.worker.clone() });
+            }
+        }
+        Some(WaitsFor::Backoff { until_ms: not_before })
+    }
+
+    /// The step is ready, and another one goes first.
+    fn waits_for_turn(&self, id: RunId, index: usize) -> Option<WaitsFor> {
+        let run = &self.state.runs[&id];
+        let planned = run.planned(index);
+        if let Some((name, group_member)) = group_member(run, id, index)
+            && let Some(before) = self.groups.position(&name, &group_member)
+        {
+            let holders = self.groups.holders(&name);
+            let held_by =
+                holders.filter_map(|(run, step)| Some((run, self.state.runs.get(&run).map(|of| of.log_name(step))?)));
+            return Some(WaitsFor::Group {
+                group: name.1.clone(),
+                max: group_member.max,
+                held_by: held_by.collect(),
+                before,
+            });
+        }
+        let lane = self.ready.lane_of(id, index)?;
+        let pool = lane.pool().clone();
+        let slots = self.slots.of_pool(&pool);
+        if slots.workers == 0 {
+            return Some(WaitsFor::Worker { pool });
+        }
+        let queued = match &**lane {
+            Lane::Pool(pool) => self.queued_in(pool),
+            Lane::Engine(_, engine) => {
+                let queues = self.slots.beside(engine).map(|worker| JobQueue::Worker(worker.clone()));
+                queues.map(|queue| self.fleet.queues.len(&queue)).sum()
+            }
+            Lane::Worker(_, worker) => self.fleet.queues.len(&JobQueue::Worker(worker.clone())),
+        };
+        let (waiting, priority) = (self.ready.len(lane), planned.priority);
+        Some(WaitsFor::Turn { pool, slots: slots.slots, queued, waiting, priority })
+    }
+}

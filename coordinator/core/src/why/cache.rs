@@ -1,0 +1,44 @@
+//! Why a step ran although it has a cache key.
+
+use longshore_pipeline::{PlannedStep, duration_text};
+use longshore_protocol::{PoolName, WorkerId};
+
+use super::words::{self, list};
+use crate::journal::CacheLook;
+
+/// A sentence about a missed cache key. `look` says which workers were asked; there is none if the coordinator
+/// looked for a record.
+pub(super) fn missed(key: &str, look: Option<&CacheLook>, owner: Option<&WorkerId>, pool: &PoolName) -> String {
+    let reason = look.map(|look| format!(": {}", reason(look, owner, pool))).unwrap_or_default();
+    format!("no snapshot was found for its cache key {key}{reason}")
+}
+
+/// The same for a step that is cached by its content.
+pub(super) fn no_result(step: &PlannedStep) -> String {
+    let rule = step.cache.as_ref();
+    let content = if rule.is_some_and(|rule| !rule.files.is_empty()) { "`files`" } else { "sources" };
+    let age =
+        rule.and_then(|rule| rule.ttl_ms).map(|ttl| format!(" of the last {}", duration_text(ttl))).unwrap_or_default();
+    format!("the cache had no result{age} for the same image, earlier steps, command, environment and {content}")
+}
+
+fn reason(look: &CacheLook, owner: Option<&WorkerId>, pool: &PoolName) -> String {
+    let has = list(look.has.iter().map(words::worker));
+    if owner.is_some_and(|owner| look.has.contains(owner)) {
+        return format!("{has} had reported one, but it was gone or belonged to another version of the image");
+    }
+    if !look.has.is_empty() {
+        return format!("{has} had reported one, but the step had to run where the files of its parent are");
+    }
+    let workers = match look.asked {
+        0 => return format!("pool {pool} had no live worker"),
+        1 => format!("the only live worker of pool {pool}"),
+        n => format!("none of the {n} live workers of pool {pool}"),
+    };
+    let had = if look.asked == 1 { "had not reported one" } else { "had reported one" };
+    let silent = match look.silent {
+        0 => String::new(),
+        n => format!("; {n} had not reported any snapshots yet"),
+    };
+    format!("{workers} {had} ({}){silent}", list(&look.named))
+}

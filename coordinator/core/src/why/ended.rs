@@ -1,0 +1,55 @@
+//! How an attempt ended, and whose retries that uses up.
+
+use longshore_protocol::event::AttemptResult;
+use longshore_protocol::outcome::InfraCause;
+use longshore_protocol::{Attempt, Outcome, WorkerId};
+
+use super::{Charge, words};
+use crate::journal::End;
+
+/// Failures that are charged to nobody.
+const FREE: [InfraCause; 4] =
+    [InfraCause::HandedBack, InfraCause::GoVoid, InfraCause::SnapshotLost, InfraCause::Lineage];
+
+/// Whose retries the end of an attempt uses up. `None` if it needs no retry.
+pub(super) fn charge(end: &End) -> Option<Charge> {
+    match end {
+        End::Finished(AttemptResult { outcome, .. }) => match outcome {
+            outcome if outcome.cause().is_some_and(|cause| FREE.contains(&cause)) => Some(Charge::Nobody),
+            outcome if outcome.is_infra() => Some(Charge::Fleet),
+            outcome if outcome.is_users_failure() => Some(Charge::User),
+            _ => None,
+        },
+        End::Lost { .. } | End::Expired { .. } => Some(Charge::Fleet),
+        End::Gone { .. } => Some(Charge::Nobody),
+        End::Withdrawn => None,
+    }
+}
+
+/// A sentence about the end of an attempt. `after` is ` after 3 s` if its command had started.
+pub(super) fn sentence(end: &End, attempt: Attempt, owner: Option<&WorkerId>, after: &str) -> String {
+    let on = owner.map(|owner| format!(" on {}", words::worker(owner))).unwrap_or_default();
+    let text = match end {
+        End::Finished(AttemptResult { outcome, .. }) => finished(outcome, attempt, &on, after),
+        End::Lost { reason } => format!("attempt {attempt}{on} was lost{after}: {reason}"),
+        End::Gone { reason } => format!("no worker received attempt {attempt}: {reason}"),
+        End::Expired { reason } => format!("attempt {attempt} expired: {reason}"),
+        End::Withdrawn => format!("attempt {attempt} was cancelled before a worker claimed it"),
+    };
+    let charged = match charge(end) {
+        Some(Charge::Fleet) => " (charged to the fleet)",
+        Some(Charge::User) => " (charged to the step)",
+        Some(Charge::Nobody) => " (charged to nobody)",
+        None => "",
+    };
+    text + charged
+}
+
+fn finished(outcome: &Outcome, attempt: Attempt, on: &str, after: &str) -> String {
+    match outcome.cause() {
+        Some(InfraCause::HandedBack) => format!("attempt {attempt}{on} was handed back{after}: the worker shuts down"),
+        Some(InfraCause::SnapshotLost) => format!("attempt {attempt}{on} did not find the files of its parent"),
+        Some(InfraCause::Lineage) => "the files of its parent could not be rebuilt".to_owned(),
+        _ => format!("attempt {attempt}{on} {}{after}", words::ended(outcome)),
+    }
+}

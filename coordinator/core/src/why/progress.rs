@@ -1,0 +1,120 @@
+//! How far the steps and rebuilds of a run are, as far as they concern one step.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use longshore_protocol::{ExecutionId, Outcome, StepName};
+
+use crate::journal::Entry;
+use crate::view::StepPhase;
+
+/// The progress of a run's steps, for one step of it. An entry costs the same even if the step waits for ten thousand
+/// others.
+#[derive(Debug, Default)]
+pub(super) struct RunProgress<'a> {
+    /// All steps except those that nothing has happened to.
+    steps: BTreeMap<ExecutionId, Progress<'a>>,
+    /// For each rebuild, the step whose files it rebuilds, and its number among that step's rebuilds.
+    rebuilds: BTreeMap<ExecutionId, (ExecutionId, u32)>,
+    /// The steps that the step waits for, in its order.
+    needed: Vec<ExecutionId>,
+    names: BTreeMap<ExecutionId, &'a StepName>,
+    /// Those of them that have not passed.
+    missing: BTreeSet<ExecutionId>,
+}
+
+/// How far a step or rebuild is.
+#[derive(Clone, Debug)]
+pub(super) struct Progress<'a> {
+    pub(super) phase: StepPhase,
+    pub(super) outcome: Option<&'a Outcome>,
+}
+
+impl<'a> RunProgress<'a> {
+    /// The beginning of a run, for a step that waits for these steps.
+    pub(super) fn new(waits_for: impl IntoIterator<Item = (ExecutionId, &'a StepName)>) -> Self {
+        let mut progress = Self::default();
+        progress.wait_for(waits_for);
+        progress
+    }
+
+    /// From now on the step waits for these too.
+    pub(super) fn wait_for(&mut self, steps: impl IntoIterator<Item = (ExecutionId, &'a StepName)>) {
+        for (execution, name) in steps {
+            self.needed.push(execution);
+            self.names.insert(execution, name);
+            self.missing.insert(execution);
+        }
+    }
+
+    /// Follows one journal entry.
+    pub(super) fn follow(&mut self, entry: &'a Entry) {
+        let (execution, phase) = match entry {
+            Entry::Dispatched { execution, .. } => (execution, StepPhase::Queued),
+            Entry::Accepted { execution, .. } => (execution, StepPhase::Preparing),
+            Entry::Started { execution, .. } | Entry::Followed { execution, .. } => (execution, StepPhase::Running),
+            Entry::Ended { execution, .. } | Entry::Reused { execution, .. } => (execution, StepPhase::Waiting),
+            Entry::Settled { execution, outcome, .. } => {
+                self.steps.insert(*execution, Progress { phase: StepPhase::Settled, outcome: Some(outcome) });
+                if outcome.is_passed() {
+                    self.missing.remove(execution);
+                }
+                return;
+            }
+            Entry::RetryAsked { steps, .. } => {
+                for step in steps {
+                    self.steps.remove(step);
+                }
+                return;
+            }
+            Entry::RebuildStarted { execution, rebuild, .. } => {
+                let number = u32::try_from(self.rebuilds_of(*execution).count() + 1).unwrap_or(u32::MAX);
+                self.rebuilds.insert(*rebuild, (*execution, number));
+                return;
+            }
+            _ => return,
+        };
+        // P26: a detached attempt goes on after its step is settled.
+        if !self.is_settled(*execution) {
+            self.steps.entry(*execution).or_insert_with(Progress::none).phase = phase;
+        }
+    }
+
+    pub(super) fn of(&self, execution: ExecutionId) -> Progress<'a> {
+        self.steps.get(&execution).cloned().unwrap_or_else(Progress::none)
+    }
+
+    pub(super) fn is_settled(&self, execution: ExecutionId) -> bool {
+        self.of(execution).phase == StepPhase::Settled
+    }
+
+    /// The needed steps that are not settled. A step that still waits does not need the others to pass.
+    pub(super) fn missing(&self) -> impl Iterator<Item = (&'a StepName, Progress<'a>)> {
+        let missing = self.needed.iter().filter(|execution| !self.is_settled(**execution));
+        missing.map(|execution| (self.names[execution], self.of(*execution)))
+    }
+
+    /// Whether all needed steps have passed.
+    pub(super) fn all_passed(&self) -> bool {
+        self.missing.is_empty()
+    }
+
+    /// The name of a needed step.
+    pub(super) fn name_of_needed(&self, execution: ExecutionId) -> Option<&'a StepName> {
+        self.names.get(&execution).copied()
+    }
+
+    /// The step whose files a rebuild rebuilds, and the rebuild's number. `None` if it is not a rebuild.
+    pub(super) fn rebuild(&self, execution: ExecutionId) -> Option<(ExecutionId, u32)> {
+        self.rebuilds.get(&execution).copied()
+    }
+
+    pub(super) fn rebuilds_of(&self, execution: ExecutionId) -> impl Iterator<Item = ExecutionId> {
+        self.rebuilds.iter().filter(move |(_, (of, _))| *of == execution).map(|(rebuild, _)| *rebuild)
+    }
+}
+
+impl Progress<'_> {
+    fn none() -> Self {
+        Self { phase: StepPhase::Waiting, outcome: None }
+    }
+}

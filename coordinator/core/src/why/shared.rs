@@ -1,0 +1,83 @@
+//! Entries about what a step shares with others: its image, files that move, and the results of equal steps.
+
+use longshore_pipeline::Parent;
+
+use super::timeline::Timeline;
+use super::words::{self, time};
+use super::{About, transfer};
+use crate::journal::{Entry, Millis};
+
+impl<'a> Timeline<'a> {
+    pub(super) fn follow_shared(&mut self, at: Millis, entry: &'a Entry) {
+        // Transfers for its siblings explain nothing about a step that a worker has, or that is over.
+        let waits = self.attempt.is_none() && self.outcome().is_none();
+        match (entry, &self.step.parent) {
+            (Entry::Transferred { execution: Some(of), worker, transfer, .. }, _)
+                if *of == self.execution || (waits && self.is_own_or_parent(*of)) =>
+            {
+                let what = format!("the files of {}", self.name_of(*of));
+                self.add(at, About::Files, transfer::sentence(worker, &what, transfer));
+            }
+            (Entry::Transferred { execution: None, worker, transfer, .. }, Parent::Image(_)) if waits => {
+                self.add(at, About::Files, transfer::sentence(worker, "an image of the run", transfer));
+            }
+            (Entry::ImageResolved { name, found, .. }, Parent::Image(image))
+                if waits && name.reference == *image && name.pool == *self.pool() =>
+            {
+                let text = match found {
+                    Some(found) => format!("in this run, {image} is the image with the content {}", found.image),
+                    None => format!("no host of pool {} could provide the image {image}", name.pool),
+                };
+                self.add(at, About::Files, text);
+            }
+            (Entry::Followed { execution, attempt, origin, .. }, _) if *execution == self.execution => {
+                (self.follows, self.backoff_until) = (Some(origin), None);
+                let age = time(at.saturating_sub(origin.at_ms));
+                let text = format!(
+                    "{} of run {} is an equal step, dispatched {age} before: this one gets its log",
+                    origin.step, origin.run
+                );
+                self.add_of(*attempt, at, About::Cache, text);
+            }
+            (Entry::Reused { execution, attempt, shared, .. }, _) if *execution == self.execution => {
+                self.follows = None;
+                let text = format!("the equal step {}, so nothing had to run", words::ended(&shared.result.outcome));
+                self.add_of(*attempt, at, About::Cache, text);
+            }
+            (Entry::Detached { execution, attempt, .. }, _) if *execution == self.execution => {
+                let text = "its command goes on, because equal steps wait for its result".to_owned();
+                self.add_of(*attempt, at, About::Cancelled, text);
+            }
+            // Every other entry ends here. They are named, so that the compiler asks what `why` says of a new one.
+            (
+                Entry::Submitted { .. }
+                | Entry::CancelAsked { .. }
+                | Entry::StepCancelAsked { .. }
+                | Entry::RetryAsked { .. }
+                | Entry::EventsProcessed { .. }
+                | Entry::Joined { .. }
+                | Entry::WorkerReturned { .. }
+                | Entry::LeaseEnded { .. }
+                | Entry::Evaluated { .. }
+                | Entry::Dispatched { .. }
+                | Entry::Accepted { .. }
+                | Entry::Started { .. }
+                | Entry::Ended { .. }
+                | Entry::Retried { .. }
+                | Entry::Settled { .. }
+                | Entry::RunSettled { .. }
+                | Entry::LogClosed { .. }
+                | Entry::SnapshotDropped { .. }
+                | Entry::Released { .. }
+                | Entry::FilesLost { .. }
+                | Entry::RebuildStarted { .. }
+                | Entry::Transferred { .. }
+                | Entry::ImageResolved { .. }
+                | Entry::Followed { .. }
+                | Entry::Reused { .. }
+                | Entry::Detached { .. },
+                _,
+            ) => {}
+        }
+    }
+}

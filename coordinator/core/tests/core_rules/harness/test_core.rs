@@ -1,0 +1,179 @@
+//! The core under test, with its journal and its clock.
+
+use std::collections::BTreeMap;
+use std::ops::Deref;
+
+use longshore_core::journal::{CacheKey, CacheRecord, Entry, Input, Millis, NotPassed, RetryCause, RunOutcome};
+use longshore_core::view::StepView;
+use longshore_core::{Core, CoreConfig, Decision};
+use longshore_pipeline::{Pipeline, PlannedStep};
+use longshore_protocol::outcome::CancelledBy;
+use longshore_protocol::{Epoch, Outcome, RunId};
+
+use super::steps::pipeline;
+use super::workers::Sender;
+
+/// The term in which the core leads.
+pub(crate) const EPOCH: Epoch = Epoch(7);
+
+/// A core that leads. After every input it replays the journal and compares the states.
+///
+/// A method that sends the core a message returns what the core decided. `workers.rs` has those of the workers. Tests
+/// read what the core shows from it directly: it derefs to [`Core`].
+pub(crate) struct TestCore {
+    core: Core,
+    pub(crate) now: Millis,
+    pub(crate) journal: Vec<(Entry, Millis)>,
+    pub(super) senders: BTreeMap<&'static str, Sender>,
+    checks_replay: bool,
+    /// What the store would hold.
+    pub(crate) records: BTreeMap<CacheKey, CacheRecord>,
+}
+
+impl Deref for TestCore {
+    type Target = Core;
+
+    fn deref(&self) -> &Core {
+        &self.core
+    }
+}
+
+impl TestCore {
+    pub(crate) fn new() -> Self {
+        Self::with_journal(Vec::new(), true)
+    }
+
+    /// For tests with ten thousand steps, where a replay after every input would take minutes.
+    pub(crate) fn without_replay() -> Self {
+        Self::with_journal(Vec::new(), false)
+    }
+
+    /// A new leader that finds this journal.
+    pub(crate) fn from_journal(journal: Vec<(Entry, Millis)>) -> Self {
+        Self::with_journal(journal, true)
+    }
+
+    fn with_journal(journal: Vec<(Entry, Millis)>, checks_replay: bool) -> Self {
+        let core = Core::new(CoreConfig::default());
+        let mut core =
+            Self { core, now: 1_000, journal, senders: BTreeMap::new(), checks_replay, records: BTreeMap::new() };
+        core.restart();
+        core
+    }
+
+    /// Answers lookups of cache records too, as the driver does.
+    pub(crate) fn input(&mut self, input: &Input) -> Decision {
+        let mut decision = self.core.apply(input, self.now);
+        self.journal.extend(decision.entries.iter().map(|entry| (entry.clone(), self.now)));
+        if self.checks_replay {
+            assert_eq!(self.replayed().state(), self.core.state());
+        }
+        for (key, change) in decision.cache.clone() {
+            self.records.extend(change.apply(self.records.get(&key).cloned()).map(|record| (key, record)));
+        }
+        let wanted = self.core.cache_lookups().next().cloned();
+        if let Some(key) = wanted {
+            let more = self.input(&Input::LookedUp { record: self.records.get(&key).cloned().map(Box::new), key });
+            decision.entries.extend(more.entries);
+            decision.effects.extend(more.effects);
+        }
+        decision
+    }
+
+    /// Another core with the same journal.
+    pub(crate) fn replayed(&self) -> Core {
+        let mut core = Core::new(CoreConfig::default());
+        for (entry, at) in &self.journal {
+            core.replay(entry, *at).unwrap();
+        }
+        core
+    }
+
+    /// The coordinator crashes and starts again. It has lost everything that is not in the journal.
+    pub(crate) fn restart(&mut self) -> Decision {
+        self.core = self.replayed();
+        self.input(&Input::Lead { epoch: EPOCH })
+    }
+
+    /// Lets so many seconds pass. Returns the entries and effects of all of them.
+    pub(crate) fn ticks(&mut self, count: u32) -> Decision {
+        let mut all = Decision::default();
+        for _ in 0..count {
+            self.now += 1_000;
+            let decision = self.input(&Input::Tick { epoch: EPOCH });
+            all.entries.extend(decision.entries);
+            all.effects.extend(decision.effects);
+        }
+        all
+    }
+
+    /// Lets time pass until the next backoff or deadline is over.
+    pub(crate) fn wake(&mut self) -> Decision {
+        self.now = self.core.next_wakeup().expect("a backoff or a deadline is pending");
+        self.input(&Input::WakeUp)
+    }
+}
+
+/// Users submit, cancel and retry runs.
+impl TestCore {
+    pub(crate) fn submit(&mut self, steps: Vec<PlannedStep>) -> (RunId, Decision) {
+        self.submit_for("t", steps)
+    }
+
+    pub(crate) fn submit_for(&mut self, tenant: &str, steps: Vec<PlannedStep>) -> (RunId, Decision) {
+        let run = RunId::new();
+        (run, self.submit_pipeline(run, tenant, pipeline(steps)))
+    }
+
+    pub(crate) fn submit_pipeline(&mut self, run: RunId, tenant: &str, pipeline: Pipeline) -> Decision {
+        self.input(&Input::Submit { run, tenant: tenant.to_owned(), pipeline: Box::new(pipeline) })
+    }
+
+    pub(crate) fn cancel(&mut self, run: RunId) -> Decision {
+        self.input(&Input::Cancel { run, by: CancelledBy::User })
+    }
+
+    /// Retries the steps of a settled run that ended like this; if `only` is empty, all that did not pass.
+    pub(crate) fn retry(&mut self, run: RunId, only: &[NotPassed]) -> Decision {
+        self.input(&Input::Retry { run, only: only.to_vec() })
+    }
+
+    pub(crate) fn forget(&mut self, run: RunId) {
+        self.core.forget(run);
+    }
+
+    pub(crate) fn recall(&mut self, run: RunId, entries: Vec<(Millis, Entry)>) {
+        self.core.recall(run, entries).unwrap();
+    }
+}
+
+/// What people are shown, and why steps were retried.
+impl TestCore {
+    pub(crate) fn view(&self, run: RunId, step: &str) -> StepView {
+        let mut steps = self.core.step_phases(run).filter_map(|(index, _)| self.core.step_view(run, index));
+        steps.find(|view| view.step.as_str() == step).expect("the run has this step")
+    }
+
+    /// `None` while the step is not settled.
+    pub(crate) fn outcome(&self, run: RunId, step: &str) -> Option<Outcome> {
+        self.view(run, step).outcome
+    }
+
+    /// As people read it; empty while the step is not settled.
+    pub(crate) fn outcome_text(&self, run: RunId, step: &str) -> String {
+        self.outcome(run, step).map(|outcome| outcome.to_string()).unwrap_or_default()
+    }
+
+    pub(crate) fn run_outcome(&self, run: RunId) -> Option<RunOutcome> {
+        self.core.run_summary(run).unwrap().outcome
+    }
+
+    /// The causes of all retries in the journal.
+    pub(crate) fn retry_causes(&self) -> Vec<RetryCause> {
+        let cause = |(entry, _): &(Entry, Millis)| match entry {
+            Entry::Retried { because, .. } => Some(*because),
+            _ => None,
+        };
+        self.journal.iter().filter_map(cause).collect()
+    }
+}

@@ -1,0 +1,145 @@
+//! Random pipelines with conditions, values and computed matrices, under failures, lost files, cancels, retries and new
+//! leaders. Whatever happens, a run settles, the journal replays, and no snapshot stays.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+
+use longshore_core::Decision;
+use longshore_core::journal::{Input, NotPassed};
+use longshore_protocol::control::Control;
+use longshore_protocol::job::{Base, Job};
+use longshore_protocol::outcome::CancelledBy;
+use longshore_protocol::{Outcome, RunId, SnapshotId};
+
+use crate::harness::{FAILED, ReadDecision, TestCore, claim_of, engine_failure, image, outputs};
+
+/// `RANDOM_PIPELINES=20000` tries more.
+const SEEDS: u64 = 400;
+
+struct Dice(u64);
+
+impl Dice {
+    fn below(&mut self, limit: usize) -> usize {
+        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        usize::try_from(self.0 >> 33).unwrap() % limit
+    }
+}
+
+fn file(dice: &mut Dice) -> String {
+    // The steps that have values and files of their own: no matrices.
+    let (mut file, mut single) = ("steps:\n- {name: s0, outputs: [out]}\n".to_owned(), vec![0]);
+    for step in 1..3 + dice.below(5) {
+        let (one, other, any) = (single[dice.below(single.len())], single[dice.below(single.len())], dice.below(step));
+        let keys = [
+            if dice.below(2) == 0 { format!("from: s{one}") } else { format!("needs: [s{one}]") },
+            match dice.below(7) {
+                0 => "when: failed".to_owned(),
+                1 => "when: always".to_owned(),
+                2 => format!("when: outcome('s{any}') != 'skipped'"),
+                3 => format!("when: steps.s{other}.list | length > 2"),
+                _ => format!("keep_going: {}", dice.below(2) == 0),
+            },
+            match dice.below(5) {
+                0 | 1 => format!("inputs: [{{from: s{any}, target: /in}}]"),
+                2 => "cache: true".to_owned(),
+                _ => "retry: 1".to_owned(),
+            },
+            if dice.below(3) == 0 {
+                format!("matrix: {{v: '${{{{ steps.s{other}.list }}}}'}}")
+            } else {
+                single.push(step);
+                "priority: 0".to_owned()
+            },
+        ];
+        writeln!(file, "- {{name: s{step}, outputs: [out], {}}}", keys.join(", ")).unwrap();
+    }
+    file
+}
+
+/// The core, and what its one worker has.
+struct World {
+    core: TestCore,
+    dice: Dice,
+    jobs: Vec<Job>,
+    removed: BTreeSet<SnapshotId>,
+}
+
+impl World {
+    fn follow(&mut self, decision: &Decision) {
+        self.jobs.extend(decision.jobs().into_iter().map(|(_, job)| job));
+        for (_, command) in decision.commands() {
+            match command {
+                Control::RemoveSnapshot { snapshot } => drop(self.removed.insert(snapshot)),
+                Control::Resolve { run, .. } => self.does(|core| core.resolve("a", run, Some(image()))),
+                _ => {}
+            }
+        }
+    }
+
+    fn does(&mut self, what: impl FnOnce(&mut TestCore) -> Decision) {
+        let decision = what(&mut self.core);
+        self.follow(&decision);
+    }
+
+    fn end_a_job(&mut self) {
+        let job = self.jobs.swap_remove(self.dice.below(self.jobs.len()));
+        let values = outputs("out", &[("list", ["[]", "[1]", "[1, 2]", "[1, 2]", "no list"][self.dice.below(5)])]);
+        self.does(|core| core.accept("a", &claim_of(&job)));
+        let outcome = match (self.dice.below(12), &job.base) {
+            (0, Base::Parent { snapshot, .. }) => {
+                self.removed.extend(snapshot.clone());
+                return self.does(|core| core.files_not_found("a", &claim_of(&job)));
+            }
+            (1, _) => engine_failure(),
+            (5, _) if self.core.run_summary(job.run).unwrap().cancelling && !job.keep_failed => {
+                Outcome::Cancelled { by: CancelledBy::User }
+            }
+            (2..=4, _) => FAILED,
+            _ => Outcome::Passed,
+        };
+        self.does(|core| core.hand_out(&job, outcome, values));
+    }
+
+    fn settle(&mut self, run: RunId, file: &str) {
+        while self.core.run_outcome(run).is_none() {
+            match self.dice.below(40) {
+                0 => self.does(|core| core.input(&Input::Cancel { run, by: CancelledBy::User })),
+                1 => self.does(TestCore::restart),
+                2 => {
+                    let steps = self.core.run_view(run).unwrap().steps;
+                    let steps = vec![steps[self.dice.below(steps.len())].execution];
+                    self.does(|core| core.input(&Input::CancelSteps { run, steps }));
+                }
+                _ if !self.jobs.is_empty() => self.end_a_job(),
+                _ => {
+                    assert!(self.core.next_wakeup().is_some(), "stuck: {file}{:#?}", self.core.run_view(run));
+                    self.does(TestCore::wake);
+                }
+            }
+        }
+        let steps = self.core.run_view(run).unwrap().steps;
+        let attempts =
+            steps.iter().flat_map(|step| step.rebuilds.iter().flat_map(|it| &it.attempts).chain(&step.attempts));
+        for snapshot in attempts.filter_map(|attempt| attempt.snapshot.as_ref()) {
+            assert!(snapshot.is_cached() || self.removed.contains(snapshot), "{snapshot} stays: {file}{steps:#?}");
+        }
+    }
+}
+
+#[test]
+fn every_run_settles_and_leaves_no_snapshot() {
+    for seed in 0..std::env::var("RANDOM_PIPELINES").map_or(SEEDS, |count| count.parse().unwrap()) {
+        let mut dice = Dice(seed);
+        let file = file(&mut dice);
+        println!("seed {seed}\n{file}");
+        let mut world =
+            World { core: TestCore::with_current_worker(), dice, jobs: Vec::new(), removed: BTreeSet::new() };
+        let (run, submitted) = world.core.submit_file(&file);
+        world.follow(&submitted);
+        world.settle(run, &file);
+        for only in [&[NotPassed::Failed][..], &[NotPassed::NotRun], &[]] {
+            world.does(|core| core.retry(run, only));
+            world.settle(run, &file);
+        }
+    }
+}

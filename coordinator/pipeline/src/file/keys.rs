@@ -1,0 +1,348 @@
+//! The keys of a pipeline file. These types define the JSON schema; [`shape`](super::shape) checks each file against
+//! it, and then the file is read into them. Only keys that work are here.
+
+use std::borrow::Cow;
+use std::iter;
+use std::sync::LazyLock;
+
+use indexmap::IndexMap;
+use longshore_protocol::job::Network;
+use schemars::generate::SchemaSettings;
+use schemars::transform::{Transform, transform_subschemas};
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde::Deserialize;
+use serde_json::json;
+
+use super::extra_keys::{
+    RawCacheDir, RawImage, RawInput, RawMatrix, RawParameter, RawResources, RawRunGroup, RawSecret, RawService,
+};
+use super::scalars::{DurationText, Either, Scalar, SizeText};
+use crate::model::SnapshotRule;
+use crate::normalize::normalized;
+
+/// A Longshore pipeline: steps that run in containers, and can continue with the files of other steps.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(title = "Longshore pipeline")]
+pub(crate) struct RawPipeline {
+    /// The pipeline's name: up to 100 characters in any language, except `/ \ [ ] * ? ~ | $`.
+    pub(crate) name: String,
+    /// Values that the submitter gives with `--set NAME=VALUE`. Templates know them as `parameters.NAME`.
+    #[serde(default)]
+    pub(crate) parameters: IndexMap<String, RawParameter>,
+    /// The name of a group: only one of your runs in it runs at a time. Or a group, and whether this run cancels the
+    /// older ones.
+    pub(crate) concurrency: Option<Either<String, RawRunGroup>>,
+    /// Environment variables of every step.
+    #[serde(default)]
+    pub(crate) env: RawEnv,
+    /// Settings of every step, unless the step has its own.
+    #[serde(default)]
+    pub(crate) defaults: RawDefaults,
+    /// How long the whole run may take after its submission; no limit by default.
+    pub(crate) timeout: Option<DurationText>,
+    /// How long a step may wait for a worker, unless the step or `defaults` say otherwise.
+    pub(crate) queue_timeout: Option<DurationText>,
+    /// Priority of steps without their own: -100 to 100, 0 by default. Of a tenant's steps that wait for the same pool,
+    /// those with the highest priority go first.
+    #[schemars(range(min = -100, max = 100))]
+    pub(crate) priority: Option<i32>,
+    /// The steps, in any order.
+    pub(crate) steps: Vec<RawStep>,
+}
+
+impl RawPipeline {
+    /// Gives each name its one spelling.
+    pub(crate) fn with_normalized_names(mut self) -> Self {
+        for name in iter::once(&mut self.name).chain(self.steps.iter_mut().map(|step| &mut step.name)) {
+            *name = normalized(name).into_owned();
+        }
+        self
+    }
+}
+
+/// Names and values of environment variables, in order.
+pub(crate) type RawEnv = IndexMap<String, Scalar>;
+
+/// Settings of every step, unless the step has its own.
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RawDefaults {
+    /// Image of steps that have neither `image` nor `from`.
+    pub(crate) image: Option<RawImage>,
+    /// Environment variables of every step. A step's own `env` overrides them one by one.
+    #[serde(default)]
+    pub(crate) env: RawEnv,
+    /// Working directory of the command.
+    pub(crate) workdir: Option<String>,
+    /// User who runs the command.
+    pub(crate) user: Option<Scalar>,
+    /// How long a command may run.
+    pub(crate) timeout: Option<DurationText>,
+    /// How long a step may wait for a worker.
+    pub(crate) queue_timeout: Option<DurationText>,
+    /// Limits how many steps of a group run at the same time.
+    pub(crate) concurrency: Option<RawConcurrency>,
+    /// Retries after the command failed.
+    pub(crate) retry: Option<RawRetry>,
+    /// How much of a step's output is kept.
+    pub(crate) output_max: Option<SizeText>,
+    /// Limits of every step's container. A step's own `resources` override them one by one.
+    #[serde(default)]
+    pub(crate) resources: RawResources,
+    /// The network that steps can use.
+    pub(crate) network: Option<Network>,
+    /// The workers that run steps.
+    pub(crate) pool: Option<String>,
+    /// The shell for `run`, with its flags but without `-c`.
+    pub(crate) shell: Option<Vec<String>>,
+    /// Whether steps run although another step failed.
+    pub(crate) keep_going: Option<bool>,
+    /// Local directories for the steps that start from an image.
+    pub(crate) sources: Option<Vec<RawSource>>,
+    /// Directories that stay on the host between runs.
+    pub(crate) caches: Option<Vec<RawCacheDir>>,
+    /// Secrets of every step.
+    pub(crate) secrets: Option<Vec<Either<String, RawSecret>>>,
+    /// Containers beside every step. Each step gets its own.
+    pub(crate) services: Option<Vec<RawService>>,
+}
+
+/// One command in one container.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RawStep {
+    /// The step's name, unique in the file: up to 100 characters in any language, except `/ \ [ ] * ? ~ | $`.
+    pub(crate) name: String,
+    /// Image that the step starts from, or how to build it. Not together with `from`.
+    pub(crate) image: Option<RawImage>,
+    /// Step whose files this one continues with, once it has passed. Not together with `image`.
+    pub(crate) from: Option<String>,
+    /// Steps that must pass before this one starts. It does not get their files.
+    #[serde(default)]
+    pub(crate) needs: Vec<String>,
+    /// Shell script. Not together with `command`.
+    pub(crate) run: Option<String>,
+    /// Program and arguments, without a shell. Not together with `run`.
+    pub(crate) command: Option<Vec<Scalar>>,
+    /// Environment variables of this step. They override those of the pipeline and of `defaults`.
+    #[serde(default)]
+    pub(crate) env: RawEnv,
+    /// Working directory of the command: absolute, created if missing; the image's by default.
+    pub(crate) workdir: Option<String>,
+    /// User who runs the command: a name or an id, optionally with `:group`; the image's by default.
+    pub(crate) user: Option<Scalar>,
+    /// Local directories that are copied into the container before the command runs.
+    pub(crate) sources: Option<Vec<RawSource>>,
+    /// Outputs of other steps that are copied into the container, after the sources. The step waits for those steps.
+    #[serde(default)]
+    pub(crate) inputs: Vec<RawInput>,
+    /// Files and directories that the step hands out, also if it fails: paths or patterns, relative to `workdir`.
+    #[serde(default)]
+    pub(crate) outputs: Vec<String>,
+    /// `passed` (the default), `failed`, `always`, or an expression over outcomes, values and parameters.
+    pub(crate) when: Option<Scalar>,
+    /// Secrets that the command gets: the name of one, which is then a variable, or a name and a file.
+    pub(crate) secrets: Option<Vec<Either<String, RawSecret>>>,
+    /// Containers that run beside the step, which reaches them by their names.
+    pub(crate) services: Option<Vec<RawService>>,
+    /// Directories that stay on the host between runs, and are in no snapshot.
+    pub(crate) caches: Option<Vec<RawCacheDir>>,
+    /// Whether the image's own entrypoint runs, with `command` as its arguments; `false` by default.
+    pub(crate) entrypoint: Option<bool>,
+    /// Runs the step once for each combination of these values. Each name has a list, or a template that gives one.
+    /// `exclude` removes combinations, and `include` extends or adds some.
+    pub(crate) matrix: Option<RawMatrix>,
+    /// How long the command may run; `1h` by default.
+    pub(crate) timeout: Option<DurationText>,
+    /// How long the step may wait for a worker once the steps it needs have passed; no limit by default.
+    pub(crate) queue_timeout: Option<DurationText>,
+    /// Priority, -100 to 100; the pipeline's by default.
+    #[schemars(range(min = -100, max = 100))]
+    pub(crate) priority: Option<i32>,
+    /// The name of a group: only one of your steps in it runs at a time, across all runs. Or a group and how many may
+    /// run at a time.
+    pub(crate) concurrency: Option<RawConcurrency>,
+    /// Retries after the command failed, 0 to 10; 0 by default. Failures of the fleet are retried anyway. Or a rule:
+    /// how many retries, after which failures, and how long to wait.
+    pub(crate) retry: Option<RawRetry>,
+    /// `true`: the step does not run if an equal one has passed or is running. A mapping says what counts as equal, and
+    /// for how long.
+    pub(crate) cache: Option<RawCache>,
+    /// When the step's files are saved as a snapshot; `auto` by default.
+    pub(crate) snapshot: Option<SnapshotRule>,
+    /// How much of the step's output is kept, both streams together: 64KiB to 1024GiB; 4GiB by default. The rest is
+    /// dropped, and the last line of the log says how much that was.
+    pub(crate) output_max: Option<SizeText>,
+    /// Limits of the container.
+    #[serde(default)]
+    pub(crate) resources: RawResources,
+    /// The network that the step can use; `none` by default.
+    pub(crate) network: Option<Network>,
+    /// The workers that run the step; `default` by default.
+    pub(crate) pool: Option<String>,
+    /// The shell for `run`, with its flags but without `-c`; `[/bin/sh, -e]` by default.
+    pub(crate) shell: Option<Vec<String>>,
+    /// Whether the step runs although another one failed; `false` by default.
+    pub(crate) keep_going: Option<bool>,
+    /// Whether two attempts must never run at the same time, as for a deployment; `false` by default. If its worker is
+    /// lost, the attempt ends before the next one starts.
+    pub(crate) exclusive: Option<bool>,
+}
+
+/// A local directory for the container.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RawSource {
+    /// The directory, relative to the pipeline file.
+    pub(crate) path: String,
+    /// Where its content goes in the container: absolute, created if missing.
+    pub(crate) target: String,
+}
+
+/// Whether a step is cached, or how.
+#[derive(Debug, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum RawCache {
+    Enabled(bool),
+    Rule(RawCacheRule),
+}
+
+/// How a step is cached.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RawCacheRule {
+    /// A text that counts instead of the content of the step's sources. Each step needs its own.
+    pub(crate) key: Option<String>,
+    /// Patterns of files whose content counts instead of that of the step's sources, relative to the pipeline file.
+    pub(crate) files: Option<Vec<String>>,
+    /// How old a result may be; no limit by default.
+    pub(crate) ttl: Option<DurationText>,
+}
+
+impl JsonSchema for RawCache {
+    fn schema_name() -> Cow<'static, str> {
+        "Cache".into()
+    }
+
+    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+        let mut schema = RawCacheRule::json_schema(generator);
+        schema.insert("type".to_owned(), json!(["boolean", "object"]));
+        schema
+    }
+}
+
+/// Retries of a failed command: a number, or a rule.
+#[derive(Debug, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum RawRetry {
+    Times(u32),
+    Rule(RawRetryRule),
+}
+
+/// When a failed command is retried.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RawRetryRule {
+    /// How many retries, 0 to 10.
+    #[schemars(range(max = 10))]
+    pub(crate) max: u32,
+    /// After which failures: exit statuses, `failed` (any exit status), `signaled`, `timed_out`, `oom_killed`; all by
+    /// default.
+    pub(crate) on: Option<Vec<Scalar>>,
+    /// How long to wait before the first retry, and twice as long before each further one; no wait by default.
+    pub(crate) backoff: Option<DurationText>,
+}
+
+impl JsonSchema for RawRetry {
+    fn schema_name() -> Cow<'static, str> {
+        "Retry".into()
+    }
+
+    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+        let mut schema = RawRetryRule::json_schema(generator);
+        schema.insert("type".to_owned(), json!(["integer", "object"]));
+        schema.insert("minimum".to_owned(), json!(0));
+        schema.insert("maximum".to_owned(), json!(10));
+        schema
+    }
+}
+
+/// A concurrency group: a name, or a name and a limit.
+#[derive(Debug, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum RawConcurrency {
+    Name(String),
+    Group(RawGroup),
+}
+
+/// A concurrency group with its limit.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RawGroup {
+    /// The group's name: up to 200 characters. Each tenant has its own groups.
+    pub(crate) group: String,
+    /// How many steps of the group may run at a time, including this one; 1 by default.
+    #[schemars(range(min = 1, max = 10_000))]
+    pub(crate) max: Option<u32>,
+}
+
+impl JsonSchema for RawConcurrency {
+    fn schema_name() -> Cow<'static, str> {
+        "Concurrency".into()
+    }
+
+    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+        let mut schema = RawGroup::json_schema(generator);
+        schema.insert("type".to_owned(), json!(["string", "object"]));
+        schema
+    }
+}
+
+/// Removes `null` and `default: null` from the schema: a key without a value is an error, not a way to leave the key
+/// out.
+#[derive(Clone)]
+struct NoNull;
+
+impl Transform for NoNull {
+    fn transform(&mut self, schema: &mut Schema) {
+        let null = json!("null");
+        if let Some(types) = schema.get_mut("type").and_then(|types| types.as_array_mut()) {
+            types.retain(|kind| *kind != null);
+            if let [only] = types.as_slice() {
+                let only = only.clone();
+                schema.insert("type".to_owned(), only);
+            }
+        }
+        if let Some(choices) = schema.get_mut("anyOf").and_then(|choices| choices.as_array_mut()) {
+            choices.retain(|choice| choice.get("type") != Some(&null));
+            if let [only] = choices.as_slice() {
+                let only = only.as_object().cloned().unwrap_or_default();
+                schema.remove("anyOf");
+                for (key, value) in only {
+                    // The description at the key is more specific than that of the type.
+                    if schema.get(&key).is_none() {
+                        schema.insert(key, value);
+                    }
+                }
+            }
+        }
+        schema.remove("default");
+        transform_subschemas(self, schema);
+    }
+}
+
+static SCHEMA: LazyLock<serde_json::Value> = LazyLock::new(|| {
+    // Without `$ref`: the types are not recursive, and editors show on hover what is in place.
+    let settings = SchemaSettings::draft2020_12().with(|settings| settings.inline_subschemas = true);
+    settings.with_transform(NoNull).into_generator().into_root_schema_for::<RawPipeline>().to_value()
+});
+
+/// The schema of a pipeline file, for editors and for [`parse`](crate::parse) itself.
+pub fn json_schema() -> serde_json::Value {
+    SCHEMA.clone()
+}
+
+pub(super) fn schema() -> &'static serde_json::Value {
+    &SCHEMA
+}

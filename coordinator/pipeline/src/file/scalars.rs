@@ -1,0 +1,84 @@
+//! The kinds of texts in a pipeline file, and values that have a short form beside a mapping.
+
+use std::borrow::Cow;
+
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde::Deserialize;
+use serde_json::json;
+
+/// A string. Numbers and booleans are taken as they are written: `3.10` stays `3.10`.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Scalar(pub(crate) String);
+
+impl JsonSchema for Scalar {
+    fn schema_name() -> Cow<'static, str> {
+        "Scalar".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        schemars::json_schema!({ "type": ["string", "number", "boolean"] })
+    }
+}
+
+/// A duration with units.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct DurationText(pub(crate) String);
+
+impl JsonSchema for DurationText {
+    fn schema_name() -> Cow<'static, str> {
+        "Duration".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        schemars::json_schema!({
+            "type": "string",
+            "pattern": "^(?=[0-9])([0-9]+d)?([0-9]+h)?([0-9]+m)?([0-9]+s)?$",
+            "examples": ["90s", "10m", "1h30m"],
+        })
+    }
+}
+
+/// A size with a unit.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct SizeText(pub(crate) String);
+
+impl JsonSchema for SizeText {
+    fn schema_name() -> Cow<'static, str> {
+        "Size".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        schemars::json_schema!({
+            "type": "string",
+            "pattern": "^[0-9]+(KiB|MiB|GiB)$",
+            "examples": ["512MiB", "2GiB"],
+        })
+    }
+}
+
+/// A value of the short kind `S`, or a mapping or list `L`.
+#[derive(Debug, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum Either<S, L> {
+    Short(S),
+    Long(L),
+}
+
+/// The schema of `L`, which also takes the types of `S`: [`shape`](super::shape) knows no `anyOf`.
+impl<S: JsonSchema, L: JsonSchema> JsonSchema for Either<S, L> {
+    fn schema_name() -> Cow<'static, str> {
+        format!("{}Or{}", S::schema_name(), L::schema_name()).into()
+    }
+
+    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+        let (short, mut long) = (S::json_schema(generator), L::json_schema(generator));
+        let types = [&short, &long].into_iter().filter_map(|schema| schema.get("type"));
+        let types: Vec<_> =
+            types.flat_map(|kind| kind.as_array().cloned().unwrap_or_else(|| vec![kind.clone()])).collect();
+        long.insert("type".to_owned(), json!(types));
+        long
+    }
+}

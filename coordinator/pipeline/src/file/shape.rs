@@ -1,0 +1,210 @@
+//! Checks a tree against the schema: unknown keys, missing keys, wrong kinds of values. What fits is returned as JSON,
+//! so that one wrong value does not hide other errors.
+
+use serde_json::{Map, Number, Value as Json};
+
+use super::tree::{Entry, Node, Value};
+use super::{keys, unknown};
+use crate::diagnostic::{Diagnostic, Diagnostics};
+
+/// `None` if the tree is unusable; then an error was added.
+pub(super) fn shape(root: &Node, diagnostics: &mut Diagnostics) -> Option<Json> {
+    node(root, keys::schema(), "the pipeline", diagnostics)
+}
+
+/// `what` names the node in messages, for example `` `needs` ``.
+fn node(node: &Node, schema: &Json, what: &str, diagnostics: &mut Diagnostics) -> Option<Json> {
+    if let Some(words) = words(schema) {
+        return word(node, &words, what, diagnostics);
+    }
+    let kinds = kinds(schema);
+    let fits = |kind: &str| kinds.contains(&kind);
+    match &node.value {
+        Value::Map(entries) if fits("object") => map(node, entries, schema, what, diagnostics),
+        Value::List(items) if fits("array") => list(items, schema, what, diagnostics),
+        Value::Scalar { text, .. } if node.kind() == "a string" && fits("string") => Some(Json::String(text.clone())),
+        Value::Scalar { text, .. } => match node.kind() {
+            // The text, not the value: 3.10 stays 3.10.
+            "a number" if fits("string") && fits("number") => Some(Json::String(text.clone())),
+            "a boolean" if fits("string") && fits("boolean") => Some(Json::String(text.clone())),
+            "a number" if fits("number") || fits("integer") => number(node, text, schema, what, diagnostics),
+            "a boolean" if fits("boolean") => Some(Json::Bool(text.eq_ignore_ascii_case("true"))),
+            _ => wrong_kind(node, schema, what, diagnostics),
+        },
+        _ => wrong_kind(node, schema, what, diagnostics),
+    }
+}
+
+fn map(node: &Node, entries: &[Entry], schema: &Json, what: &str, diagnostics: &mut Diagnostics) -> Option<Json> {
+    let properties = schema["properties"].as_object();
+    let mut object = Map::new();
+    for entry in entries {
+        let value_schema = match (properties, &schema["additionalProperties"]) {
+            (Some(properties), _) => properties.get(&entry.key),
+            (None, values) => Some(values),
+        };
+        match value_schema {
+            Some(value_schema) => {
+                let value = self::node(&entry.node, value_schema, &format!("`{}`", entry.key), diagnostics);
+                object.extend(value.map(|value| (entry.key.clone(), value)));
+            }
+            None => diagnostics.add(unknown::key(entry, properties, what)),
+        }
+    }
+    let mut complete = true;
+    for key in schema["required"].as_array().into_iter().flatten().filter_map(Json::as_str) {
+        if !object.contains_key(key) {
+            complete = false;
+            if node.entry(key).is_none() {
+                let error = Diagnostic::new(format!("{what} has no `{key}`"));
+                diagnostics.add(error.at(node.head(), format!("`{key}` is missing here")).may_follow());
+            }
+        }
+    }
+    complete.then_some(Json::Object(object))
+}
+
+fn list(items: &[Node], schema: &Json, what: &str, diagnostics: &mut Diagnostics) -> Option<Json> {
+    let what = match what {
+        "`steps`" => "a step".to_owned(),
+        "`sources`" => "a source".to_owned(),
+        "`services`" => "a service".to_owned(),
+        list => format!("an entry of {list}"),
+    };
+    let values: Vec<_> = items.iter().map(|item| node(item, &schema["items"], &what, diagnostics)).collect();
+    // All or none, because later stages find an entry's place in the file by its index.
+    values.into_iter().collect::<Option<Vec<_>>>().map(Json::Array)
+}
+
+fn number(node: &Node, text: &str, schema: &Json, what: &str, diagnostics: &mut Diagnostics) -> Option<Json> {
+    let value = text.parse::<f64>().ok().filter(|value| value.is_finite());
+    let low = schema["minimum"].as_f64().unwrap_or(f64::NEG_INFINITY);
+    let high = schema["maximum"].as_f64().unwrap_or(f64::INFINITY);
+    let whole = kinds(schema).contains(&"integer");
+    let number = match (text.parse::<u64>(), text.parse::<i64>()) {
+        (Ok(integer), _) => Some(Number::from(integer)),
+        (_, Ok(integer)) => Some(Number::from(integer)),
+        _ if whole => None,
+        _ => value.and_then(Number::from_f64),
+    };
+    match (number, value) {
+        (Some(number), Some(value)) if (low..=high).contains(&value) => Some(Json::Number(number)),
+        _ => {
+            let noun = if whole { "a whole number" } else { "a number" };
+            let range = match (low.is_finite(), high.is_finite()) {
+                (true, true) => format!(" from {low} to {high}"),
+                (true, false) => format!(" from {low}"),
+                _ => String::new(),
+            };
+            let error = Diagnostic::new(format!("{what} must be {noun}{range}"));
+            diagnostics.add(error.at(node.span.clone(), "invalid value"));
+            None
+        }
+    }
+}
+
+/// A value that must be one of some words.
+fn word(node: &Node, words: &[&str], what: &str, diagnostics: &mut Diagnostics) -> Option<Json> {
+    let must_be = format!("{what} must be {}", words.join(" or "));
+    if let Value::Scalar { text, .. } = &node.value
+        && node.kind() != "nothing"
+    {
+        if words.contains(&text.as_str()) {
+            return Some(Json::String(text.clone()));
+        }
+        let error = Diagnostic::new(format!("{must_be}, not `{text}`")).at(node.span.clone(), "unknown value");
+        diagnostics.add(error.suggest(text, words.iter().copied()));
+    } else {
+        diagnostics.add(Diagnostic::new(must_be).at(node.head(), "invalid value"));
+    }
+    None
+}
+
+fn wrong_kind(node: &Node, schema: &Json, what: &str, diagnostics: &mut Diagnostics) -> Option<Json> {
+    let wanted = match kinds(schema).as_slice() {
+        ["object"] => "a mapping",
+        ["array"] | ["string", "array"] => "a list",
+        ["boolean"] => "true or false",
+        ["integer"] => "a whole number",
+        ["number"] => "a number",
+        ["string"] => "a string",
+        ["integer", "object"] => "a whole number or a mapping",
+        ["boolean", "object"] => "true, false or a mapping",
+        ["string", "object"] => "a string or a mapping",
+        _ => "a string, a number or a boolean",
+    };
+    let message = match node.kind() {
+        "nothing" => format!("{what} has no value"),
+        kind => format!("{what} must be {wanted}, not {kind}"),
+    };
+    let error = Diagnostic::new(message).at(node.head(), format!("expected {wanted}"));
+    diagnostics.add(match hint(node, wanted, what) {
+        Some(hint) => error.hint(hint),
+        None => error,
+    });
+    None
+}
+
+/// What to write instead of a value of the wrong kind.
+fn hint(node: &Node, wanted: &str, what: &str) -> Option<String> {
+    let text = node.text();
+    Some(match (wanted, node.kind()) {
+        ("a string", "a number") if matches!(what, "`timeout`" | "`queue_timeout`" | "`backoff`") => {
+            format!("add a unit: \"{text}s\", \"{text}m\" or \"{text}h\"")
+        }
+        ("a string", "a number") if matches!(what, "`memory`" | "`output_max`" | "`shm`") => {
+            format!("add a unit: \"{text}MiB\" or \"{text}GiB\"")
+        }
+        ("a string" | "a string or a mapping", "a number" | "a boolean") => format!("put it in quotes: \"{text}\""),
+        // In brackets, the whole command line would be the name of one program.
+        ("a list", "a string") if what == "`command`" && text.contains(char::is_whitespace) => {
+            if text.trim_end().contains('\n') {
+                unknown::RUN.to_owned()
+            } else {
+                format!("put a command line under `run`: `run: {text}`")
+            }
+        }
+        ("true or false", "a string" | "a list") if what == "`entrypoint`" => {
+            "put the program and its arguments under `command`: `command: [make, test]`".to_owned()
+        }
+        ("a string", "a list") if what == "`run`" => unknown::RUN.to_owned(),
+        ("a list", "a string") if text.contains([',', ':', '#', '"', '\'', '[', ']', '{', '}']) => {
+            format!("put it in brackets: [{}]", Json::from(text))
+        }
+        ("a list", "a string" | "a number") => format!("put it in brackets: [{text}]"),
+        ("a number" | "a whole number", "a string") => "write numbers without quotes and units".to_owned(),
+        ("true or false" | "true, false or a mapping", _) if matches!(text, "yes" | "on") => {
+            "did you mean `true`?".to_owned()
+        }
+        ("true or false" | "true, false or a mapping", _) if matches!(text, "no" | "off") => {
+            "did you mean `false`?".to_owned()
+        }
+        _ => return None,
+    })
+}
+
+/// The values of `type`.
+fn kinds(schema: &Json) -> Vec<&str> {
+    match &schema["type"] {
+        Json::String(kind) => vec![kind],
+        Json::Array(kinds) => kinds.iter().filter_map(Json::as_str).collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// The words of an enumeration: `enum`, or `oneOf` with a `const` for each word that has a description.
+fn words(schema: &Json) -> Option<Vec<&str>> {
+    if let Some(words) = schema["enum"].as_array() {
+        return words.iter().map(Json::as_str).collect();
+    }
+    let choices = schema["oneOf"].as_array()?;
+    let mut words = Vec::new();
+    for choice in choices {
+        match (choice["const"].as_str(), choice["enum"].as_array()) {
+            (Some(word), _) => words.push(word),
+            (None, Some(several)) => words.extend(several.iter().filter_map(Json::as_str)),
+            (None, None) => return None,
+        }
+    }
+    Some(words)
+}

@@ -1,0 +1,106 @@
+//! The pipeline file that a user writes, and the [`Pipeline`] that it resolves to.
+//!
+//! Reading a file has three stages. Each continues after an error where it can, so that a user sees all errors at once:
+//!
+//! 1. [`file`] parses YAML or JSON, and checks the keys and the kinds of their values;
+//! 2. [`resolve`] merges defaults, expands matrices, finds the steps that names refer to, and renders templates;
+//! 3. [`validate()`] checks the result. A coordinator does that again with each submitted pipeline.
+//!
+//! Beside them:
+//!
+//! * [`model`] a resolved pipeline, and [`retry`] its rule for retries;
+//! * [`submission`] what templates know beyond the file, [`expression`] their syntax, [`operators`] what those
+//!   make of texts, [`matrix`] a step's instances;
+//! * [`deferred`] what depends on other steps, and [`scope`] how the core evaluates it, within a [`budget`];
+//! * [`limits`], [`extra_limits`] and [`labels`] the limits of every value, [`units`] durations and sizes;
+//! * [`normalize`] one spelling for each name, [`select`] the steps that a typed name selects;
+//! * [`diagnostic`] errors with their place in the file and a hint, and [`warnings`]; [`show`] what `longshore plan` prints.
+
+#![deny(clippy::disallowed_methods)] // pure: see clippy.toml
+
+mod budget;
+mod deferred;
+mod diagnostic;
+mod expression;
+mod extra_limits;
+mod file;
+mod labels;
+mod limits;
+mod matrix;
+mod model;
+mod normalize;
+mod operators;
+mod resolve;
+mod retry;
+mod scope;
+mod select;
+mod show;
+mod submission;
+mod units;
+mod validate;
+mod warnings;
+
+pub use deferred::{Axis, ComputedMatrix, Deferred, Known, Part, Template};
+pub use diagnostic::{Diagnostic, PipelineErrors};
+pub use file::json_schema;
+pub use labels::check_labels;
+pub use limits::{FILE_BYTES_MAX, STEPS_MAX, TEXT_BYTES_MAX};
+pub use matrix::{Values, instance_dir, instance_target};
+pub use model::{
+    Blob, CacheRule, Concurrency, Parent, Pipeline, PlannedInput, PlannedStep, RunGroup, SnapshotRule, SourceDir, When,
+};
+pub use normalize::{find_name, normalized};
+pub use retry::{Retry, RetryOn};
+pub use scope::{Instance, Scope, StepResult};
+pub use select::select_names;
+pub use show::{to_dot, to_text};
+pub use submission::{Checkout, Git, Submission};
+pub use units::{duration_ms, duration_text, size_bytes};
+pub use validate::validate;
+
+use diagnostic::Diagnostics;
+
+/// A file that was read.
+#[derive(Debug)]
+pub struct Planned {
+    /// What it resolves to.
+    pub pipeline: Pipeline,
+    /// For its author: what will probably not work as meant.
+    pub warnings: Vec<String>,
+}
+
+/// [`parse_for`] without parameters and without a directory.
+///
+/// # Errors
+/// Everything that is wrong with the file, each error with its place.
+pub fn parse(file_name: &str, text: &str) -> Result<Pipeline, PipelineErrors> {
+    parse_for(&Submission::default(), file_name, text).map(|planned| planned.pipeline)
+}
+
+/// Reads a pipeline file, YAML or JSON, and resolves it: defaults are merged, matrices expanded, templates rendered,
+/// and the steps are in a topological order. `file_name` is for messages.
+///
+/// # Errors
+/// Everything that is wrong with the file, each error with its place.
+pub fn parse_for(submission: &Submission, file_name: &str, text: &str) -> Result<Planned, PipelineErrors> {
+    // The byte-order mark that Windows writes does not count for lines and columns.
+    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    let mut diagnostics = Diagnostics::default();
+    match read(submission, text, &mut diagnostics) {
+        Some(planned) if diagnostics.is_empty() => Ok(planned),
+        _ => Err(diagnostics.into_errors(file_name, text)),
+    }
+}
+
+/// `None` only after an error was added.
+fn read(submission: &Submission, text: &str, diagnostics: &mut Diagnostics) -> Option<Planned> {
+    let (raw, root) = file::read(text, diagnostics)?;
+    let pipeline = resolve::resolve(submission, &raw, &root, text, diagnostics)?;
+    if diagnostics.is_empty()
+        && let Err(message) = validate(&pipeline)
+    {
+        // Templates may have made texts too long.
+        diagnostics.add(Diagnostic::new(message).at(root.place("steps"), "in these steps"));
+    }
+    Some(Planned { warnings: warnings::of(&raw, &pipeline), pipeline })
+}

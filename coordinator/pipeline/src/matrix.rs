@@ -1,0 +1,176 @@
+//! The instances of a matrix: the same rules when a file is read and when a step has computed a list.
+
+use indexmap::{IndexMap, IndexSet};
+
+use super::limits::{INSTANCE_CHARS_MAX, MATRIX_VALUE_BYTES_MAX, STEPS_MAX};
+
+/// The values of one instance, in the order of the file. Empty without a matrix.
+pub type Values = IndexMap<String, String>;
+
+/// Most entries of `include` and of `exclude`: each is compared with every instance.
+pub(super) const ADJUSTMENTS_MAX: usize = 256;
+
+/// A longer value is shortened in names.
+const SHOWN_CHARS_MAX: usize = 100;
+
+/// Linux takes no longer name of a file.
+const DIR_BYTES_MAX: usize = 255;
+
+/// Hex digits that tell shortened texts apart. Among 10,000 instances, two have the same once in five million matrices.
+const MARK_CHARS: usize = 12;
+
+/// `test[cc=gcc,opt=2]`.
+pub(super) fn instance_name(step: &str, values: &Values) -> String {
+    if values.is_empty() {
+        return step.to_owned();
+    }
+    let values: Vec<_> = values.iter().map(|(key, value)| format!("{key}={}", shown(value, SHOWN_CHARS_MAX))).collect();
+    let room = INSTANCE_CHARS_MAX.saturating_sub(step.chars().count() + "[]".len());
+    format!("{step}[{}]", shown(&values.join(","), room))
+}
+
+/// The text if it is one line that fits; else its beginning, `…` and a hash of all of it.
+fn shown(text: &str, chars_max: usize) -> String {
+    if text.chars().count() <= chars_max && !text.contains(char::is_control) {
+        return text.to_owned();
+    }
+    let kept = text.chars().take_while(|c| !c.is_control()).take(chars_max.saturating_sub(1 + MARK_CHARS));
+    kept.collect::<String>() + &mark(text)
+}
+
+fn mark(text: &str) -> String {
+    format!("…{}", &blake3::hash(text.as_bytes()).to_hex()[..MARK_CHARS])
+}
+
+/// The directory in which the outputs of one instance are kept apart from the others': `cc=gcc,opt=2`.
+pub fn instance_dir(instance: &str) -> String {
+    let values = instance.split_once('[').and_then(|(_, values)| values.strip_suffix(']'));
+    let dir = match values.unwrap_or(instance) {
+        "" => "%5B%5D".to_owned(),
+        dots @ ("." | "..") => dots.replace('.', "%2E"),
+        values => values.replace('%', "%25").replace('/', "%2F"),
+    };
+    if dir.len() <= DIR_BYTES_MAX {
+        return dir;
+    }
+    let mark = mark(&dir);
+    dir[..dir.floor_char_boundary(DIR_BYTES_MAX - mark.len())].to_owned() + &mark
+}
+
+/// Where one instance's outputs are put when a step takes those of a whole matrix into `target`.
+pub fn instance_target(target: &str, instance: &str) -> String {
+    format!("{}/{}", target.trim_end_matches('/'), instance_dir(instance))
+}
+
+pub(super) fn check_value(value: &str) -> Result<(), String> {
+    match value.len() {
+        ..=MATRIX_VALUE_BYTES_MAX => Ok(()),
+        bytes => Err(format!("a matrix value has {bytes} bytes, the limit is {MATRIX_VALUE_BYTES_MAX}")),
+    }
+}
+
+/// What each of these values of a name gives an instance.
+pub(super) fn choices(key: &str, values: &[String]) -> Vec<Values> {
+    values.iter().map(|value| Values::from([(key.to_owned(), value.clone())])).collect()
+}
+
+/// Every combination that `exclude` does not match; the last name changes fastest. Then each entry of `include` adds
+/// its other values to the combinations that agree with it, or is an instance of its own if none does.
+///
+/// `inherit` joins values with those of the step's parent, before they are compared with any entry.
+pub(super) fn instances(
+    step: &str,
+    axes: &IndexMap<String, Vec<Values>>,
+    include: &[Values],
+    exclude: &[Values],
+    inherit: impl Fn(Vec<Values>) -> Vec<Values>,
+) -> Result<Vec<Values>, String> {
+    let count = axes.values().try_fold(1_usize, |count, values| count.checked_mul(values.len()));
+    if count.is_none_or(|count| count > STEPS_MAX) {
+        let product = axes.values().map(|values| values.len().to_string()).collect::<Vec<_>>().join(" × ");
+        return Err(format!("the matrix of `{step}` has {product} combinations, the limit is {STEPS_MAX}"));
+    }
+    let mut all = if count == Some(0) { Vec::new() } else { vec![Values::new()] };
+    for choices in axes.values() {
+        let with = |instance: &Values, choice: &Values| instance.clone().into_iter().chain(choice.clone()).collect();
+        all = all.iter().flat_map(|instance| choices.iter().map(|choice| with(instance, choice))).collect();
+    }
+    let mut all = inherit(all);
+    let matches = |instance: &Values, entry: &Values| entry.iter().all(|(key, value)| instance.get(key) == Some(value));
+    all.retain(|instance| !instance.is_empty() && !exclude.iter().any(|entry| matches(instance, entry)));
+    // What entries add comes after this many names, and later entries may replace it.
+    let fixed: Vec<usize> = all.iter().map(Values::len).collect();
+    let mut added = Vec::new();
+    for entry in include {
+        let agrees = |(instance, fixed): &(&mut Values, &usize)| {
+            entry
+                .iter()
+                .all(|(key, value)| instance.get_full(key).is_none_or(|(at, _, own)| at >= **fixed || own == value))
+        };
+        let mut agreeing = all.iter_mut().zip(&fixed).filter(agrees).peekable();
+        if agreeing.peek().is_some() {
+            agreeing.for_each(|(instance, _)| instance.extend(entry.clone()));
+        } else {
+            let mut own = entry.clone();
+            own.sort_by_key(|key, _| axes.get_index_of(key).unwrap_or(usize::MAX));
+            added.push(own);
+        }
+    }
+    all.extend(inherit(added));
+    let mut names = IndexSet::new();
+    match all.iter().map(|values| instance_name(step, values)).find(|name| !names.insert(name.clone())) {
+        Some(twice) => Err(format!("the matrix has `{twice}` twice")),
+        None => Ok(all),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn entries(text: &str) -> Vec<Values> {
+        let pair = |pair: &str| pair.split_once('=').map(|(key, value)| (key.to_owned(), value.to_owned()));
+        text.split_whitespace().map(|entry| entry.split(',').filter_map(pair).collect()).collect()
+    }
+
+    fn names(include: &str, exclude: &str) -> Result<String, String> {
+        let axis = |key: &str, values: [&str; 2]| (key.to_owned(), choices(key, &values.map(str::to_owned)));
+        let axes = [axis("os", ["a", "b"]), axis("v", ["1", "2"])].into_iter().collect();
+        let all = instances("", &axes, &entries(include), &entries(exclude), |own| own)?;
+        Ok(all.iter().map(|values| instance_name("", values)).collect())
+    }
+
+    #[test]
+    fn exclude_removes_and_include_extends_or_adds() {
+        assert_eq!(names("", "os=b,v=1").unwrap(), "[os=a,v=1][os=a,v=2][os=b,v=2]");
+        assert_eq!(names("v=2,new=yes", "os=b").unwrap(), "[os=a,v=1][os=a,v=2,new=yes]");
+        assert_eq!(names("v=3,os=c", "v=1 os=a").unwrap(), "[os=b,v=2][os=c,v=3]");
+        assert_eq!(names("os=c os=c", "").unwrap_err(), "the matrix has `[os=c]` twice");
+    }
+
+    #[test]
+    fn any_values_give_a_name_and_a_directory_of_their_own_that_fit() {
+        let name = |values: &[&str]| {
+            instance_name("t", &values.iter().enumerate().map(|(n, it)| (format!("k{n}"), (*it).to_owned())).collect())
+        };
+        assert_eq!(name(&["test[1]", "a,b"]), "t[k0=test[1],k1=a,b]");
+        let (long, wide) = ("x".repeat(99), "ü/".repeat(50));
+        let both = |last: &str| {
+            let (text, lines) = (format!("{long}{long}{last}"), format!("a\n{last}"));
+            [name(&[&text]), name(&[&lines]), name(&[&long, &long, &long, last]), name(&[&wide, &wide, last])]
+        };
+        for (one, other) in both("1").into_iter().zip(both("2")) {
+            assert_eq!(crate::limits::instance_name(&one), Ok(()));
+            assert!(instance_dir(&one) != instance_dir(&other) && instance_dir(&one).len() <= 255, "{one}");
+        }
+    }
+
+    #[test]
+    fn an_instance_has_one_directory() {
+        assert_eq!(instance_dir("test[dir=../a,v=1]"), "dir=..%2Fa,v=1");
+        assert_eq!(
+            ["x[a=%2F]", "x[..]", "x[.]", "..", "x[]"].map(instance_dir),
+            ["a=%252F", "%2E%2E", "%2E", "%2E%2E", "%5B%5D"]
+        );
+    }
+}

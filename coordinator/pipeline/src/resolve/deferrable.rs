@@ -1,0 +1,48 @@
+//! Checks an expression that depends on steps while the file is read. Later a mistake would cost a run, and a
+//! comparison that is never true would skip a step without a word.
+
+use crate::deferred::check_code;
+use crate::expression::Token::{Quoted, Sign, Word};
+use crate::expression::{self, Token};
+use crate::scope::{FILTERS, OUTCOMES, TESTS};
+
+/// `names` are its variables. The error has a message and a hint.
+pub(super) fn check_deferred(code: &str, names: &[String]) -> Result<(), (String, Option<String>)> {
+    check_code(code).map_err(|message| (message, None))?;
+    expression::references(code).map_err(|message| (message.to_owned(), None))?;
+    if names.iter().any(|name| name == "hash") {
+        let hint = "give it a `${{ … }}` of its own".to_owned();
+        return Err(("`hash` cannot be part of an expression that depends on steps".to_owned(), Some(hint)));
+    }
+    let tokens = expression::tokens(code);
+    let found = (0..tokens.len()).find_map(|at| unavailable(&tokens[at..]).or_else(|| never_equal(&tokens[at..])));
+    found.map_or(Ok(()), |(message, hint)| Err((message, Some(hint))))
+}
+
+/// A filter, test or method at the beginning that the coordinator does not have.
+fn unavailable(tokens: &[Token]) -> Option<(String, String)> {
+    let (what, name, known) = match tokens {
+        [Sign('|'), Word(filter), ..] => ("filter", filter, &FILTERS[..]),
+        [Word(is), Word(not), Word(test), ..] if is == "is" && not == "not" => ("test", test, &TESTS[..]),
+        [Word(is), Word(test), ..] if is == "is" => ("test", test, &TESTS[..]),
+        [Sign('.'), Word(method), Sign('('), ..] => {
+            let hint = "use a filter or a test: `| split(\",\")`, `is startingwith(\"v\")`";
+            return Some((format!("values have no method `{method}`"), hint.to_owned()));
+        }
+        _ => return None,
+    };
+    let message = format!("an expression that depends on steps cannot use the {what} `{name}`");
+    (!known.contains(&name.as_str())).then(|| (message, format!("it can use {}", known.join(", "))))
+}
+
+/// A comparison at the beginning with an outcome that no step has.
+fn never_equal(tokens: &[Token]) -> Option<(String, String)> {
+    match tokens {
+        [Word(outcome), Sign('('), Quoted(_), Sign(')'), Sign('=' | '!'), Sign('='), Quoted(word), ..]
+            if outcome == "outcome" && !OUTCOMES.contains(&word.as_str()) =>
+        {
+            Some((format!("`{word}` is not an outcome"), format!("the outcomes are {}", OUTCOMES.join(", "))))
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,44 @@
+//! The instances of every step: those of its own matrix, joined with those of its parent.
+
+use std::collections::HashMap;
+
+use super::matrix::{Expansion, MatrixReader};
+use super::pairing::Pairing;
+use crate::diagnostic::{Diagnostic, Diagnostics};
+use crate::file::keys::RawStep;
+use crate::file::tree::Node;
+use crate::limits::STEPS_MAX;
+use crate::normalize::comparable;
+
+/// In the order of the file. `None` if there are too many.
+pub(super) fn expand(
+    steps: &[RawStep],
+    root: &Node,
+    mut reader: MatrixReader<'_>,
+    diagnostics: &mut Diagnostics,
+) -> Option<Vec<Expansion>> {
+    let nodes = root.get("steps")?.items();
+    let by_name: HashMap<_, _> = steps.iter().enumerate().map(|(at, step)| (comparable(&step.name), at)).collect();
+    let parent_of = |at: usize| by_name.get(&comparable(steps[at].from.as_deref()?)).copied();
+    let mut all: Vec<Option<Expansion>> = steps.iter().map(|_| None).collect();
+    let (mut count, mut seen) = (0, vec![false; steps.len()]);
+    for first in 0..steps.len() {
+        // Parents first. A cycle ends at a step that was seen, and gets its error later.
+        let chain = std::iter::successors(Some(first), |at| parent_of(*at));
+        let chain: Vec<usize> = chain.take_while(|at| !std::mem::replace(&mut seen[*at], true)).collect();
+        for at in chain.into_iter().rev() {
+            let parent = parent_of(at).and_then(|parent| all[parent].as_ref());
+            let parent = Pairing::new(parent.map(|parent| parent.instances.as_slice()).unwrap_or_default());
+            let own = reader.expand(&steps[at], &nodes[at], &parent, diagnostics);
+            count += own.instances.len();
+            if count > STEPS_MAX {
+                let error = Diagnostic::new(format!("the matrices expand to more than {STEPS_MAX} steps"));
+                diagnostics
+                    .add(error.at(nodes[at].place("name"), "with this step").at(root.place("steps"), "from here"));
+                return None;
+            }
+            all[at] = Some(own);
+        }
+    }
+    all.into_iter().collect()
+}

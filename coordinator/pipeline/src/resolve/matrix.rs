@@ -1,0 +1,200 @@
+//! Reads a step's own matrix.
+
+use indexmap::IndexMap;
+
+use super::pairing::Pairing;
+use super::template::{Matrix, Templates};
+use crate::deferred::{Axis, ComputedMatrix, Known};
+use crate::diagnostic::{Diagnostic, Diagnostics};
+use crate::expression::{list_of, only_expression};
+use crate::file::keys::RawStep;
+use crate::file::tree::{Entry, Node, Value};
+use crate::limits::MATRIX_NAMES_MAX;
+use crate::matrix::{self, ADJUSTMENTS_MAX, Values};
+
+/// The instances of a step.
+#[derive(Debug, Default)]
+pub(super) struct Expansion {
+    /// None after an error. Only the parent's values if there is no matrix, or if that is computed.
+    pub(super) instances: Vec<Values>,
+    /// A matrix that waits for a step's list, and what its expressions use.
+    pub(super) computed: Option<(ComputedMatrix, Known)>,
+}
+
+/// Reads a matrix from its node, whose shape fits the schema.
+pub(super) struct MatrixReader<'a> {
+    pub(super) templates: &'a Templates,
+    pub(super) text: &'a str,
+    pub(super) errors: Vec<Diagnostic>,
+}
+
+impl MatrixReader<'_> {
+    pub(super) fn expand(
+        &mut self,
+        step: &RawStep,
+        node: &Node,
+        parent: &Pairing<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Expansion {
+        let inherited = || parent.inherit(vec![Values::new()]);
+        let Some(place) = node.get("matrix").filter(|_| step.matrix.is_some()) else {
+            return Expansion { instances: inherited(), computed: None };
+        };
+        let (read, known) = self.read(step, place, parent);
+        let known_values = |(key, axis): (&String, &Axis)| match axis {
+            Axis::Values(values) => Some((key.clone(), matrix::choices(key, values))),
+            Axis::Computed(_) => None,
+        };
+        let expansion = match read.axes.iter().map(known_values).collect::<Option<IndexMap<_, _>>>() {
+            _ if !self.errors.is_empty() => Expansion::default(),
+            None => Expansion { instances: inherited(), computed: Some((read, known)) },
+            Some(axes) => {
+                let none = || format!("`exclude` leaves nothing of the matrix, so `{}` would never run", step.name);
+                let instances =
+                    matrix::instances(&step.name, &axes, &read.include, &read.exclude, |own| parent.inherit(own))
+                        .and_then(|instances| if instances.is_empty() { Err(none()) } else { Ok(instances) })
+                        .map_err(|message| {
+                            self.errors.push(Diagnostic::new(message).at(place.head(), "in this matrix"));
+                        });
+                Expansion { instances: instances.unwrap_or_default(), computed: None }
+            }
+        };
+        self.errors.drain(..).for_each(|error| diagnostics.add(error));
+        expansion
+    }
+
+    fn read(&mut self, step: &RawStep, place: &Node, parent: &Pairing<'_>) -> (ComputedMatrix, Known) {
+        let (mut read, mut known) = (ComputedMatrix::default(), Known::new());
+        if place.entries().is_empty() {
+            let error = Diagnostic::new("the matrix is empty").at(place.head(), "no names");
+            self.errors.push(error.hint("write for example `cc: [gcc, clang]`"));
+        }
+        // In 0.1.0 these were names like any other, and with a list of values they still are.
+        let adjusts = |entry: &&Entry| {
+            let has_mapping = entry.node.items().iter().any(|item| matches!(item.value, Value::Map(_)));
+            has_mapping && matches!(&*entry.key, "include" | "exclude")
+        };
+        let (adjustments, axes): (Vec<_>, Vec<_>) = place.entries().iter().partition(adjusts);
+        if axes.len() > MATRIX_NAMES_MAX {
+            let message = format!("the matrix has {} names, the limit is {MATRIX_NAMES_MAX}", axes.len());
+            self.errors.push(Diagnostic::new(message).at(place.head(), "in this matrix"));
+            return (read, known);
+        }
+        for entry in axes {
+            self.errors.extend(check_name("matrix", "matrix", entry));
+            // Otherwise it has the wrong shape, and there is an error already.
+            if step.matrix.iter().any(|matrix| matrix.contains_key(&entry.key)) {
+                let axis = self.axis(entry, &mut known);
+                if matches!(axis, Axis::Computed(_)) && parent.has_name(&entry.key) {
+                    let error = Diagnostic::new(format!("`{}` cannot be computed: the step inherits it", entry.key));
+                    self.errors.push(error.at(entry.key_span.clone(), "inherited").hint("give the list another name"));
+                }
+                read.axes.insert(entry.key.clone(), axis);
+            }
+        }
+        for entry in adjustments {
+            let entries = self.adjustments(entry, &read.axes, parent);
+            *(if entry.key == "include" { &mut read.include } else { &mut read.exclude }) = entries;
+        }
+        (read, known)
+    }
+
+    fn axis(&mut self, entry: &Entry, known: &mut Known) -> Axis {
+        let (key, node) = (&entry.key, &entry.node);
+        let values: Vec<(String, &Node)> = match (&node.value, only_expression(node.text())) {
+            (Value::List(items), _) => items.iter().filter_map(|item| Some((self.scalar(item)?, item))).collect(),
+            (_, Some(code)) => {
+                let matrix = Matrix { values: &Values::new(), computed: &[] };
+                let code = &self.templates.spelled(code, matrix);
+                match self.templates.evaluate(code, node.text().trim(), matrix, known, false, list_of) {
+                    Ok(Some(values)) => values.into_iter().map(|value| (value, node)).collect(),
+                    Ok(None) => return Axis::Computed(code.to_owned()),
+                    Err(error) => return self.invalid(error.at(Some(node), self.text)),
+                }
+            }
+            (_, None) => {
+                let error = Diagnostic::new(format!("`{key}` must be a list, not a string"));
+                let hint = format!("put it in brackets: [{}]", node.text());
+                return self.invalid(error.at(node.head(), "expected a list").hint(hint));
+            }
+        };
+        if values.is_empty() && node.items().is_empty() {
+            let error = Diagnostic::new(format!("`{key}` has no values, so the step would never run"));
+            self.errors.push(error.at(node.head(), "no values"));
+        }
+        let mut seen = IndexMap::new();
+        for (value, node) in values {
+            self.check_value(&value, node);
+            if let Some(first) = seen.insert(value.clone(), node.head()) {
+                let error = Diagnostic::new(format!("`{key}` has the value `{value}` twice"));
+                self.errors.push(error.at(node.head(), "again").at(first, "first here"));
+            }
+        }
+        Axis::Values(seen.into_keys().collect())
+    }
+
+    /// The entries of `include` or `exclude`.
+    fn adjustments(&mut self, list: &Entry, axes: &IndexMap<String, Axis>, parent: &Pairing<'_>) -> Vec<Values> {
+        let (key, items) = (&list.key, list.node.items());
+        if items.len() > ADJUSTMENTS_MAX {
+            let message = format!("`{key}` has {} entries, the limit is {ADJUSTMENTS_MAX}", items.len());
+            self.errors.push(Diagnostic::new(message).at(list.key_span.clone(), "too many"));
+        }
+        for item in items.iter().filter(|item| !(1..=MATRIX_NAMES_MAX).contains(&item.entries().len())) {
+            let message = format!("an entry of `{key}` must be a mapping with 1 to {MATRIX_NAMES_MAX} names");
+            self.errors.push(Diagnostic::new(message).at(item.head(), "invalid entry"));
+        }
+        for entry in items.iter().flat_map(Node::entries) {
+            self.errors.extend(check_name("matrix", "matrix", entry));
+            self.check_value(entry.node.text(), &entry.node);
+            let (name, value) = (&entry.key, entry.node.text());
+            let unknown = match axes.get(name) {
+                _ if key == "include" => continue,
+                Some(Axis::Values(values)) if values.iter().any(|own| own == value) => continue,
+                None if parent.has_value(name, value) => continue,
+                Some(Axis::Computed(_)) => continue,
+                None if !parent.has_name(name) => format!("name `{name}`"),
+                _ => format!("value `{value}` under `{name}`"),
+            };
+            let error = Diagnostic::new(format!("the matrix has no {unknown}"));
+            self.errors.push(error.at(entry.key_span.clone(), "excludes nothing"));
+        }
+        let pair = |entry: &Entry| (entry.key.clone(), entry.node.text().to_owned());
+        items.iter().map(|item| item.entries().iter().map(pair).collect()).collect()
+    }
+
+    fn scalar(&mut self, item: &Node) -> Option<String> {
+        if let Value::Scalar { text, .. } = &item.value {
+            return Some(text.clone());
+        }
+        let error = Diagnostic::new("a matrix value must be a string, a number or a boolean");
+        self.errors.push(error.at(item.head(), "invalid value").hint("values that belong together go under `include`"));
+        None
+    }
+
+    fn check_value(&mut self, value: &str, node: &Node) {
+        if let Err(message) = matrix::check_value(value) {
+            let error = Diagnostic::new(message).at(node.head(), "invalid value");
+            self.errors.push(error.hint("use a short value here, and put the long text into `run`"));
+        }
+    }
+
+    fn invalid(&mut self, error: Diagnostic) -> Axis {
+        self.errors.push(error);
+        Axis::Values(Vec::new())
+    }
+}
+
+/// Checks that templates can write a key as `group.NAME`.
+pub(super) fn check_name(what: &str, group: &str, entry: &Entry) -> Option<Diagnostic> {
+    let key = &entry.key;
+    let is_valid = key.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
+        && key.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-'))
+        && key.len() <= 100;
+    if is_valid {
+        return None;
+    }
+    let message =
+        format!("`{key}` is not a valid {what} name: use letters, digits, `_` and `-`, and begin with a letter");
+    Some(Diagnostic::new(message).at(entry.key_span.clone(), format!("cannot be used as `{group}.NAME`")))
+}

@@ -1,0 +1,142 @@
+//! The keys that say what runs: command, environment, user and sources.
+
+use indexmap::IndexMap;
+use longshore_protocol::PoolName;
+use longshore_protocol::job::{Command, StepSpec};
+
+use super::resolver::Resolver;
+use crate::deferred::Template;
+use crate::diagnostic::Diagnostic;
+use crate::file::keys::RawStep;
+use crate::file::scalars::Scalar;
+use crate::file::tree::Node;
+use crate::limits;
+use crate::matrix::Values;
+use crate::model::SourceDir;
+
+/// An hour: long enough for most builds, short enough to notice a hung step on the same day.
+const TIMEOUT_DEFAULT_MS: u64 = 3600 * 1000;
+
+/// As long as `docker stop` waits.
+const GRACE_MS: u64 = 10 * 1000;
+
+impl Resolver<'_> {
+    /// Everything that a worker needs to run the step, except its sources, which are not packed yet.
+    pub(super) fn spec(&mut self, step: &RawStep, node: &Node, values: &Values) -> Option<StepSpec> {
+        let raw = self.raw;
+        let defaults = &raw.defaults;
+        let root = self.root;
+        let place = |key: &str| node.get(key).or_else(|| root.get("defaults")?.get(key));
+        let command = self.command(step, node, values);
+        let env = self.env(node, values);
+        let workdir = step.workdir.as_ref().or(defaults.workdir.as_ref());
+        let workdir = self.optional(workdir, place("workdir"), values, |path| limits::absolute("`workdir`", path));
+        let user = step.user.as_ref().or(defaults.user.as_ref()).map(|Scalar(user)| user);
+        let user = self.optional(user, place("user"), values, limits::user);
+        let timeout = step.timeout.as_ref().or(defaults.timeout.as_ref());
+        let timeout_ms = self.duration(timeout, place("timeout"), limits::timeout_ms);
+        let pool = match step.pool.as_ref().or(defaults.pool.as_ref()) {
+            Some(pool) => self.check(pool.parse::<PoolName>().map_err(|error| error.to_string()), place("pool")),
+            None => Some(PoolName::default()),
+        };
+        let output_max = step.output_max.as_ref().or(defaults.output_max.as_ref());
+        let output_max = self.size(output_max, place("output_max"), limits::output_max);
+        let of_defaults = root.get("defaults").and_then(|defaults| defaults.get("resources"));
+        let resources = self.resources(&[(&defaults.resources, of_defaults), (&step.resources, node.get("resources"))]);
+        let extras = self.extras(step, node, resources.clone().map(|(_, shape)| shape).unwrap_or_default(), values);
+        Some(StepSpec {
+            command: command?,
+            env: env?,
+            workdir: workdir?,
+            user: user?,
+            sources: Vec::new(),
+            timeout_ms: timeout_ms?.unwrap_or(TIMEOUT_DEFAULT_MS),
+            grace_ms: GRACE_MS,
+            output_max: output_max?,
+            exclusive: step.exclusive.unwrap_or_default(),
+            resources: resources?.0,
+            network: step.network.or(defaults.network).unwrap_or_default(),
+            pool: pool?,
+            extras: extras?,
+        })
+    }
+
+    fn command(&mut self, step: &RawStep, node: &Node, values: &Values) -> Option<Command> {
+        let (command, templates, place) = match (&step.run, &step.command) {
+            (Some(script), _) => {
+                let default = || vec!["/bin/sh".to_owned(), "-e".to_owned()];
+                let shell = step.shell.clone().or_else(|| self.raw.defaults.shell.clone()).unwrap_or_else(default);
+                let place = node.get("run");
+                let script = self.template(script, place, values)?;
+                (Command::Script { script: script.to_string(), shell }, vec![script], place)
+            }
+            (None, Some(words)) => {
+                let place = node.get("command");
+                let places = place.map(Node::items).unwrap_or_default();
+                let words = words.iter().zip(places).map(|(word, place)| self.template(&word.0, Some(place), values));
+                let words: Vec<_> = words.collect::<Option<_>>()?;
+                (Command::Argv(words.iter().map(ToString::to_string).collect()), words, place)
+            }
+            // The image's own command.
+            (None, None) if step.entrypoint == Some(true) => return Some(Command::Argv(Vec::new())),
+            (None, None) => {
+                let message = format!("step `{}` has no `run` and no `command`", step.name);
+                self.diagnostics.add(Diagnostic::new(message).at(node.head(), "nothing to run").may_follow());
+                return None;
+            }
+        };
+        self.check(limits::command(&command), place)?;
+        if !templates.iter().all(Template::is_plain) {
+            self.deferred.command = templates;
+        }
+        Some(command)
+    }
+
+    /// The pipeline's environment, overridden by that of `defaults`, overridden by the step's own.
+    fn env(&mut self, node: &Node, values: &Values) -> Option<IndexMap<String, String>> {
+        let defaults = self.root.get("defaults").and_then(|defaults| defaults.get("env"));
+        let layers = [self.root.get("env"), defaults, node.get("env")];
+        let mut env = IndexMap::new();
+        let mut valid = true;
+        for entry in layers.into_iter().flatten().flat_map(Node::entries) {
+            let Some(template) = self.template(entry.node.text(), Some(&entry.node), values) else {
+                valid = false;
+                continue;
+            };
+            let value = template.to_string();
+            if template.is_plain() {
+                self.deferred.env.shift_remove(&entry.key);
+            } else {
+                self.deferred.env.insert(entry.key.clone(), template);
+            }
+            valid &= self.check(limits::env_value(&entry.key, &value), Some(&entry.node)).is_some();
+            if let Err(message) = limits::env_name(&entry.key) {
+                valid = false;
+                self.diagnostics.add(Diagnostic::new(message).at(entry.key_span.clone(), "invalid name"));
+            }
+            env.insert(entry.key.clone(), value);
+        }
+        valid.then_some(env)
+    }
+
+    /// Those of `defaults` are for steps that start from an image: the others have the files already.
+    pub(super) fn sources(&mut self, step: &RawStep, node: &Node, values: &Values) -> Option<Vec<SourceDir>> {
+        let (written, place) = match (&step.sources, &step.from) {
+            (None, None) => (&self.raw.defaults.sources, self.own_or_default(node, "sources")),
+            (own, _) => (own, node.get("sources")),
+        };
+        let written = written.as_deref().unwrap_or_default();
+        self.check(limits::sources(written.len()), place)?;
+        let places = place.map(Node::items).unwrap_or_default();
+        let mut sources = Vec::with_capacity(written.len());
+        for (source, place) in written.iter().zip(places) {
+            let path = self.render(&source.path, place.get("path"), values);
+            let path = path.filter(|path| self.check(limits::source_path(path), place.get("path")).is_some());
+            let target = self.render(&source.target, place.get("target"), values);
+            let check = |target: &str| limits::absolute("the target", target);
+            let target = target.filter(|target| self.check(check(target), place.get("target")).is_some());
+            sources.push(path.zip(target).map(|(path, target)| SourceDir { path, target, blob: None, content: None }));
+        }
+        sources.into_iter().collect()
+    }
+}

@@ -1,0 +1,170 @@
+//! Turns what the client and the Engine say into an [`EngineError`].
+
+use std::error::Error as StdError;
+use std::io;
+
+use bollard::errors::Error as ClientError;
+
+use longshore_engine::EngineError;
+
+/// Translates any error. Callers that know more refine it, by [`gone`] for instance.
+pub(crate) fn from_client(address: &str, operation: &'static str, error: ClientError) -> EngineError {
+    match error {
+        ClientError::DockerResponseServerError { status_code, message } => refused(operation, status_code, message),
+        // This comes in the middle of an answer that began with 200, so the real status is not known.
+        ClientError::DockerStreamError { error } => refused(operation, 500, error),
+        // This is not Docker's answer: another program listens there, or a proxy is in between.
+        ClientError::JsonDataError { .. } | ClientError::JsonSerdeError { .. } => {
+            refused(operation, 502, error.to_string())
+        }
+        // The client's wrapper would hide the error's kind.
+        ClientError::IOError { err } => unreachable(address, &err),
+        error => unreachable(address, &error),
+    }
+}
+
+/// A refusal, or [`EngineError::DiskFull`] if the reason says so.
+pub(crate) fn refused(operation: &'static str, status: u16, reason: String) -> EngineError {
+    if is_disk_full(&reason) {
+        EngineError::DiskFull { reason }
+    } else {
+        EngineError::Refused { operation, status, reason }
+    }
+}
+
+/// The kernel's texts for ENOSPC and EDQUOT.
+fn is_disk_full(reason: &str) -> bool {
+    let reason = reason.to_ascii_lowercase();
+    reason.contains("no space left on device") || reason.contains("disk quota exceeded")
+}
+
+/// A 404 for a container means that it does not exist.
+pub(crate) fn gone(error: EngineError, container: &str) -> EngineError {
+    match error {
+        EngineError::Refused { status: 404, .. } => EngineError::Gone { name: container.to_owned() },
+        error => error,
+    }
+}
+
+/// Nobody answered. The reason has the whole chain of causes, because the client's first words say nothing, and a hint.
+pub(crate) fn unreachable(address: &str, error: &(dyn StdError + 'static)) -> EngineError {
+    let mut reason = String::new();
+    let mut kind = None;
+    let mut cause = Some(error);
+    while let Some(error) = cause {
+        let words = error.to_string();
+        if !reason.contains(&words) {
+            if !reason.is_empty() {
+                reason.push_str(": ");
+            }
+            reason.push_str(&words);
+        }
+        kind = error.downcast_ref::<io::Error>().map(io::Error::kind).or(kind);
+        cause = error.source();
+    }
+    let hint = match kind {
+        Some(io::ErrorKind::PermissionDenied) => {
+            " (may this user read the socket? Members of the group that owns it may, often `docker`)"
+        }
+        Some(io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused) => {
+            " (is dockerd running? DOCKER_HOST names another address)"
+        }
+        _ => "",
+    };
+    reason.push_str(hint);
+    EngineError::Unreachable { address: address.to_owned(), reason }
+}
+
+/// Why a start was refused: because of the command, with the exit code that a shell would give, or for another reason.
+pub(crate) fn start_refused(error: EngineError, container: &impl ToString) -> EngineError {
+    let EngineError::Refused { status, reason, operation } = error else { return error };
+    if status == 404 && reason.contains("No such container") {
+        return EngineError::Gone { name: container.to_string() };
+    }
+    let says = |words: &str| reason.contains(words);
+    // These are the runtime's words about execve: `exec: "make": executable file not found in $PATH`. They count only
+    // for the container's process: a missing runtime or shim is reported in the same words.
+    let exit = if says("container process") && (says("exec: \"") || says("exec format error")) {
+        let missing = says("executable file not found") || says("no such file or directory");
+        Some(if missing { 127 } else { 126 })
+    } else if says("unable to find user")
+        || says("unable to find group")
+        || says("no matching entries")
+        || says("chdir to cwd")
+        || says("rlimit")
+        || says("mkdir") && says("not a directory")
+    {
+        None
+    } else {
+        return EngineError::Refused { operation, status, reason };
+    };
+    EngineError::CannotStart { reason, exit }
+}
+
+/// Whether an image's layer is gone from the Engine's disk. The Engine has no status for that, but names the mount or a
+/// path of its storage driver.
+pub(crate) fn lacks_layer(error: &EngineError) -> bool {
+    matches!(error, EngineError::Refused { operation: "inspect image" | "create", status: 500, reason }
+        if reason.contains("overlay") && reason.contains("no such file or directory"))
+}
+
+/// Whether an image is being removed. Engine 20.10 answers so to one in a hundred questions right after an `untag` event.
+pub(super) fn is_being_removed(error: &EngineError) -> bool {
+    matches!(error, EngineError::Refused { status: 500, reason, .. } if reason.ends_with("layer does not exist"))
+}
+
+#[cfg(test)]
+mod tests {
+    use longshore_engine::{ContainerName, ErrorClass};
+
+    use super::*;
+
+    fn server(status_code: u16, message: &str) -> ClientError {
+        ClientError::DockerResponseServerError { status_code, message: message.to_owned() }
+    }
+
+    fn start(status: u16, message: &str) -> EngineError {
+        let name = ContainerName::parse("longshore.w.0123456789abcdef0123456789abcdef.1").unwrap();
+        start_refused(from_client("a", "start", server(status, message)), &name)
+    }
+
+    #[test]
+    fn a_full_disk_is_recognised_in_every_message() {
+        for error in [
+            server(500, "Error processing tar file(exit status 1): write /x: no space left on device"),
+            ClientError::DockerStreamError { error: "write /layer: No space left on device".to_owned() },
+        ] {
+            let error = from_client("a", "commit", error);
+            assert!(matches!(error, EngineError::DiskFull { .. }), "{error:?}");
+            assert_eq!(error.class(), ErrorClass::Host);
+        }
+    }
+
+    #[test]
+    fn a_program_that_cannot_start_gets_a_shells_exit_code() {
+        let says = |text: &str| match start(400, text) {
+            EngineError::CannotStart { exit, .. } => exit,
+            other => panic!("{other:?}"),
+        };
+        let runc = "OCI runtime create failed: runc create failed: unable to start container process: ";
+        assert_eq!(says(&format!("{runc}exec: \"x\": executable file not found in $PATH: unknown")), Some(127));
+        assert_eq!(says(&format!("{runc}exec: \"/x\": stat /x: no such file or directory: unknown")), Some(127));
+        assert_eq!(says(&format!("{runc}exec: \"/etc\": permission denied: unknown")), Some(126));
+        assert_eq!(says("unable to find user nosuch: no matching entries in passwd file"), None);
+        // The words of Docker 20.10's runc.
+        let older = "OCI runtime create failed: container_linux.go:380: starting container process caused: ";
+        assert_eq!(says(&format!("{older}exec: \"x\": executable file not found in $PATH: unknown")), Some(127));
+        // A failure of the Engine is not the command's.
+        let shim = "failed to create shim task: exec: \"runc\": executable file not found in $PATH: unknown";
+        assert_eq!(start(500, shim).class(), ErrorClass::Retry);
+        assert_eq!(start(500, "failed to create endpoint on network bridge").class(), ErrorClass::Retry);
+        assert!(matches!(start(404, "No such container: x"), EngineError::Gone { .. }));
+    }
+
+    #[test]
+    fn an_unreachable_engine_comes_with_a_hint() {
+        let error = io::Error::from(io::ErrorKind::PermissionDenied);
+        let text = from_client("unix:///x", "info", ClientError::IOError { err: error }).to_string();
+        assert!(text.contains("unix:///x") && text.contains("may this user read the socket"), "{text}");
+    }
+}

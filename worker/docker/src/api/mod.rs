@@ -1,0 +1,125 @@
+//! The connection to one Docker Engine.
+//!
+//! 1. [`endpoint`] finds the Engine that Docker's own client would use, by its [`settings`];
+//! 2. [`version`] agrees on a version of the API, and names it in each request;
+//! 3. [`errors`] turns what the client and the Engine say into [`EngineError`]s.
+
+mod endpoint;
+pub(crate) mod errors;
+mod settings;
+mod version;
+
+use std::collections::HashMap;
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bollard::errors::Error as ClientError;
+use bollard::models::{ContainerInspectResponse, ContainerSummary, ImageInspect};
+use bollard::query_parameters::ListContainersOptionsBuilder;
+use longshore_engine::EngineError;
+use tokio_util::sync::CancellationToken;
+
+pub(crate) use self::endpoint::{Endpoint, Environment};
+pub(crate) use self::settings::{ProxyEnvironment, Settings, config_dir};
+pub(crate) use self::version::Client;
+
+/// Connecting, and one question: a user waits for this at a prompt.
+const CONNECT: Duration = Duration::from_secs(10);
+
+/// A question about one thing, which the Engine answers from memory in milliseconds. A host that swaps, or that starts a
+/// hundred containers, took seconds, but never this long.
+pub(crate) const QUESTION: Duration = Duration::from_secs(30);
+
+/// A connection to an Engine. Clones share it.
+#[derive(Clone)]
+pub(crate) struct Api {
+    client: Client,
+    /// For error messages.
+    address: Arc<str>,
+    /// Cancelled when nobody uses the Engine any more: background tasks end with it.
+    life: CancellationToken,
+}
+
+impl Api {
+    /// Connects, and agrees on a version of the API.
+    pub(crate) async fn connect(endpoint: &Endpoint, life: CancellationToken) -> Result<Self, EngineError> {
+        let address = endpoint.shown();
+        // The only request that names no version.
+        let newest = *bollard::API_DEFAULT_VERSION;
+        let client = endpoint.client(newest)?;
+        let answer = match tokio::time::timeout(CONNECT, client.version()).await {
+            Ok(answer) => answer.map_err(|error| errors::from_client(&address, "connect", error))?,
+            Err(_) => return Err(EngineError::Slow { operation: "connect", limit: CONNECT }),
+        };
+        let version = version::agree(&answer, newest, &address)?;
+        Ok(Self { client: Client::new(endpoint.client(version)?), address: address.into(), life })
+    }
+
+    pub(crate) fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Whether the paths that the Engine names can be paths of this host.
+    pub(crate) fn is_local(&self) -> bool {
+        let local = ["unix://", "tcp://localhost:", "tcp://127.0.0.1:", "tcp://[::1]:"];
+        local.iter().any(|start| self.address.starts_with(start))
+    }
+
+    pub(crate) fn life(&self) -> &CancellationToken {
+        &self.life
+    }
+
+    /// Makes one call, within its own time limit. The client knows only one limit for all calls, which is far away.
+    pub(crate) async fn limited<T>(
+        &self,
+        operation: &'static str,
+        limit: Duration,
+        call: impl Future<Output = Result<T, ClientError>>,
+    ) -> Result<T, EngineError> {
+        match tokio::time::timeout(limit, call).await {
+            Ok(Ok(answer)) => Ok(answer),
+            Ok(Err(error)) => Err(self.error(operation, error)),
+            Err(_) => Err(EngineError::Slow { operation, limit }),
+        }
+    }
+
+    /// What the client says about a call.
+    pub(crate) fn error(&self, operation: &'static str, error: ClientError) -> EngineError {
+        errors::from_client(&self.address, operation, error)
+    }
+
+    /// The connection broke off.
+    pub(crate) fn lost(&self, reason: impl Into<String>) -> EngineError {
+        EngineError::Unreachable { address: self.address.to_string(), reason: reason.into() }
+    }
+
+    pub(crate) async fn inspect(&self, container: &str) -> Result<ContainerInspectResponse, EngineError> {
+        let call = self.client.inspect_container(container, None);
+        self.limited("inspect", QUESTION, call).await.map_err(|error| errors::gone(error, container))
+    }
+
+    /// An image, by id or reference; `None` if it is not here.
+    pub(crate) async fn inspect_image(&self, reference: &str) -> Result<Option<ImageInspect>, EngineError> {
+        match self.limited("inspect image", QUESTION, self.client.inspect_image(reference)).await {
+            Ok(image) => Ok(Some(image)),
+            Err(EngineError::Refused { status: 404, .. }) => Ok(None),
+            Err(error) if errors::is_being_removed(&error) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Containers, running or not, that fit one of the Engine's filters (its name and its value). The Engine takes a name
+    /// for a pattern that may match anywhere, so the caller checks the names.
+    pub(crate) async fn list_containers(
+        &self,
+        filter: Option<(&str, &str)>,
+    ) -> Result<Vec<ContainerSummary>, EngineError> {
+        let mut options = ListContainersOptionsBuilder::new().all(true);
+        if let Some((name, value)) = filter {
+            options = options.filters(&HashMap::from([(name, vec![value])]));
+        }
+        let call = self.client.list_containers(Some(options.build()));
+        self.limited("list containers", QUESTION, call).await
+    }
+}

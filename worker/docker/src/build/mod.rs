@@ -1,0 +1,109 @@
+//! Builds images with the Engine's own `BuildKit`.
+//!
+//! 1. [`context`] prepares the directory, and finds the images that a build begins with. They are pulled first: `BuildKit` gets a registry's login
+//!    only through a gRPC session, which the worker does not offer;
+//! 2. [`request`] sends the directory, and reads the answer;
+//! 3. [`progress`] turns `BuildKit`'s reports into lines.
+
+mod context;
+mod progress;
+mod request;
+
+use std::collections::{BTreeMap, HashMap};
+use std::fs::File;
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use longshore_engine::{EngineError, ErrorClass, Image};
+use longshore_protocol::dockerfile;
+use longshore_protocol::extras::Build;
+use longshore_protocol::process::blocking;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::sync::mpsc;
+
+use self::context::Context;
+use super::api::{Api, ProxyEnvironment, errors};
+use super::images::Images;
+
+/// One read of the directory's tar.
+const CHUNK_BYTES: usize = 256 * 1024;
+
+pub(super) struct Builds {
+    api: Api,
+    images: Images,
+    proxies: Arc<ProxyEnvironment>,
+    /// By reference. Locked while it is built.
+    turns: Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>,
+}
+
+impl Builds {
+    pub(super) fn new(api: Api, images: Images, proxies: Arc<ProxyEnvironment>) -> Self {
+        Self { api, images, proxies, turns: Mutex::default() }
+    }
+
+    /// Builds an image unless it is here. `scratch` is a directory for the tar, which is read twice.
+    pub(super) async fn build(
+        &self,
+        reference: &str,
+        build: &Build,
+        parents: &BTreeMap<String, String>,
+        packed: impl AsyncRead + Send + Unpin,
+        scratch: PathBuf,
+        progress: &mpsc::Sender<String>,
+    ) -> Result<Image, EngineError> {
+        let _turn = self.turn(reference).lock_owned().await;
+        match self.images.ensure(reference).await {
+            Err(EngineError::NoImage { .. }) => {}
+            Ok(_) if build.no_cache => {}
+            found => return found,
+        }
+        let (tar, description, parents) = (spool(packed, scratch).await?, build.clone(), parents.clone());
+        let prepared = blocking(move || context::prepare(tar, &description, &parents));
+        let Context { tar, file, bases } = prepared.await.map_err(|error| disk(&error))?;
+
+        // A stage that is not built may name an image that cannot be pulled.
+        let mut pull_failed = None;
+        for base in bases {
+            if let Err(error) = self.images.ensure(&dockerfile::on_this_platform(&base)).await {
+                let _ = progress.send(error.to_string()).await; // nobody need listen
+                pull_failed = pull_failed.or(Some(error).filter(|error| error.class() != ErrorClass::Request));
+            }
+        }
+        // `BuildKit` keeps the proxies' variables out of the image.
+        let args = self.proxies.below(&build.args.clone().into_iter().collect::<Vec<_>>()).into_iter().collect();
+        match request::send(&self.api, request::path(reference, build, &file, &args), tar, progress).await {
+            Ok(()) => self.images.ensure(reference).await.map_err(|error| match error {
+                EngineError::NoImage { .. } => self.api.lost("the build ended without an image"),
+                error => error,
+            }),
+            Err(error @ EngineError::BuildFailed { .. }) => Err(pull_failed.unwrap_or(error)),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn turn(&self, reference: &str) -> Arc<tokio::sync::Mutex<()>> {
+        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+        turns.retain(|_, turn| turn.strong_count() > 0);
+        let turn = turns.get(reference).and_then(Weak::upgrade).unwrap_or_default();
+        turns.insert(reference.to_owned(), Arc::downgrade(&turn));
+        turn
+    }
+}
+
+/// Copies the tar to a file without a name.
+async fn spool(mut tar: impl AsyncRead + Unpin, dir: PathBuf) -> Result<File, EngineError> {
+    let file = blocking(move || tempfile::tempfile_in(dir)).await.map_err(|error| disk(&error))?;
+    let mut file = tokio::fs::File::from_std(file);
+    let mut chunk = Vec::with_capacity(CHUNK_BYTES);
+    while tar.read_buf(&mut chunk).await.map_err(|error| EngineError::Input { reason: error.to_string() })? > 0 {
+        file.write_all(&chunk).await.map_err(|error| disk(&error))?;
+        chunk.clear();
+    }
+    file.flush().await.map_err(|error| disk(&error))?;
+    Ok(file.into_std().await)
+}
+
+fn disk(error: &io::Error) -> EngineError {
+    errors::refused("build", 500, format!("the copy of its directory: {error}"))
+}

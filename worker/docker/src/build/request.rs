@@ -1,0 +1,74 @@
+//! One call of `/build`.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::pin::pin;
+use std::sync::{Mutex, PoisonError};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use futures_util::TryStreamExt as _;
+use longshore_engine::EngineError;
+use longshore_protocol::extras::Build;
+use reqwest::header::{CONTENT_TYPE, HeaderValue};
+use reqwest::{Method, Url};
+use serde_json::Value;
+use tokio::sync::mpsc;
+use tokio_util::io::ReaderStream;
+
+use super::CHUNK_BYTES;
+use super::progress::Progress;
+use crate::api::{Api, errors};
+
+/// The client takes no address of 64 KiB.
+const PATH_BYTES_MAX: usize = 60_000;
+
+/// The path of the call, with its query.
+pub(super) fn path(reference: &str, build: &Build, file: &str, args: &BTreeMap<String, String>) -> String {
+    let args = serde_json::to_string(args).expect("a map of texts is JSON");
+    let mut url = Url::parse("engine:/build").expect("it is an address");
+    url.query_pairs_mut()
+        .extend_pairs([("version", "2"), ("t", reference), ("dockerfile", file), ("buildargs", &args)])
+        .extend_pairs(build.no_cache.then_some(("nocache", "1")))
+        .extend_pairs(build.target.iter().map(|target| ("target", target)));
+    format!("{}?{}", url.path(), url.query().unwrap_or_default())
+}
+
+/// Returns when the build has ended. It has no time limit: the Engine ends it when this is dropped.
+pub(super) async fn send(api: &Api, path: String, tar: File, lines: &mpsc::Sender<String>) -> Result<(), EngineError> {
+    if path.len() > PATH_BYTES_MAX {
+        return Err(EngineError::BuildFailed { reason: "its `args` are too long".to_owned() });
+    }
+    // bollard reads `BuildKit`'s answer only with a feature that brings a gRPC stack along. So a call that returns bytes as
+    // they come is turned into this one.
+    let body = bollard::body_try_stream(ReaderStream::with_capacity(tokio::fs::File::from_std(tar), CHUNK_BYTES));
+    let body = Mutex::new(Some(body));
+    let client = api.client().clone().with_request_modifier(move |mut request| {
+        let mut uri = request.uri().clone().into_parts();
+        uri.path_and_query = Some(path.parse().expect("INVARIANT: the query is encoded"));
+        *request.uri_mut() = uri.try_into().expect("INVARIANT: it was an address before, with a path");
+        *request.method_mut() = Method::POST;
+        request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/x-tar"));
+        request.map(|empty| body.lock().unwrap_or_else(PoisonError::into_inner).take().unwrap_or(empty))
+    });
+    let mut answer = pin!(client.export_image("replaced"));
+    let (mut unread, mut progress) = (Vec::new(), Progress::default());
+    while let Some(chunk) = answer.try_next().await.map_err(|error| api.error("build", error))? {
+        unread.extend_from_slice(&chunk);
+        while let Some(end) = memchr::memchr(b'\n', &unread) {
+            let message: Value = serde_json::from_slice(&unread[..end]).unwrap_or_default();
+            unread.drain(..=end);
+            if let Some(reason) = message["errorDetail"]["message"].as_str().or(message["error"].as_str()) {
+                return Err(match errors::refused("build", 400, reason.to_owned()) {
+                    EngineError::Refused { reason, .. } => EngineError::BuildFailed { reason },
+                    error => error,
+                });
+            }
+            let status = message["aux"].as_str().and_then(|status| STANDARD.decode(status).ok());
+            for line in progress.take(&status.unwrap_or_default()) {
+                let _ = lines.send(line).await; // nobody need listen
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,204 @@
+//! What a step's container is given, and what not. `docs/containers.md` describes this file, and gives the reasons.
+
+use std::time::Duration;
+
+use bollard::models::{
+    ContainerCreateBody, HealthConfig, HostConfig, HostConfigLogConfig, ImageConfig, RestartPolicy,
+    RestartPolicyNameEnum,
+};
+use bollard::query_parameters::CreateContainerOptionsBuilder;
+use longshore_engine::{ContainerSpec, EngineError};
+use longshore_protocol::job::{Network, Resources};
+use uuid::Uuid;
+
+use super::shape::{is_wrong_shape, with_shape};
+use crate::api::{Api, ProxyEnvironment};
+
+/// The Engine makes a layer's directories, which takes long on a slow disk.
+const CREATE: Duration = Duration::from_mins(1);
+
+/// The kernel's default period for CPU quotas.
+pub(crate) const CPU_PERIOD_US: i64 = 100_000;
+
+/// As many processes as a kernel can have. Without a number, a new container gets systemd's default under its cgroup
+/// driver, and a reused one none. The Engine takes -1 for no number.
+pub(crate) const NO_PIDS_LIMIT: i64 = 4 * 1024 * 1024;
+
+/// The sysctl by which a container's loopback has `::1`, if it is `0`.
+pub(super) const LOOPBACK_SYSCTL: &str = "net.ipv6.conf.lo.disable_ipv6";
+
+/// The capabilities that a build needs as root in its own container: to unpack files, to own them, to switch users, and
+/// to end what it started. All others are dropped.
+const CAPABILITIES: [&str; 11] = [
+    "AUDIT_WRITE",      // su and sudo by root log a session, or fail
+    "CHOWN",            // unpack archives, `make install`
+    "DAC_OVERRIDE",     // root reads and writes what others own, as builds expect
+    "FOWNER",           // chmod and utime on what others own
+    "FSETID",           // keep setuid bits when such a file is written
+    "KILL",             // end processes of other users in the container, as the supervisor does
+    "NET_BIND_SERVICE", // tests that serve on a port below 1024
+    "SETFCAP",          // packages whose files carry capabilities, which give nothing here
+    "SETGID",           // switch users: package managers, test suites
+    "SETUID",           // the same; the supervisor uses both to become the step's user
+    "SYS_CHROOT",       // chroot: package managers, sshd's tests
+];
+
+/// Creates a container.
+pub(crate) async fn create(api: &Api, name: &str, body: ContainerCreateBody) -> Result<(), EngineError> {
+    let options = CreateContainerOptionsBuilder::new().name(name).build();
+    let limits_pids = body.host_config.as_ref().is_some_and(|host| host.pids_limit != Some(NO_PIDS_LIMIT));
+    let call = api.client().create_container(Some(options), body);
+    let created = api.limited("create", CREATE, call).await?;
+    for warning in created.warnings.iter().filter(|text| limits_pids || !text.to_lowercase().contains("pids limit")) {
+        tracing::warn!(container = name, warning, "the Engine ignores a part of the container's configuration");
+    }
+    Ok(())
+}
+
+/// Why a step's container was not created.
+pub(crate) fn create_error(error: EngineError, spec: &ContainerSpec) -> EngineError {
+    match error {
+        EngineError::Refused { reason, .. } if !spec.shape.is_empty() && is_wrong_shape(&reason) => {
+            EngineError::CannotStart { reason, exit: None }
+        }
+        EngineError::Refused { operation: "create", status, reason } => match status {
+            409 if reason.contains("is already in use") => EngineError::Exists { name: spec.name.to_string() },
+            404 => EngineError::NoImage { reference: spec.image.clone(), reason },
+            // The Engine checks the working directory when it creates a container, and everything else when it starts
+            // it.
+            _ if reason.contains("is not a directory") => EngineError::CannotStart { reason, exit: None },
+            _ => EngineError::Refused { operation: "create", status, reason },
+        },
+        error => error,
+    }
+}
+
+/// A container whose first process is the step's command. A commit keeps its environment. The new image's configuration
+/// has only the names, but its history also has the values: so passwords are left out.
+pub(crate) fn direct_body(
+    spec: &ContainerSpec,
+    image: Option<&ImageConfig>,
+    proxies: &ProxyEnvironment,
+) -> ContainerCreateBody {
+    let command = &spec.command;
+    let env = proxies.without_passwords().below(&command.env);
+    ContainerCreateBody {
+        // The whole command is the entrypoint: a commit can restore an empty entrypoint, but not an empty command.
+        entrypoint: Some(command.argv.clone()),
+        env: Some(env.into_iter().map(|(name, value)| format!("{name}={value}")).collect()),
+        working_dir: command.workdir.clone(),
+        user: command.user.clone(),
+        attach_stdout: Some(true),
+        attach_stderr: Some(true),
+        host_config: Some(with_shape(host_config(&spec.resources), &spec.shape, &spec.tenant)),
+        ..bare_body(spec, image)
+    }
+}
+
+/// A container whose first process will be a supervisor. Nothing of the step's command is in it. `joined` is the
+/// network of another container, which also gives this one its name and its `/etc/hosts`.
+pub(crate) fn supervised_body(
+    spec: &ContainerSpec,
+    image: Option<&ImageConfig>,
+    joined: Option<String>,
+    has_ipv6: bool,
+) -> ContainerCreateBody {
+    let hosts = (!spec.hosts.is_empty()).then(|| spec.hosts.iter().map(|name| format!("{name}:127.0.0.1")).collect());
+    let host = HostConfig { extra_hosts: hosts, ..host_config(&spec.resources) };
+    let host = with_shape(host, &spec.shape, &spec.tenant);
+    let body = |host| ContainerCreateBody { host_config: Some(host), ..bare_body(spec, image) };
+    match joined {
+        Some(network) => body(HostConfig { network_mode: Some(network), ..host }),
+        None => own_network(body(host), spec.network, has_ipv6),
+    }
+}
+
+/// The user of a container's first command, unless that is root.
+pub(crate) fn unprivileged_user<'a>(spec: &'a ContainerSpec, image: Option<&'a ImageConfig>) -> Option<&'a str> {
+    let user = spec.command.user.as_deref().filter(|user| !user.is_empty()).or_else(|| image?.user.as_deref())?;
+    (!matches!(user, "" | "0" | "root")).then_some(user)
+}
+
+fn bare_body(spec: &ContainerSpec, image: Option<&ImageConfig>) -> ContainerCreateBody {
+    // The image's health check would run beside the step. It is turned off only where there is one: snapshots inherit
+    // what stands here.
+    let watched = image.is_some_and(|config| config.healthcheck.is_some());
+    ContainerCreateBody {
+        image: Some(spec.image.clone()),
+        healthcheck: watched.then(|| HealthConfig { test: Some(vec!["NONE".to_owned()]), ..Default::default() }),
+        tty: Some(false),
+        open_stdin: Some(false), // standard input is /dev/null
+        attach_stdin: Some(false),
+        ..Default::default()
+    }
+}
+
+/// Gives a new container its own network, in which its name resolves. `::1` exists there, as `/etc/hosts` says.
+pub(crate) fn own_network(mut body: ContainerCreateBody, network: Network, has_ipv6: bool) -> ContainerCreateBody {
+    let host = body.host_config.get_or_insert_default();
+    // On a bridge the Engine gives the name the bridge's address. A service that binds to its host's name must listen
+    // where its own name leads.
+    if network == Network::None || host.extra_hosts.is_some() {
+        // The name must be known for that, so it is chosen, in the Engine's form: twelve hex digits. The first is a
+        // letter, because a number would be taken for an address.
+        let name = format!("c{}", &Uuid::new_v4().simple().to_string()[..11]);
+        host.extra_hosts.get_or_insert_default().push(format!("{name}:127.0.0.1"));
+        body.hostname = Some(name);
+    }
+    let mode = match network {
+        Network::None => "none",
+        Network::Bridge => "bridge",
+    };
+    host.network_mode = Some(mode.to_owned());
+    if has_ipv6 {
+        let sysctls = host.sysctls.get_or_insert_default();
+        sysctls.insert(LOOPBACK_SYSCTL.to_owned(), "0".to_owned());
+    }
+    body
+}
+
+/// What all of Longshore's containers have, except the network.
+pub(crate) fn host_config(resources: &Resources) -> HostConfig {
+    let memory = resources.memory_bytes.map(|bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
+    HostConfig {
+        security_opt: Some(vec!["no-new-privileges".to_owned()]),
+        cap_drop: Some(vec!["ALL".to_owned()]),
+        cap_add: Some(CAPABILITIES.map(str::to_owned).to_vec()),
+        memory,
+        memory_swap: memory, // memory and swap together: no swap
+        cpu_period: resources.cpus.map(|_| CPU_PERIOD_US),
+        cpu_quota: resources.cpus.map(cpu_quota),
+        pids_limit: Some(resources.pids.map_or(NO_PIDS_LIMIT, i64::from)),
+        init: Some(false),
+        // The worker keeps the output: no second copy on the Engine's disk.
+        log_config: Some(HostConfigLogConfig { typ: Some("none".to_owned()), config: None }),
+        restart_policy: Some(RestartPolicy { name: Some(RestartPolicyNameEnum::NO), maximum_retry_count: None }),
+        auto_remove: Some(false), // it is committed first
+        ..Default::default()
+    }
+}
+
+/// The quota of so many cores in a period. The Engine's `NanoCpus` are not used: such a limit cannot be removed later,
+/// and the Engine refuses more of them than it has CPUs, while a step may come to any host.
+#[expect(clippy::cast_possible_truncation, reason = "a float that is too large becomes the largest integer")]
+pub(crate) fn cpu_quota(cores: f64) -> i64 {
+    (cores * CPU_PERIOD_US as f64).round() as i64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_limits_include_swap() {
+        let resources = Resources { memory_bytes: Some(64 << 20), cpus: Some(0.25), pids: Some(10) };
+        let limited = host_config(&resources);
+        assert_eq!((limited.memory, limited.memory_swap), (Some(64 << 20), Some(64 << 20)));
+        assert_eq!(
+            (limited.cpu_period, limited.cpu_quota, limited.pids_limit),
+            (Some(100_000), Some(25_000), Some(10))
+        );
+        let free = host_config(&Resources::default());
+        assert_eq!((free.memory, free.cpu_quota, free.pids_limit), (None, None, Some(NO_PIDS_LIMIT)));
+    }
+}

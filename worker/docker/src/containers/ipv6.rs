@@ -1,0 +1,117 @@
+//! Finds out whether the Engine's kernel has IPv6.
+//!
+//! Version 20.10 of the Engine removes `::1` from a container's loopback. A sysctl restores it, but a container with a
+//! sysctl that its kernel does not have cannot start.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bollard::models::ContainerCreateBody;
+use longshore_engine::EngineError;
+use longshore_protocol::WorkerId;
+use longshore_protocol::job::{Network, Resources};
+
+use super::{create, stop};
+use crate::api::Api;
+use crate::images::{EMPTY_IMAGE, ensure_empty_image};
+
+/// A start is 0.1 to 0.3 s; on a host that swaps, seconds.
+const START: Duration = Duration::from_mins(2);
+
+/// A runtime that cannot set the sysctl names this path.
+const SYSCTLS: &str = "/proc/sys/net/ipv6";
+
+/// A program that no image has.
+const NO_PROGRAM: &str = "/longshore-no-program";
+
+/// What is known about IPv6.
+#[derive(Default)]
+pub(crate) struct Ipv6 {
+    /// False until a worker has begun: nobody knows yet.
+    there: AtomicBool,
+    /// Whether the worker has left: then no more test containers are created. Locked while there is one.
+    ended: tokio::sync::Mutex<bool>,
+}
+
+impl Ipv6 {
+    pub(crate) fn is_there(&self) -> bool {
+        self.there.load(Ordering::Relaxed)
+    }
+
+    /// Notes whether the kernel has IPv6.
+    pub(crate) fn set(&self, there: bool) {
+        self.there.store(there, Ordering::Relaxed);
+    }
+
+    /// Returns when no test container is left on the Engine. There will be no other.
+    pub(crate) async fn end(&self) {
+        *self.ended.lock().await = true;
+    }
+
+    /// Finds out by starting a container without a program. The runtime sets sysctls before it looks for the program, so
+    /// its error names what is missing first. Only used without supervisors: with them, the first container tells.
+    pub(crate) async fn find(&self, api: &Api, worker: &WorkerId) -> Result<(), EngineError> {
+        let ended = self.ended.lock().await;
+        if *ended {
+            return Ok(());
+        }
+        let name = format!("longshore.{worker}.ipv6");
+        // An earlier incarnation may have been killed here.
+        stop::remove(api, &name).await?;
+        ensure_empty_image(api).await?;
+        let body = ContainerCreateBody {
+            image: Some(EMPTY_IMAGE.to_owned()),
+            entrypoint: Some(vec![NO_PROGRAM.to_owned()]),
+            host_config: Some(create::host_config(&Resources::default())),
+            ..Default::default()
+        };
+        create(api, &name, create::own_network(body, Network::None, true)).await?;
+        let started = api.limited("start", START, api.client().start_container(&name, None)).await;
+        stop::remove(api, &name).await?;
+        match started {
+            Err(EngineError::Refused { reason, .. }) => {
+                self.set(reason.contains(NO_PROGRAM));
+                Ok(())
+            }
+            started => started,
+        }
+    }
+
+    /// Notes that there is no IPv6 if that is why a container did not start. Returns whether the container may start now:
+    /// its configuration has lost the sysctl.
+    pub(crate) fn give_up(&self, error: &EngineError, body: &mut ContainerCreateBody) -> bool {
+        let sysctls = body.host_config.as_mut().and_then(|host| host.sysctls.as_mut());
+        let may_start = is_missing(error) && sysctls.is_some_and(|all| all.remove(create::LOOPBACK_SYSCTL).is_some());
+        if may_start {
+            self.set(false);
+        }
+        may_start
+    }
+}
+
+/// Whether a container did not start because the kernel has no IPv6.
+fn is_missing(error: &EngineError) -> bool {
+    matches!(error, EngineError::Refused { reason, .. } if reason.contains(SYSCTLS))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_kernel_without_ipv6_differs_from_a_missing_program() {
+        // The words of Docker 20.10.
+        let said = |reason: &str| {
+            let runc = "failed to create shim task: OCI runtime create failed: runc create failed: unable to start \
+                        container process: ";
+            is_missing(&EngineError::Refused { operation: "start", status: 400, reason: format!("{runc}{reason}") })
+        };
+        assert!(said(
+            "error during container init: open /proc/sys/net/ipv6/conf/lo/disable_ipv6: no such file or directory: \
+             unknown"
+        ));
+        assert!(!said(
+            "exec: \"/longshore-no-program\": stat /longshore-no-program: no such file or directory: unknown"
+        ));
+    }
+}

@@ -1,0 +1,129 @@
+//! The directories of a container's root, as `/proc/PID/mountinfo` names them.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use longshore_engine::EngineInfo;
+
+/// Its bit in a set of capabilities.
+const CAP_SYS_ADMIN: u64 = 1 << 21;
+
+/// Prefixes of the overlay's own extended attributes: usually, and under a rootless Engine.
+const TRUSTED: &str = "trusted.overlay.";
+const USER: &str = "user.overlay.";
+
+/// A mounted overlay.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Overlay {
+    /// All that the container has written.
+    pub(super) upper: PathBuf,
+    /// The layers of its image, topmost first.
+    pub(super) lower: Vec<PathBuf>,
+    /// The prefix of the overlay's own extended attributes.
+    pub(super) prefix: &'static str,
+}
+
+impl Overlay {
+    /// The root of a process. `upper` is its upper directory, if the Engine names it.
+    pub(crate) fn of(pid: i32, upper: Option<&Path>) -> io::Result<Self> {
+        let mounts = fs::read_to_string(format!("/proc/{pid}/mountinfo"))?;
+        let overlay = Self::parse(&mounts, upper).ok_or_else(|| io::Error::other("its root is no plain overlay"))?;
+        fs::metadata(&overlay.upper)?;
+        // One proves that the paths are right. Another may have been deleted while the worker was away.
+        if !overlay.lower.iter().any(|layer| layer.exists()) {
+            return Err(io::Error::other("its layers are not where the mount says"));
+        }
+        Ok(overlay)
+    }
+
+    /// One of its directories that was deleted. The container runs on without those files.
+    pub(crate) fn lost_layer(&self) -> Option<&PathBuf> {
+        self.lower.iter().chain([&self.upper]).find(|layer| matches!(layer.try_exists(), Ok(false)))
+    }
+
+    /// Checks that this process sees the overlay's own attributes. The kernel hides them without an error, and a replaced
+    /// directory would look unchanged.
+    pub(super) fn check_rights(&self) -> io::Result<()> {
+        if self.prefix == TRUSTED && !sees_trusted_attributes()? {
+            return Err(io::Error::other("the worker needs CAP_SYS_ADMIN to read the overlay's attributes"));
+        }
+        Ok(())
+    }
+
+    /// Lines are `id parent major:minor root at options optional* - kind source options`.
+    fn parse(mounts: &str, upper: Option<&Path>) -> Option<Self> {
+        let line = mounts.lines().rfind(|line| line.split(' ').skip(3).take(2).eq(["/", "/"]))?;
+        let (_source, options) = line.split_once(" - overlay ")?.1.split_once(' ')?;
+        let options = options.replace(r"\040", " ");
+        if options.contains('\\') || options.contains("::") {
+            return None; // an escaped separator, or layers without names
+        }
+        let values = |name: &'static str| options.split(',').filter_map(move |option| option.strip_prefix(name));
+        let upper = upper.or_else(|| values("upperdir=").next().map(Path::new)).filter(|path| path.is_absolute())?;
+        // With many layers, Docker and containerd shorten the paths: they are relative to the directory of all layers.
+        let home = upper.parent()?.parent()?;
+        let lower = values("lowerdir=").flat_map(|list| list.split(':')).chain(values("lowerdir+="));
+        let lower: Vec<_> = lower.map(|layer| home.join(layer)).collect();
+        let prefix = if values("userxattr").next().is_some() { USER } else { TRUSTED };
+        (!lower.is_empty()).then(|| Self { upper: upper.to_owned(), lower, prefix })
+    }
+}
+
+/// Whether this process can see what a container of this Engine has written, and so reset it for a sibling. Blocks.
+pub fn sees_layers(engine: &EngineInfo) -> bool {
+    // The attributes of a rootless Engine need no capability.
+    let is_rootless = || fs::metadata(&engine.data_root).is_ok_and(|dir| dir.uid() != 0);
+    matches!(&*engine.storage_driver, "overlay2" | "overlayfs")
+        && fs::read_dir(&engine.data_root).is_ok()
+        && (is_rootless() || sees_trusted_attributes().unwrap_or(false))
+}
+
+/// Whether this process has `CAP_SYS_ADMIN` in the host's user namespace.
+fn sees_trusted_attributes() -> io::Result<bool> {
+    let status = fs::read_to_string("/proc/self/status")?;
+    let effective = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("CapEff:")?.trim(), 16).ok());
+    let of_host = match fs::read_to_string("/proc/self/uid_map") {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => true, // a kernel without user namespaces
+        map => map?.split_whitespace().eq(["0", "0", "4294967295"]),
+    };
+    Ok(of_host && effective.is_some_and(|set| set & CAP_SYS_ADMIN != 0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(system: &str, upper: Option<&str>) -> Option<Overlay> {
+        let mounts = format!("2 1 0:4 / / rw master:1 - {system}\n3 2 0:5 / /proc rw - proc proc rw\n");
+        Overlay::parse(&mounts, upper.map(Path::new))
+    }
+
+    #[test]
+    fn layers_are_found_however_the_engine_wrote_them() {
+        for (options, upper) in [
+            (r"lowerdir=/a\040b/2/fs:/a\040b/1/fs,upperdir=/a\040b/3/fs", None),
+            (r"lowerdir+=/a\040b/2/fs,lowerdir+=/a\040b/1/fs,upperdir=/a\040b/3/fs", None),
+            (r"lowerdir=2/fs:1/fs,upperdir=/a\040b/3/fs", None),
+            ("lowerdir=2/fs:1/fs,upperdir=3/fs", Some("/a b/3/fs")),
+        ] {
+            let lower = vec!["/a b/2/fs".into(), "/a b/1/fs".into()];
+            let expected = Overlay { upper: "/a b/3/fs".into(), lower, prefix: TRUSTED };
+            assert_eq!(parse(&format!("overlay overlay rw,{options}"), upper), Some(expected), "{options}");
+        }
+        assert_eq!(parse("overlay overlay lowerdir=/l,upperdir=/s/3/fs,userxattr", None).unwrap().prefix, USER);
+    }
+
+    #[test]
+    fn other_roots_are_refused() {
+        for system in [
+            "btrfs /dev/sda rw",
+            "fuse.fuse-overlayfs fuse-overlayfs lowerdir=/l,upperdir=/s/3/fs",
+            "overlay overlay lowerdir=1/fs,upperdir=3/fs",
+            r"overlay overlay lowerdir=/a\054b,upperdir=/s/3/fs",
+        ] {
+            assert_eq!(parse(system, None), None, "{system}");
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! The settings that a container keeps for life: its caches, its directories in memory, and its ulimits.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bollard::models::{ChangeType, HostConfig, Mount, MountType, MountVolumeOptions, ResourcesUlimits};
+use longshore_engine::{ContainerName, EngineError, Kept};
+use longshore_protocol::extras::Shape;
+
+use crate::api::Api;
+
+/// The Engine compares all files of the container with those of its image.
+const CHANGES: Duration = Duration::from_mins(2);
+
+/// Adds a shape to a container's configuration. The Engine makes the volumes that are missing.
+pub(crate) fn with_shape(host: HostConfig, shape: &Shape, tenant: &str) -> HostConfig {
+    if shape.is_empty() {
+        return host;
+    }
+    let caches = shape.caches.iter().map(|cache| Mount {
+        typ: Some(MountType::VOLUME),
+        source: Some(Kept::cache(tenant, &cache.key).name().to_owned()),
+        target: Some(cache.path.clone()),
+        // Or a cache would begin with the files of whichever image came first.
+        volume_options: Some(MountVolumeOptions { no_copy: Some(true), ..Default::default() }),
+        ..Default::default()
+    });
+    // The Engine's default is `noexec`, but builds run what they write.
+    let tmpfs = shape.tmpfs.iter().map(|(path, bytes)| (path.clone(), format!("exec,mode=1777,size={bytes}")));
+    let ulimits = shape.ulimits.iter().map(|(name, limit)| ResourcesUlimits {
+        name: Some(name.clone()),
+        soft: Some(*limit),
+        hard: Some(*limit),
+    });
+    HostConfig {
+        mounts: Some(caches.collect()),
+        tmpfs: Some(tmpfs.collect()),
+        ulimits: Some(ulimits.collect()),
+        shm_size: shape.shm_bytes.map(|bytes| i64::try_from(bytes).unwrap_or(i64::MAX)),
+        ..host
+    }
+}
+
+/// Whether a container has a cache at this path.
+pub(crate) fn has_cache_at(host: Option<&HostConfig>, path: &str) -> bool {
+    let mut mounts = host.and_then(|host| host.mounts.as_ref()).into_iter().flatten();
+    mounts.any(|mount| {
+        mount.typ == Some(MountType::VOLUME) && mount.target.as_deref().map(Path::new) == Some(Path::new(path))
+    })
+}
+
+/// Where a shape has its mounts, without the leading `/`.
+pub(crate) fn mount_points(shape: &Shape) -> impl Iterator<Item = &Path> {
+    shape.mount_points().map(|path| Path::new(path.trim_start_matches('/')))
+}
+
+/// What a container has and its image has not, without the leading `/`; a directory before what is in it.
+pub(crate) async fn added_paths(api: &Api, container: &ContainerName) -> Result<Vec<PathBuf>, EngineError> {
+    let call = api.client().container_changes(container.as_str());
+    let changes = api.limited("changes", CHANGES, call).await?.unwrap_or_default();
+    let added = changes.into_iter().filter(|change| change.kind == ChangeType::_1);
+    let mut added: Vec<_> = added.map(|change| PathBuf::from(change.path.trim_start_matches('/'))).collect();
+    added.sort_unstable();
+    Ok(added)
+}
+
+/// Whether the Engine has refused a container because of its shape.
+pub(crate) fn is_wrong_shape(reason: &str) -> bool {
+    ["rlimit", "ulimit", "Duplicate mount point", "not a directory"].iter().any(|words| reason.contains(words))
+}

@@ -1,0 +1,104 @@
+//! Ends what runs in a container, and removes and lists containers. The Engine does it all, without a supervisor.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use bollard::models::ContainerSummary;
+use bollard::query_parameters::{
+    KillContainerOptionsBuilder, RemoveContainerOptionsBuilder, WaitContainerOptionsBuilder,
+};
+use futures_util::stream::StreamExt;
+use longshore_engine::{ContainerName, EngineError};
+
+use crate::api::{Api, QUESTION};
+
+/// How long a killed container may take to end. A process inside the kernel (a stuck disk or network mount) cannot be
+/// killed: then the host has a problem, and the caller must know.
+const KILLED: Duration = Duration::from_secs(30);
+
+/// Removing a large layer is a slow `rm -r` on the Engine's disk.
+const REMOVE: Duration = Duration::from_mins(2);
+
+/// How long to wait for a removal that somebody else has begun: about as long as one takes.
+const REMOVAL_PAUSE: Duration = Duration::from_millis(50);
+
+/// TERM, then KILL after `grace`. The API's own stop is not used: it sends the image's STOPSIGNAL.
+pub(crate) async fn stop(api: &Api, container: &ContainerName, grace: Duration) -> Result<(), EngineError> {
+    if !grace.is_zero() {
+        if !signal(api, container, "SIGTERM").await? {
+            return Ok(());
+        }
+        match tokio::time::timeout(grace, ended(api, container)).await {
+            Ok(Ok(())) => return Ok(()),
+            Ok(Err(error)) => tracing::debug!(%container, %error, "could not wait for its end: killing it"),
+            Err(_) => {} // it had its chance
+        }
+    }
+    if !signal(api, container, "SIGKILL").await? {
+        return Ok(());
+    }
+    match tokio::time::timeout(KILLED, ended(api, container)).await {
+        Ok(answer) => answer,
+        Err(_) => Err(EngineError::Slow { operation: "kill", limit: KILLED }),
+    }
+}
+
+/// Returns whether the container was running.
+async fn signal(api: &Api, container: &ContainerName, signal: &str) -> Result<bool, EngineError> {
+    let options = KillContainerOptionsBuilder::new().signal(signal).build();
+    let call = api.client().kill_container(container.as_str(), Some(options));
+    match api.limited("kill", QUESTION, call).await {
+        Ok(()) => Ok(true),
+        // 404: there is none. 409: it does not run.
+        Err(EngineError::Refused { status: 404 | 409, .. }) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// Waits until the container does not run any more. How it ended is for [`Running::exit`](longshore_engine::Running).
+async fn ended(api: &Api, container: &ContainerName) -> Result<(), EngineError> {
+    use bollard::errors::Error as ClientError;
+    let options = WaitContainerOptionsBuilder::new().condition("not-running").build();
+    match api.client().wait_container(container.as_str(), Some(options)).next().await {
+        Some(
+            Ok(_)
+            | Err(
+                ClientError::DockerContainerWaitError { .. }
+                | ClientError::DockerResponseServerError { status_code: 404, .. },
+            ),
+        ) => Ok(()),
+        Some(Err(error)) => Err(api.error("wait", error)),
+        None => Err(api.lost("the Engine broke off its answer about a container's end")),
+    }
+}
+
+/// Removes any container, by name. `Ok` also if it does not exist.
+pub(crate) async fn remove(api: &Api, container: &str) -> Result<(), EngineError> {
+    let until = tokio::time::Instant::now() + REMOVE;
+    loop {
+        let options = RemoveContainerOptionsBuilder::new().v(true).force(true).build();
+        let call = api.client().remove_container(container, Some(options));
+        match api.limited("remove", REMOVE, call).await {
+            Ok(()) | Err(EngineError::Refused { status: 404, .. }) => return Ok(()),
+            // Somebody else is removing it. This must not return before it is gone.
+            Err(EngineError::Refused { status: 409, .. }) if tokio::time::Instant::now() < until => {
+                tokio::time::sleep(REMOVAL_PAUSE).await;
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+/// The containers that were created for attempts, and those of which services are left.
+pub(crate) async fn list(api: &Api) -> Result<Vec<ContainerName>, EngineError> {
+    let found = api.list_containers(Some(("name", "longshore."))).await?;
+    let of_attempt = |name| ContainerName::parse(name).or_else(|| ContainerName::of_service(name));
+    let mut seen = HashSet::new();
+    Ok(found.iter().flat_map(names_of).filter_map(of_attempt).filter(|name| seen.insert(name.clone())).collect())
+}
+
+/// A container's names, without the leading `/`.
+pub(crate) fn names_of(container: &ContainerSummary) -> impl Iterator<Item = &str> {
+    let names = container.names.iter().flatten();
+    names.map(|name| name.strip_prefix('/').unwrap_or(name))
+}

@@ -1,0 +1,78 @@
+//! Creates a container whose first process will be the step's command.
+//!
+//! If its working directory does not exist, the Engine makes it, and root owns it. It must belong to the step's user, as
+//! where a supervisor makes it.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use bollard::models::ImageConfig;
+use bollard::query_parameters::UploadToContainerOptionsBuilder;
+use bytes::Bytes;
+use longshore_engine::{ContainerName, ContainerSpec, EngineError};
+
+use super::{owner, rewrite};
+use crate::api::{Api, ProxyEnvironment};
+use crate::containers::{self, Ipv6};
+
+/// Some empty directories.
+const UPLOAD: Duration = Duration::from_mins(1);
+
+/// On an error there is no container.
+pub(crate) async fn create(
+    api: &Api,
+    spec: &ContainerSpec,
+    image: Option<&ImageConfig>,
+    proxies: &ProxyEnvironment,
+    ipv6: &Ipv6,
+) -> Result<(), EngineError> {
+    let body = containers::direct_body(spec, image, proxies);
+    let body = containers::own_network(body, spec.network, ipv6.is_there());
+    let created = containers::create(api, spec.name.as_str(), body).await;
+    created.map_err(|error| containers::create_error(error, spec))?;
+    let Some(user) = user_of_directories(spec, image) else { return Ok(()) };
+    let given = give_new_directories(api, spec, &user).await;
+    if given.is_err()
+        && let Err(error) = containers::remove(api, spec.name.as_str()).await
+    {
+        tracing::warn!(container = %spec.name, %error, "a container that could not be prepared was not removed");
+    }
+    given
+}
+
+/// The user that must own the working directory and the caches: `None` where that is root, or there are none.
+fn user_of_directories(spec: &ContainerSpec, image: Option<&ImageConfig>) -> Option<String> {
+    let workdir = spec.command.workdir.as_ref().filter(|dir| !dir.is_empty()).or_else(|| image?.working_dir.as_ref());
+    let has_any = workdir.is_some_and(|dir| !matches!(dir.as_str(), "" | "/")) || !spec.shape.caches.is_empty();
+    containers::unprivileged_user(spec, image).filter(|_| has_any).map(str::to_owned)
+}
+
+/// Gives the directories that the Engine made in a new container to this user.
+async fn give_new_directories(api: &Api, spec: &ContainerSpec, user: &str) -> Result<(), EngineError> {
+    // This also makes the Engine create the directories on the way to them.
+    let caches = spec.shape.caches.iter().map(|cache| PathBuf::from(cache.path.trim_start_matches('/')));
+    give(api, &spec.name, &caches.collect::<Vec<_>>(), user).await?;
+    // Nothing else has changed yet, so these are the working directory and missing parents.
+    give(api, &spec.name, &containers::added_paths(api, &spec.name).await?, user).await
+}
+
+async fn give(api: &Api, container: &ContainerName, directories: &[PathBuf], user: &str) -> Result<(), EngineError> {
+    if directories.is_empty() {
+        return Ok(());
+    }
+    let owner = match owner::find(api, container, user).await {
+        Ok(owner) => owner,
+        // The start will fail, and say so.
+        Err(EngineError::CannotStart { .. }) => return Ok(()),
+        Err(error) => return Err(error),
+    };
+    let options = UploadToContainerOptionsBuilder::new().path("/").build();
+    let body = bollard::body_full(Bytes::from(rewrite::directories(directories, owner)));
+    let call = api.client().upload_to_container(container.as_str(), Some(options), body);
+    api.limited("inject", UPLOAD, call).await
+}
+
+/// A tar of empty directories, for one who gives them their owner.
+pub(crate) fn directories_of_root(paths: &[PathBuf]) -> Vec<u8> {
+    rewrite::directories(paths, rewrite::Owner { uid: 0, gid: 0 })
+}

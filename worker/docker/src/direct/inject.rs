@@ -1,0 +1,106 @@
+//! Streams a tar into a created container, rewritten on the way, in constant memory.
+//!
+//! `input → (4 chunks) → a thread that rewrites it → `[`Uploads`]` → the Engine`, which unpacks it in the container's root.
+//! The thread asks the Engine what is in the container, so that links stay.
+
+use std::io::{self, Read};
+use std::time::Duration;
+
+use bytes::{Buf, Bytes, BytesMut};
+use longshore_engine::{ContainerName, EngineError};
+use longshore_supervisor::injection::{InjectError, check_target};
+use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+
+use super::uploads::Uploads;
+use super::{owner, rewrite};
+use crate::api::Api;
+
+/// Half an hour moves some 10 GB over a slow line to a slow disk. Sources are smaller.
+const INJECT: Duration = Duration::from_mins(30);
+
+/// One read of the input.
+const CHUNK_BYTES: usize = 64 * 1024;
+
+/// How many chunks wait for the thread: enough that a short pause of one side does not stop the other.
+const CHUNKS_MAX: usize = 4;
+
+pub(crate) async fn inject(
+    api: &Api,
+    container: &ContainerName,
+    user: Option<&str>,
+    target: &str,
+    tar: impl AsyncRead + Send + Unpin + 'static,
+) -> Result<(), EngineError> {
+    let target = check_target(target)?;
+    let inspected = api.inspect(container.as_str()).await?;
+    let of_container = inspected.config.and_then(|config| config.user).unwrap_or_default();
+    let user = user.map_or(of_container, str::to_owned);
+    let owner = owner::find(api, container, &user).await?;
+
+    let (input, receiver) = mpsc::channel(CHUNKS_MAX);
+    let mut uploads = Uploads::new(api.clone(), container.clone(), Handle::current());
+    let rewriting = tokio::task::spawn_blocking(move || {
+        let input = Incoming { receiver, current: Bytes::new(), ended: false };
+        let rewritten = rewrite::rewrite(input, &mut uploads, &target, owner);
+        (rewritten, uploads.close())
+    });
+    let work = async {
+        // The input is read only as long as the thread takes it, so a refusal does not wait for its end.
+        feed(tar, input).await;
+        rewriting.await
+    };
+    let slow = EngineError::Slow { operation: "inject", limit: INJECT };
+    let done = tokio::time::timeout(INJECT, work).await.map_err(|_| slow)?;
+    let (rewritten, uploaded) =
+        done.unwrap_or_else(|error| (Err(InjectError::Container(io::Error::other(error))), Ok(())));
+    match (rewritten, uploaded) {
+        (Ok(()), uploaded) => uploaded,
+        // The Engine's own error says more than the broken upload.
+        (Err(InjectError::Container(_)), Err(error)) => Err(error),
+        // Also if the Engine was content before everything was sent: it did not unpack everything.
+        (Err(error), _) => Err(error.into()),
+    }
+}
+
+/// Reads the input into the channel until one of them ends. Read errors go the same way; an empty chunk is the end.
+async fn feed(mut tar: impl AsyncRead + Unpin, chunks: mpsc::Sender<io::Result<Bytes>>) {
+    loop {
+        let mut chunk = BytesMut::with_capacity(CHUNK_BYTES);
+        let read = tar.read_buf(&mut chunk).await;
+        let last = !matches!(read, Ok(1..));
+        let sent = match read {
+            Ok(0) => chunks.send(Ok(Bytes::new())).await,
+            Ok(_) => chunks.send(Ok(chunk.freeze())).await,
+            Err(error) => chunks.send(Err(error)).await,
+        };
+        if last || sent.is_err() {
+            return;
+        }
+    }
+}
+
+/// The thread's end of the input.
+struct Incoming {
+    receiver: mpsc::Receiver<io::Result<Bytes>>,
+    current: Bytes,
+    ended: bool,
+}
+
+/// The caller is gone.
+fn abandoned() -> io::Error {
+    io::Error::new(io::ErrorKind::ConnectionAborted, "the input was abandoned")
+}
+
+impl Read for Incoming {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        if self.current.is_empty() && !self.ended {
+            self.current = self.receiver.blocking_recv().ok_or_else(abandoned)??;
+            self.ended = self.current.is_empty();
+        }
+        let len = into.len().min(self.current.len());
+        self.current.copy_to_slice(&mut into[..len]);
+        Ok(len)
+    }
+}

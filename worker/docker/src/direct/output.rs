@@ -1,0 +1,161 @@
+//! Copies a command's output from the Engine to its reader.
+
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::time::Duration;
+
+use bollard::container::LogOutput;
+use bollard::errors::Error as ClientError;
+use futures_util::stream::{Stream as Frames, StreamExt};
+use longshore_protocol::output::Stream;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use longshore_engine::Piece;
+use longshore_engine::clock;
+
+/// The most bytes in one piece of output, as [`Running::output`](longshore_engine::Running) promises.
+const PIECE_BYTES_MAX: usize = 64 * 1024;
+
+/// The Engine closes the output before it reports the exit, so the rest is in its memory. If nothing comes for so long,
+/// not even the end, the connection is dead. This is shorter than most steps' timeouts, which would count as the user's
+/// failure.
+const REST: Duration = Duration::from_secs(20);
+
+/// After a command's end the Engine reads its pipes for two more seconds, and throws away what it could not pass on by
+/// then (moby `daemon/monitor.go`, `StreamConfig.Wait`). Version 20.10.24 was seen to wait for the reader instead, with
+/// the container's lock held, which also blocks commits of other containers. So the reader must not pause.
+const ENGINE_PATIENCE: Duration = Duration::from_secs(2);
+
+/// How much of a stream the Engine buffers before it stops reading the pipe (moby `ioutils.BytesPipe`,
+/// `blockThreshold`). If less than this came after the exit, the Engine had read everything.
+const ENGINE_BUFFER_BYTES: usize = 1_000_000;
+
+/// What may be in the pipes when a command ends: 64 KiB in a pipe and 32 KiB in a copy for each stream, and room to
+/// spare. If so much was read in the last two seconds, the Engine has come to the end.
+const PIPES_BYTES_MAX: usize = 1024 * 1024;
+
+pub(super) type AttachedFrames = Pin<Box<dyn Frames<Item = Result<LogOutput, ClientError>> + Send>>;
+
+/// How the output ended.
+pub(super) enum OutputEnd {
+    Complete,
+    /// The stream broke, or may have lost its end. Then the exit code does not count.
+    Broken(String),
+    /// Nobody reads it any more.
+    Unwanted,
+}
+
+/// Copies frames from the Engine to the reader of the output, and holds no more than one.
+pub(super) struct OutputCopy {
+    frames: AttachedFrames,
+    /// Pieces that the reader has not read yet. They are kept here because a run may be cancelled at any await.
+    held: VecDeque<Piece>,
+    /// How many bytes were read from the Engine, in buckets of a tenth of its patience.
+    read: VecDeque<(Instant, usize)>,
+}
+
+impl OutputCopy {
+    pub(super) fn new(frames: AttachedFrames) -> Self {
+        Self { frames, held: VecDeque::new(), read: VecDeque::new() }
+    }
+
+    /// Closes the connection. The Engine throws away what is written from now on.
+    pub(super) fn detach(&mut self) {
+        self.frames = Box::pin(futures_util::stream::empty());
+        self.held.clear();
+    }
+
+    /// Copies until the streams end. It may be dropped at any await and run again: nothing is lost.
+    pub(super) async fn run(&mut self, output: &mpsc::Sender<Piece>) -> OutputEnd {
+        loop {
+            if let Some(end) = self.hand_over(output).await {
+                return end;
+            }
+            let frame = tokio::select! {
+                frame = self.frames.next() => frame,
+                () = output.closed() => return OutputEnd::Unwanted,
+            };
+            if let Some(end) = self.take(frame) {
+                return end;
+            }
+        }
+    }
+
+    /// Copies the rest when the command has ended. The end is [`Broken`](OutputEnd::Broken) if the Engine may have
+    /// thrown away the last of a stream, because this had not read it in time.
+    pub(super) async fn run_after_exit(&mut self, output: &mpsc::Sender<Piece>) -> OutputEnd {
+        let exited = Instant::now();
+        let read_in_time: usize =
+            self.read.iter().filter(|(at, _)| exited - *at <= ENGINE_PATIENCE).map(|(_, bytes)| bytes).sum();
+        let mut rest = [0; 2];
+        loop {
+            if let Some(end) = self.hand_over(output).await {
+                return end;
+            }
+            let Ok(frame) = tokio::time::timeout(REST, self.frames.next()).await else {
+                return OutputEnd::Broken("the Engine did not end the output of an ended command".to_owned());
+            };
+            match self.take(frame) {
+                None => {
+                    for piece in &self.held {
+                        rest[usize::from(piece.stream == Stream::Stderr)] += piece.bytes.len();
+                    }
+                }
+                Some(OutputEnd::Complete)
+                    if read_in_time < PIPES_BYTES_MAX && rest.iter().any(|n| *n > ENGINE_BUFFER_BYTES) =>
+                {
+                    return OutputEnd::Broken(
+                        "the output was not read within two seconds of the command's end: the Engine may have \
+                         thrown away the last of it"
+                            .to_owned(),
+                    );
+                }
+                Some(end) => return end,
+            }
+        }
+    }
+
+    /// Hands over what is held. It waits while the reader is behind; in the end the command blocks on its pipe.
+    async fn hand_over(&mut self, output: &mpsc::Sender<Piece>) -> Option<OutputEnd> {
+        while !self.held.is_empty() {
+            match output.reserve().await {
+                Ok(permit) => permit.send(self.held.pop_front()?),
+                Err(_) => return Some(OutputEnd::Unwanted),
+            }
+        }
+        None
+    }
+
+    /// Cuts one frame into pieces, or returns the end.
+    fn take(&mut self, frame: Option<Result<LogOutput, ClientError>>) -> Option<OutputEnd> {
+        let (stream, mut bytes) = match frame {
+            None => return Some(OutputEnd::Complete),
+            Some(Ok(LogOutput::StdOut { message })) => (Stream::Stdout, message),
+            Some(Ok(LogOutput::StdErr { message })) => (Stream::Stderr, message),
+            // Without a TTY, the client reports a torn frame this way: the stream broke in the middle of it.
+            Some(Ok(LogOutput::Console { .. } | LogOutput::StdIn { .. })) => {
+                return Some(OutputEnd::Broken("the Engine broke off in the middle of the output".into()));
+            }
+            Some(Err(error)) => return Some(OutputEnd::Broken(format!("the output broke off: {error}"))),
+        };
+        self.note_read(bytes.len());
+        let at_ms = clock::now_ms();
+        while !bytes.is_empty() {
+            let piece = bytes.split_to(bytes.len().min(PIECE_BYTES_MAX));
+            self.held.push_back(Piece { stream, at_ms, bytes: piece });
+        }
+        None
+    }
+
+    fn note_read(&mut self, bytes: usize) {
+        let now = Instant::now();
+        match self.read.back_mut() {
+            Some((at, sum)) if now - *at < ENGINE_PATIENCE / 10 => *sum += bytes,
+            _ => self.read.push_back((now, bytes)),
+        }
+        while self.read.front().is_some_and(|(at, _)| now - *at > 2 * ENGINE_PATIENCE) {
+            self.read.pop_front();
+        }
+    }
+}

@@ -1,0 +1,191 @@
+//! Runs a container's own process: attaches, starts, and reports its output and its exit.
+
+use std::io;
+use std::pin::pin;
+use std::time::Duration;
+
+use bollard::errors::Error as ClientError;
+use bollard::query_parameters::{AttachContainerOptionsBuilder, WaitContainerOptionsBuilder};
+use futures_util::stream::StreamExt;
+use longshore_engine::{
+    ContainerName, EngineError, Exit, ExitStatus, OUTPUT_PIECES_MAX, Piece, Provided, Running, StepFile,
+};
+use longshore_protocol::output::Offsets;
+use longshore_protocol::process::watch;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
+
+use super::inject::inject;
+use super::output::{AttachedFrames, OutputCopy, OutputEnd};
+use crate::api::{Api, QUESTION, errors};
+
+/// A start is 0.1 to 0.3 s; on a host that swaps, seconds.
+const START: Duration = Duration::from_mins(2);
+
+/// How long to read on when the Engine is lost: what it had sent is here in less, and the stream may never close.
+const REST_OF_THE_LOST: Duration = Duration::from_secs(1);
+
+/// The Engine learns of an OOM kill and of an exit separately, in either order. Eight looks take 2.5 s: twenty times any
+/// delay seen on a machine that was not busy.
+const OOM_LOOKS: u32 = 8;
+/// From the first look to the second; then it doubles.
+const OOM_PAUSE: Duration = Duration::from_millis(20);
+
+pub(crate) async fn start(api: &Api, container: &ContainerName, provided: &Provided) -> Result<Running, EngineError> {
+    provided.check_direct()?;
+    // The Engine would start a container that has ended once more.
+    let status = api.inspect(container.as_str()).await?.state.and_then(|state| state.status);
+    if status.is_some_and(|status| status.to_string() != "created") {
+        let reason = format!("{container} was started before");
+        return Err(EngineError::Refused { operation: "start", status: 400, reason });
+    }
+    for file in provided.files() {
+        Box::pin(add_file(api, container, file)).await?;
+    }
+    // The Engine connects the streams before it answers, so no output is lost from here on.
+    let options = AttachContainerOptionsBuilder::new().stream(true).stdout(true).stderr(true).logs(false).build();
+    let call = api.client().attach_container(container.as_str(), Some(options));
+    let attached = api.limited("attach", QUESTION, call).await;
+    let attached = attached.map_err(|error| errors::gone(error, container.as_str()))?;
+
+    let call = api.client().start_container(container.as_str(), None);
+    api.limited("start", START, call).await.map_err(|error| errors::start_refused(error, container))?;
+
+    let (output_tx, output) = mpsc::channel(OUTPUT_PIECES_MAX);
+    let (exit_tx, exit) = oneshot::channel();
+    // The Engine keeps no output, so it does not matter what is spooled.
+    let (spooled, _) = watch::channel(Offsets::default());
+    tokio::spawn(follow(api.clone(), container.clone(), attached.output, output_tx, exit_tx));
+    Ok(Running { exit, output, spooled })
+}
+
+/// It replaces that of an earlier step. Everybody may write it: a script may switch users.
+async fn add_file(api: &Api, container: &ContainerName, file: StepFile) -> Result<(), EngineError> {
+    let mut header = tar::Header::new_gnu();
+    header.set_mode(0o666);
+    header.set_size(0);
+    header.set_mtime(0);
+    let mut tar = tar::Builder::new(Vec::new());
+    let written = tar.append_data(&mut header, file.path(false).trim_start_matches('/'), io::empty());
+    let tar = written.and_then(|()| tar.into_inner()).expect("INVARIANT: it is in memory, and its name is short");
+    inject(api, container, Some(""), "/", io::Cursor::new(tar)).await
+}
+
+/// The task behind a [`Running`]: copies the output, and answers with the exit.
+async fn follow(
+    api: Api,
+    container: ContainerName,
+    frames: AttachedFrames,
+    output: mpsc::Sender<Piece>,
+    mut exit: oneshot::Sender<Result<Exit, EngineError>>,
+) {
+    let started = Instant::now();
+    let mut copy = OutputCopy::new(frames);
+    let mut output_end = None;
+    let code = {
+        let mut waited = pin!(wait(&api, &container));
+        loop {
+            tokio::select! {
+                () = exit.closed() => return, // nobody waits for it any more
+                code = &mut waited => break code,
+                end = copy.run(&output), if output_end.is_none() => {
+                    // Unread, the connection would block the command sooner or later.
+                    copy.detach();
+                    if let Err(error) = check_output_end(&api, &container, &end).await {
+                        break Err(error);
+                    }
+                    output_end = Some(end);
+                }
+            }
+        }
+    };
+    let ran = started.elapsed();
+    let ended = match (code, output_end) {
+        (Ok(code), Some(end)) => Ok((code, end)),
+        (Ok(code), None) => Ok((code, copy.run_after_exit(&output).await)),
+        (Err(error), _) => {
+            // Nobody knows whether the command goes on. What has come belongs to the log; no more is waited for.
+            let _ = tokio::time::timeout(REST_OF_THE_LOST, copy.run(&output)).await;
+            Err(error)
+        }
+    };
+    drop((output, copy));
+    let answer = match ended {
+        Err(error) => Err(error),
+        Ok((_, OutputEnd::Broken(reason))) => Err(api.lost(reason)),
+        Ok((code, OutputEnd::Complete | OutputEnd::Unwanted)) => exit_of(&api, &container, code, ran).await,
+    };
+    // An error means that the caller is gone.
+    let _ = exit.send(answer);
+}
+
+/// An error if the output ended too early. What the command writes from then on is lost, so its exit code will not count:
+/// the caller must know at once.
+async fn check_output_end(api: &Api, container: &ContainerName, end: &OutputEnd) -> Result<(), EngineError> {
+    match end {
+        OutputEnd::Broken(reason) => Err(api.lost(reason.as_str())),
+        OutputEnd::Complete if runs(api, container).await? => Err(api.lost("the output ended before the command did")),
+        OutputEnd::Complete | OutputEnd::Unwanted => Ok(()),
+    }
+}
+
+async fn exit_of(api: &Api, container: &ContainerName, code: u8, ran: Duration) -> Result<Exit, EngineError> {
+    // This also proves that the Engine still lives, and did not lose the end of the output.
+    let oom_killed = oom_killed(api, container, code).await?;
+    Ok(Exit {
+        status: ExitStatus::Code(code),
+        oom_killed,
+        ran: Some(ran),
+        usage: None,
+        out_of_lease: false,
+        wrote_summary: false,
+    })
+}
+
+/// The exit code. Only `wait` tells a code of 0 from "not known".
+async fn wait(api: &Api, container: &ContainerName) -> Result<u8, EngineError> {
+    let options = WaitContainerOptionsBuilder::new().condition("not-running").build();
+    // There is no time limit: the worker stops the container at the step's timeout.
+    let answer = api.client().wait_container(container.as_str(), Some(options)).next().await;
+    let code = match answer {
+        Some(Ok(answer)) => match answer.error.and_then(|error| error.message) {
+            Some(reason) if !reason.is_empty() => {
+                return Err(EngineError::Refused { operation: "wait", status: 500, reason });
+            }
+            _ => answer.status_code,
+        },
+        // The client makes an error of every status but 0.
+        Some(Err(ClientError::DockerContainerWaitError { error, code })) if error.is_empty() => code,
+        Some(Err(ClientError::DockerContainerWaitError { error, .. })) => {
+            return Err(EngineError::Refused { operation: "wait", status: 500, reason: error });
+        }
+        Some(Err(error)) => {
+            return Err(errors::gone(api.error("wait", error), container.as_str()));
+        }
+        None => return Err(api.lost(format!("the Engine broke off before it said how {container} ended"))),
+    };
+    u8::try_from(code).map_err(|_| api.lost(format!("the Engine gave {code} as the exit status of {container}")))
+}
+
+/// Whether the command runs, although its output has ended. If so, the connection was cut: the Engine ends the output
+/// only when the command ends, even if that closed its streams before. And nobody can look between the two, because the
+/// Engine holds the container's lock over both (moby `daemon/monitor.go`).
+async fn runs(api: &Api, container: &ContainerName) -> Result<bool, EngineError> {
+    Ok(api.inspect(container.as_str()).await?.state.and_then(|state| state.running).unwrap_or(false))
+}
+
+async fn oom_killed(api: &Api, container: &ContainerName, code: u8) -> Result<bool, EngineError> {
+    let mut pause = OOM_PAUSE;
+    for _ in 0..OOM_LOOKS {
+        let inspected = api.inspect(container.as_str()).await?;
+        let oom_killed = inspected.state.and_then(|state| state.oom_killed).unwrap_or(false);
+        let limited = inspected.host_config.and_then(|config| config.memory).is_some_and(|bytes| bytes > 0);
+        // A notice can only be missing if the command ended by SIGKILL, under a memory limit.
+        if oom_killed || code != 128 + 9 || !limited {
+            return Ok(oom_killed);
+        }
+        tokio::time::sleep(pause).await;
+        pause *= 2;
+    }
+    Ok(false)
+}

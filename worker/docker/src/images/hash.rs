@@ -1,0 +1,58 @@
+//! Hashes what an image holds, so that every Engine gives the same hash.
+
+use bollard::models::{ImageConfig, ImageInspect};
+use longshore_protocol::ImageHash;
+use serde_json::{Value, json};
+
+use longshore_engine::{Image, ImageId};
+
+/// The image that an Engine describes; `None` if it has no id.
+pub(super) fn describe(found: ImageInspect) -> Option<Image> {
+    let layers = found.root_fs.and_then(|root| root.layers).unwrap_or_default();
+    let content = json!({"layers": layers, "config": normalized(&found.config.unwrap_or_default())});
+    Some(Image { id: ImageId(found.id?), hash: ImageHash::of(content.to_string().as_bytes()) })
+}
+
+/// The configuration without neutral fields: one Engine writes an empty field where another leaves it out.
+fn normalized(config: &ImageConfig) -> Value {
+    let mut config = serde_json::to_value(config).expect("what was read as JSON is JSON");
+    if let Some(fields) = config.as_object_mut() {
+        fields.retain(|name, value| !is_neutral(name, value));
+    }
+    config.sort_all_objects();
+    config
+}
+
+fn is_neutral(name: &str, value: &Value) -> bool {
+    match value {
+        Value::Null | Value::Bool(false) => true,
+        Value::String(text) => text.is_empty() || (name, text.as_str()) == ("WorkingDir", "/"),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(fields) => fields.is_empty(),
+        Value::Bool(true) | Value::Number(_) => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn image(json: Value) -> Image {
+        describe(serde_json::from_value(json).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn an_image_has_one_hash_in_every_store() {
+        let layers = json!({"Type": "layers", "Layers": ["sha256:aa", "sha256:bb"]});
+        // As Engine 20.10 with overlay2 answers, and as 28.5 with the containerd store does.
+        let old = image(json!({"Id": "sha256:1", "RootFS": layers, "Config": {
+            "Hostname": "", "User": "", "Env": ["PATH=/bin", "A=1"], "Cmd": ["sh"], "Volumes": {"/b": {}, "/a": {}},
+            "WorkingDir": "", "Entrypoint": null, "OnBuild": null, "Labels": {}, "ArgsEscaped": false}}));
+        let new = image(json!({"Id": "sha256:2", "RootFS": layers, "Config": {
+            "Cmd": ["sh"], "Env": ["PATH=/bin", "A=1"], "Volumes": {"/a": {}, "/b": {}}, "WorkingDir": "/"}}));
+        assert_ne!(old.id, new.id);
+        assert_eq!(old.hash, new.hash);
+        let other = image(json!({"Id": "sha256:1", "RootFS": layers, "Config": {"Env": ["PATH=/bin"], "Cmd": ["sh"]}}));
+        assert_ne!(other.hash, old.hash);
+    }
+}

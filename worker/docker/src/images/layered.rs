@@ -1,0 +1,28 @@
+//! Describes an image so that another Engine can make an equal one.
+
+use bollard::models::ImageInspect;
+use longshore_engine::layers::{Digest, Layered};
+use serde_json::json;
+
+use super::hash;
+
+/// The configuration is written from the inspection, because only a whole `docker save` has the original. The copy
+/// gets another id and the same [hash].
+pub(super) fn describe(found: ImageInspect) -> Option<Layered> {
+    let layers = found.root_fs.iter().flat_map(|root| root.layers.iter().flatten());
+    let layers: Vec<Digest> = layers.map(|layer| layer.clone().try_into().ok()).collect::<Option<_>>()?;
+    let created = found.created.as_deref().filter(|created| !created.is_empty()).unwrap_or("1970-01-01T00:00:00Z");
+    let mut config = json!({
+        "architecture": found.architecture,
+        "os": found.os,
+        "created": created,
+        "config": found.config.clone().unwrap_or_default(),
+        "rootfs": {"type": "layers", "diff_ids": layers},
+        "history": vec![json!({"created": created}); layers.len()],
+    });
+    if let Some(variant) = &found.variant {
+        config["variant"] = json!(variant);
+    }
+    config.sort_all_objects();
+    Some(Layered { image: hash::describe(found)?, layers, config: config.to_string().into() })
+}

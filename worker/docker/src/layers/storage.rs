@@ -1,0 +1,133 @@
+//! How an Engine stores its images, and which shortcuts that allows.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bollard::models::SystemInfo;
+use longshore_engine::EngineError;
+use longshore_engine::layers::{Digest, DiskUsage, LayerReader, Layered, Present, Route};
+use longshore_protocol::process::blocking;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use super::overlay::Overlay;
+use super::saved;
+use crate::api::{Api, QUESTION, errors};
+use crate::images::Images;
+
+/// The layout changes only when the Engine restarts with other settings.
+const LAYOUT_FOR: Duration = Duration::from_mins(1);
+
+/// An Engine's image store.
+pub(crate) struct Storage {
+    api: Api,
+    layout: Mutex<Option<(Instant, Layout)>>,
+}
+
+#[derive(Clone)]
+struct Layout {
+    /// The Engine's data directory, unless it is on another host.
+    root: Option<PathBuf>,
+    overlay: Option<Overlay>,
+    /// The containerd store refuses an archive that lacks a layer.
+    needs_whole: bool,
+}
+
+impl Storage {
+    pub(crate) fn new(api: Api) -> Self {
+        Self { api, layout: Mutex::default() }
+    }
+
+    pub(crate) async fn read(
+        &self,
+        image: &Layered,
+        route: Route,
+        scratch: &Path,
+    ) -> Result<Vec<LayerReader>, EngineError> {
+        if let Some(overlay) = self.layout(route).await?.overlay {
+            let chain = Digest::chain(&image.layers);
+            match blocking(move || chain.iter().map(|id| overlay.read(id)).collect()).await {
+                Ok(readers) => return Ok(readers),
+                Err(error) => tracing::debug!(%error, "cannot read overlay2's directories, and saves the image"),
+            }
+        }
+        let layers = saved::layers(&self.api, &image.image.id.0, scratch).await?;
+        blocking(move || layers.into_iter().map(saved::uncompressed).collect()).await
+    }
+
+    /// The directory of one of these layers that was deleted behind the Engine's back, as far as this process sees.
+    pub(crate) async fn lost(&self, layers: &[Digest]) -> Result<Option<PathBuf>, EngineError> {
+        let (overlay, chain) = (self.layout(Route::Quick).await?.overlay, Digest::chain(layers));
+        Ok(blocking(move || overlay?.lost(&chain)).await)
+    }
+
+    pub(crate) async fn present(
+        &self,
+        images: &Images,
+        layers: &[Digest],
+        hints: &[String],
+        route: Route,
+    ) -> Result<Present, EngineError> {
+        if let Some(files) = self.lost(layers).await? {
+            // A load would succeed, and build on the layer's record.
+            return Err(EngineError::LayerLost { layer: files.display().to_string() });
+        }
+        let Layout { overlay, needs_whole, .. } = self.layout(route).await?;
+        if let Some(overlay) = overlay {
+            let chain = Digest::chain(layers);
+            // With none, the directory may be unreadable, or another Engine's.
+            if let count @ 1.. = blocking(move || chain.iter().take_while(|id| overlay.has(id)).count()).await {
+                return Ok(Present { count, ..Present::default() });
+            }
+        }
+        // moby#49473. Only the containerd store needs a whole archive at the first try.
+        let mut best = Present { spoils_pulls: needs_whole && route == Route::Quick, ..Present::default() };
+        for hint in hints {
+            let found = match images.find(hint).await {
+                Err(error) if errors::lacks_layer(&error) => None,
+                found => found?,
+            };
+            let Some(found) = found else { continue };
+            let count = Digest::shared(layers, &found.layers);
+            if count > best.count {
+                best = Present { count, copy_from: needs_whole.then_some(found.image.id.0), ..best };
+            }
+            if count == layers.len() {
+                break;
+            }
+        }
+        Ok(best)
+    }
+
+    pub(crate) async fn disk_usage(&self) -> Result<Option<DiskUsage>, EngineError> {
+        let root = self.layout(Route::Quick).await?.root;
+        Ok(blocking(move || DiskUsage::of(&root?)).await)
+    }
+
+    async fn layout(&self, route: Route) -> Result<Layout, EngineError> {
+        if route == Route::Slow {
+            return Ok(Layout { root: None, overlay: None, needs_whole: true });
+        }
+        let mut known = self.layout.lock().await;
+        if let Some((_, layout)) = known.as_ref().filter(|(asked, _)| asked.elapsed() < LAYOUT_FOR) {
+            return Ok(layout.clone());
+        }
+        let info = self.api.limited("info", QUESTION, self.api.client().info()).await?;
+        Ok(known.insert((Instant::now(), self.layout_of(&info))).1.clone())
+    }
+
+    /// Takes the layout from an answer that somebody else got. Asking again would delay a worker's start by some 25 ms.
+    pub(crate) fn note(&self, info: &SystemInfo) {
+        // Whoever has the lock knows the layout, or is asking for it.
+        if let Ok(mut known) = self.layout.try_lock() {
+            *known = Some((Instant::now(), self.layout_of(info)));
+        }
+    }
+
+    fn layout_of(&self, info: &SystemInfo) -> Layout {
+        let root = info.docker_root_dir.as_ref().filter(|_| self.api.is_local()).map(PathBuf::from);
+        let overlay = root.clone().filter(|_| info.driver.as_deref() == Some("overlay2")).map(Overlay);
+        let needs_whole = info.driver_status.iter().flatten().flatten().any(|word| word.starts_with("io.containerd."));
+        Layout { root, overlay, needs_whole }
+    }
+}

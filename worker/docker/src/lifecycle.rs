@@ -1,0 +1,131 @@
+//! A step's container, from its creation to its removal: with a supervisor and a kept network namespace where they work.
+
+use std::io::Cursor;
+use std::time::Duration;
+
+use bollard::models::ImageInspect;
+use longshore_engine::{Cleaned, ContainerName, ContainerSpec, Created, EngineError, ErrorClass, ExecMode};
+use longshore_protocol::job::Network;
+
+use super::api::errors::lacks_layer;
+use super::parts::Parts;
+use super::supervised::volumes_of;
+use super::{containers, direct};
+
+pub(super) async fn create(parts: &Parts, spec: &ContainerSpec) -> Result<Created, EngineError> {
+    create_container(parts, spec).await.map_err(|error| {
+        if lacks_layer(&error) {
+            EngineError::NoImage { reference: spec.image.clone(), reason: format!("a layer is missing: {error}") }
+        } else {
+            error
+        }
+    })
+}
+
+async fn create_container(parts: &Parts, spec: &ContainerSpec) -> Result<Created, EngineError> {
+    if spec.command.argv.is_empty() {
+        return Err(EngineError::CannotStart { reason: "an empty command".to_owned(), exit: None });
+    }
+    let no_image = || EngineError::NoImage { reference: spec.image.clone(), reason: "it is not here".to_owned() };
+    let image = parts.api.inspect_image(&spec.image).await?.ok_or_else(no_image)?;
+    match parts.supervisors.exec_mode().await {
+        ExecMode::Supervised => create_supervised(parts, spec, &image).await?,
+        ExecMode::Direct { .. } => {
+            direct::create(&parts.api, spec, image.config.as_ref(), &parts.proxies, &parts.ipv6).await?;
+        }
+    }
+    if spec.hosts.is_empty() {
+        parts.services.expect_none(&spec.name);
+    }
+    Ok(Created { volumes: volumes_of(image.config.as_ref()) })
+}
+
+async fn create_supervised(parts: &Parts, spec: &ContainerSpec, image: &ImageInspect) -> Result<(), EngineError> {
+    let joined = match spec.network {
+        Network::None if spec.hosts.is_empty() => parts.namespaces.take(&spec.tenant, &spec.name).await,
+        Network::None | Network::Bridge => None,
+    };
+    let config = image.config.as_ref();
+    let body = containers::supervised_body(spec, config, joined, parts.ipv6.is_there());
+    let created = parts.supervisors.create(spec.name.as_str(), body, config, spec.resources).await;
+    if created.is_err() {
+        // Nothing has run in the namespace.
+        parts.namespaces.give_back(&spec.name, true).await;
+    }
+    created.map_err(|error| containers::create_error(error, spec))?;
+    let Some(user) = containers::unprivileged_user(spec, config) else { return Ok(()) };
+    // Boxed: it is large, and few containers need it.
+    let given = Box::pin(give_parents_of_mounts(parts, spec, user)).await;
+    if given.is_err()
+        && let Err(error) = Box::pin(destroy(parts, &spec.name)).await
+    {
+        tracing::warn!(container = %spec.name, %error, "a container that could not be prepared was not removed");
+    }
+    given
+}
+
+/// The Engine makes the missing directories above a mount for root. A user with a cache at `~/.cache/pip` could not
+/// write to `~/.cache` then.
+async fn give_parents_of_mounts(parts: &Parts, spec: &ContainerSpec, user: &str) -> Result<(), EngineError> {
+    if containers::mount_points(&spec.shape).next().is_none() {
+        return Ok(());
+    }
+    let mut made = containers::added_paths(&parts.api, &spec.name).await?;
+    made.retain(|path| containers::mount_points(&spec.shape).any(|mount| mount != path && mount.starts_with(path)));
+    let tar = Cursor::new(direct::directories_of_root(&made));
+    match parts.supervisors.inject(&spec.name, Some(user), "/", tar).await {
+        // There is no such user: the start will fail, and say so.
+        Ok(Err(error)) if error.class() == ErrorClass::Request => Ok(()),
+        injected => injected.unwrap_or(Ok(())),
+    }
+}
+
+pub(super) async fn retire(parts: &Parts, container: &ContainerName) -> Result<(), EngineError> {
+    shut_down(parts, container, containers::stop(&parts.api, container, Duration::ZERO)).await?;
+    parts.snapshots.hold(container, &parts.api.inspect(container.as_str()).await?.image.unwrap_or_default());
+    Ok(())
+}
+
+pub(super) async fn destroy(parts: &Parts, container: &ContainerName) -> Result<(), EngineError> {
+    shut_down(parts, container, containers::remove(&parts.api, container.as_str())).await?;
+    parts.snapshots.release(container);
+    // This container may have been the last to use a removed snapshot. The container itself is gone, as was asked for, so
+    // a failure here is only logged.
+    if let Err(error) = parts.snapshots.remove_unused().await {
+        tracing::warn!(%container, %error, "a removed snapshot is still here");
+    }
+    Ok(())
+}
+
+/// Frees all that a container has beside its files. After `finish` it must not run any more.
+async fn shut_down(
+    parts: &Parts,
+    container: &ContainerName,
+    finish: impl Future<Output = Result<(), EngineError>>,
+) -> Result<(), EngineError> {
+    // A kept namespace is cleaned, so its services go first. But the command must end even if the Engine does not answer.
+    let services = parts.services.remove(container).await;
+    let in_order = end(parts, container).await;
+    services?;
+    finish.await?;
+    parts.supervisors.forget(container.as_str()).await;
+    parts.services.forget(container);
+    parts.namespaces.give_back(container, in_order).await;
+    Ok(())
+}
+
+/// Ends a container's supervisor, which makes the removal six times as fast. If the container shares a kept namespace, it
+/// is cleaned first. Returns whether that worked, so that the namespace can be used again.
+async fn end(parts: &Parts, container: &ContainerName) -> bool {
+    let supervisors = &parts.supervisors;
+    let shares = parts.namespaces.is_used_by(container);
+    if shares && matches!(supervisors.is_running(container).await, Some(Ok(true))) {
+        // Whoever waits for the command gets its real end, and not the error of a cleaned container.
+        if let Err(error) = supervisors.stop(container, Duration::ZERO).await {
+            tracing::debug!(%container, %error, "the command of a container that will be removed could not be ended");
+        }
+    }
+    let in_order = shares && matches!(supervisors.clean(container).await, Ok(Cleaned::Ready));
+    supervisors.end(container.as_str()).await;
+    in_order
+}

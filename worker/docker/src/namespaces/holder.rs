@@ -1,0 +1,186 @@
+//! Holders: containers of an empty image, in which a supervisor waits and nothing ever runs. Each holds one namespace.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use bollard::models::{ContainerCreateBody, ContainerSummary, HostConfig};
+use longshore_engine::EngineError;
+use longshore_protocol::WorkerId;
+use longshore_protocol::job::{Network, Resources};
+use longshore_protocol::process::blocking;
+
+use super::sockets::{Process, Sockets};
+use crate::api::{Api, errors};
+use crate::containers::{self, Ipv6, names_of};
+use crate::images::{EMPTY_IMAGE, ensure_empty_image};
+use crate::supervised::Supervisors;
+
+/// The supervisor is the only process, and starts none.
+const PIDS_MAX: u32 = 8;
+
+pub(super) struct Holder {
+    /// Its container's id.
+    pub(super) id: String,
+    /// Its first process.
+    pub(super) process: Process,
+    /// The sockets that are in its namespace while nobody uses it: the supervisor's connection, and the Engine's own.
+    pub(super) own: Sockets,
+    /// The tenant of the containers that have used it. `None`: nobody has.
+    pub(super) tenant: Option<String>,
+    pub(super) usage: Use,
+}
+
+/// Who uses a namespace.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Use {
+    Free,
+    /// The container of this name.
+    By(String),
+    /// Nobody any more, and it is being checked for sockets.
+    Checked,
+    /// Nobody ever again: it will be removed, for this reason.
+    Discarded(&'static str),
+}
+
+/// A holder that the Engine has listed.
+pub(super) struct Found {
+    pub(super) number: u32,
+    id: String,
+    running: bool,
+    /// The container that is in its network.
+    user: Option<String>,
+}
+
+/// What is known of an unused holder.
+struct Facts {
+    id: String,
+    process: Process,
+    own: Sockets,
+    /// Whether its name resolves. Earlier versions did not see to that.
+    resolves: bool,
+}
+
+/// Makes, adopts and removes holders.
+pub(super) struct Holders {
+    pub(super) api: Api,
+    pub(super) supervisors: Arc<Supervisors>,
+    pub(super) ipv6: Arc<Ipv6>,
+}
+
+/// The name of a holder's container.
+pub(super) fn name(worker: &WorkerId, number: u32) -> String {
+    format!("{}{number}", prefix(worker))
+}
+
+fn prefix(worker: &WorkerId) -> String {
+    format!("longshore.{worker}.net.")
+}
+
+impl Holders {
+    /// All holders of a worker, running or not.
+    pub(super) async fn list(&self, worker: &WorkerId) -> Result<Vec<Found>, EngineError> {
+        // Unfiltered: only the container in a holder's network tells that it is there.
+        let all = self.api.list_containers(None).await?;
+        let users: HashMap<String, String> = all.iter().filter_map(joined).collect();
+        let found = all.iter().filter_map(|container| {
+            let number = names_of(container).next()?.strip_prefix(&prefix(worker))?.parse().ok()?;
+            let id = container.id.clone()?;
+            let running = container.state.as_ref().is_some_and(|state| state.to_string() == "running");
+            Some(Found { number, user: users.get(&id).cloned(), id, running })
+        });
+        Ok(found.collect())
+    }
+
+    /// Makes a holder that nobody uses. On an error there is none of that name.
+    pub(super) async fn make(&self, worker: &WorkerId, number: u32) -> Result<Holder, EngineError> {
+        ensure_empty_image(&self.api).await?;
+        let name = name(worker, number);
+        let limits = Resources { pids: Some(PIDS_MAX), ..Resources::default() };
+        let body = ContainerCreateBody {
+            image: Some(EMPTY_IMAGE.to_owned()),
+            host_config: Some(HostConfig {
+                // A server's TIME_WAIT would make the next step's bind fail.
+                sysctls: Some(HashMap::from([("net.ipv4.tcp_max_tw_buckets".to_owned(), "0".to_owned())])),
+                cap_add: None, // it only waits
+                ..containers::host_config(&limits)
+            }),
+            ..Default::default()
+        };
+        // Containers that join it get its name and its `/etc/hosts`.
+        let body = containers::own_network(body, Network::None, self.ipv6.is_there());
+        self.supervisors.create(&name, body, None, Resources::default()).await?;
+        match self.facts(&name).await {
+            Ok(facts) => Ok(facts.into_free_holder()),
+            Err(error) => {
+                if let Err(error) = self.remove(&name).await {
+                    tracing::warn!(container = name, %error, "a useless network namespace could not be removed");
+                }
+                Err(error)
+            }
+        }
+    }
+
+    /// Adopts a holder of an earlier incarnation. If it cannot be used, its [`Use`] says why.
+    pub(super) async fn adopt(&self, worker: &WorkerId, found: Found) -> Holder {
+        let name = name(worker, found.number);
+        let discarded = |because| Holder {
+            id: found.id.clone(),
+            process: Process::NONE,
+            own: Sockets::default(),
+            tenant: None,
+            usage: Use::Discarded(because),
+        };
+        if !found.running {
+            return discarded("dead");
+        }
+        // P17: its supervisor must hear of the worker, also while the namespace is used.
+        if let Err(error) = self.supervisors.resume(&name).await {
+            tracing::debug!(container = name, %error, "a kept network namespace cannot be adopted");
+            return discarded("dead");
+        }
+        if let Some(user) = found.user {
+            // Nobody can tell the user's sockets from its own, so it will not be used again.
+            return Holder { usage: Use::By(user), ..discarded("unknown") };
+        }
+        match self.facts(&name).await {
+            Ok(facts) if !facts.resolves => discarded("outdated"),
+            Ok(facts) => facts.into_free_holder(),
+            Err(error) => {
+                tracing::debug!(container = name, %error, "a kept network namespace is not empty");
+                discarded("sockets")
+            }
+        }
+    }
+
+    async fn facts(&self, name: &str) -> Result<Facts, EngineError> {
+        let inspected = self.api.inspect(name).await?;
+        let resolves = inspected.host_config.and_then(|host| host.extra_hosts).is_some_and(|hosts| !hosts.is_empty());
+        let pid = inspected.state.and_then(|state| state.pid).and_then(|pid| u32::try_from(pid).ok()).unwrap_or(0);
+        let unreadable = |error: std::io::Error| {
+            let reason = format!("the network of {name}, process {pid}, cannot be looked at: {error}");
+            errors::refused("hold", 500, reason)
+        };
+        let process = blocking(move || Process::of(pid)).await.map_err(unreadable)?;
+        let own = process.settled(|_| true).await.map_err(unreadable)?;
+        Ok(Facts { id: inspected.id.unwrap_or_default(), process, own, resolves })
+    }
+
+    pub(super) async fn remove(&self, name: &str) -> Result<(), EngineError> {
+        self.supervisors.end(name).await;
+        containers::remove(&self.api, name).await?;
+        self.supervisors.forget(name).await;
+        Ok(())
+    }
+}
+
+impl Facts {
+    fn into_free_holder(self) -> Holder {
+        Holder { id: self.id, process: self.process, own: self.own, tenant: None, usage: Use::Free }
+    }
+}
+
+/// The id of the container whose network this one is in, and this one's name.
+fn joined(container: &ContainerSummary) -> Option<(String, String)> {
+    let mode = container.host_config.as_ref()?.network_mode.as_ref()?;
+    Some((mode.strip_prefix("container:")?.to_owned(), names_of(container).next()?.to_owned()))
+}

@@ -1,0 +1,22 @@
+//! Network namespaces that are kept ready for new containers: making one is half of a container's start
+//! (`docs/decisions/namespaces.md`).
+//!
+//! Each is held by a small container of the worker, `longshore.<worker>.net.<n>`, in which a supervisor waits and nothing
+//! ever runs. A step's container joins it from its creation to its removal, parked time included, and no other joins
+//! meanwhile. All containers that ever join one namespace belong to one tenant. It is used again only if the last
+//! container was cleaned and left no socket in it; in any doubt it is removed, and a new one is made.
+//!
+//! Nobody waits for a namespace: a container that finds none gets its own.
+//!
+//! 1. [`pool`] gives them to containers, and takes them back;
+//! 2. [`upkeep`] adopts, makes and removes them in the background, one at a time;
+//! 3. [`holder`] is one of their containers, [`sockets`] what the kernel shows of its namespace, and [`record`] what must
+//!    be known of it after the worker was killed.
+
+mod holder;
+mod pool;
+mod record;
+mod sockets;
+mod upkeep;
+
+pub(crate) use self::pool::Namespaces;

@@ -1,0 +1,170 @@
+//! Gives kept namespaces to containers, and takes them back.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use longshore_engine::ContainerName;
+use longshore_engine::namespace_metrics::{ASKED, DISCARDED, KEPT, REUSED};
+use longshore_protocol::process::blocking;
+use tokio::sync::Notify;
+
+use super::holder::{Holder, Holders, Use};
+use super::record;
+use super::sockets::{Process, Sockets};
+use crate::api::Api;
+use crate::containers::Ipv6;
+use crate::supervised::Supervisors;
+
+/// The namespaces that are kept for one worker. Empty until the worker has begun.
+pub(crate) struct Namespaces {
+    pub(super) containers: Holders,
+    pub(super) supervisors: Arc<Supervisors>,
+    state: Mutex<State>,
+    /// Notified when one must be made or removed.
+    pub(super) changed: Notify,
+    /// Locked while one is made or removed, so that [`end`](Self::end) comes between two of those.
+    pub(super) working: tokio::sync::Mutex<()>,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    /// By their numbers.
+    pub(super) holders: BTreeMap<u32, Holder>,
+    /// The directory of the records. `None` before the worker has begun, and after its end.
+    pub(super) records: Option<PathBuf>,
+    /// Whether the worker has left: then no more are made, even if somebody is still finding out whether they work.
+    pub(super) ended: bool,
+    /// The next number. INVARIANT: it is greater than all that were ever used, so no name comes back.
+    pub(super) next: u32,
+}
+
+/// A namespace that a container has left, and that may still have sockets.
+struct Returned {
+    number: u32,
+    id: String,
+    process: Process,
+    own: Sockets,
+    records: PathBuf,
+    tenant: String,
+}
+
+impl Namespaces {
+    pub(crate) fn new(api: Api, supervisors: Arc<Supervisors>, ipv6: Arc<Ipv6>) -> Self {
+        Self {
+            containers: Holders { api, supervisors: Arc::clone(&supervisors), ipv6 },
+            supervisors,
+            state: Mutex::default(),
+            changed: Notify::new(),
+            working: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Gives a namespace to a container, if one is ready, and returns its `NetworkMode`. The container keeps it until
+    /// [`give_back`](Self::give_back).
+    pub(crate) async fn take(&self, tenant: &str, container: &ContainerName) -> Option<String> {
+        // A holder may have died unnoticed. Then the next one is tried.
+        loop {
+            let Some((number, process, records)) = self.choose(tenant, container) else {
+                metrics::counter!(ASKED, "result" => "none").increment(1);
+                return None;
+            };
+            // Without its record nobody else gets it, not even after a crash, until it is given back in order.
+            let lives = blocking(move || record::erase(&records, number).is_ok() && process.lives()).await;
+            self.count();
+            let mut state = self.state();
+            let holder = state.holders.get_mut(&number)?;
+            if lives {
+                metrics::counter!(ASKED, "result" => "kept").increment(1);
+                return Some(format!("container:{}", holder.id));
+            }
+            self.discard(holder, "dead");
+        }
+    }
+
+    /// Marks the best namespace as used: one that this tenant had before, else one that nobody had.
+    fn choose(&self, tenant: &str, container: &ContainerName) -> Option<(u32, Process, PathBuf)> {
+        let mut state = self.state();
+        let records = state.records.clone()?;
+        let mut free: Vec<_> = state.holders.iter_mut().filter(|(_, holder)| holder.usage == Use::Free).collect();
+        let of = |owner: Option<&str>| free.iter().position(|(_, holder)| holder.tenant.as_deref() == owner);
+        let Some(chosen) = of(Some(tenant)).or_else(|| of(None)) else {
+            // All free ones belong to other tenants. One of them is replaced by a new one.
+            if let Some((_, holder)) = free.first_mut() {
+                self.discard(holder, "tenant");
+            }
+            return None;
+        };
+        let (number, holder) = free.swap_remove(chosen);
+        holder.usage = Use::By(container.to_string());
+        holder.tenant = Some(tenant.to_owned());
+        Some((*number, holder.process, records))
+    }
+
+    /// Whether this container uses a kept namespace.
+    pub(crate) fn is_used_by(&self, container: &ContainerName) -> bool {
+        let used = Use::By(container.to_string());
+        self.state().holders.values().any(|holder| holder.usage == used)
+    }
+
+    /// Takes back the namespace of a removed container, if it had one. `in_order`: nothing ran in the container when it
+    /// was removed, and what it shares with the holder besides the network (`/etc/hosts` and its like) was restored.
+    pub(crate) async fn give_back(&self, container: &ContainerName, in_order: bool) {
+        let Some(returned) = self.take_back(container, in_order) else { return };
+        let Returned { number, id, process, own, records, tenant } = returned;
+        // If it cannot be looked at, it may not be empty.
+        let is_empty = |found: &Sockets| found.is_within(own);
+        let empty = process.settled(is_empty).await.is_ok_and(|found| is_empty(&found));
+        let recorded = empty && blocking(move || record::write(&records, number, &id, Some(&tenant))).await.is_ok();
+        let mut state = self.state();
+        let Some(holder) = state.holders.get_mut(&number) else { return };
+        if recorded {
+            holder.usage = Use::Free;
+            metrics::counter!(REUSED).increment(1);
+        } else {
+            self.discard(holder, if empty { "unknown" } else { "sockets" });
+        }
+        drop(state);
+        self.count();
+    }
+
+    /// `None` if the container had no kept namespace, or it cannot be used again.
+    fn take_back(&self, container: &ContainerName, in_order: bool) -> Option<Returned> {
+        let used = Use::By(container.to_string());
+        let mut state = self.state();
+        let records = state.records.clone();
+        let (number, holder) = state.holders.iter_mut().find(|(_, holder)| holder.usage == used)?;
+        match (records, holder.tenant.clone()) {
+            (Some(records), Some(tenant)) if in_order => {
+                holder.usage = Use::Checked;
+                let (id, process, own) = (holder.id.clone(), holder.process, holder.own);
+                Some(Returned { number: *number, id, process, own, records, tenant })
+            }
+            // Without a tenant it was in use when this worker began: nobody knows who had it before.
+            _ => {
+                self.discard(holder, if in_order { "unknown" } else { "disorder" });
+                None
+            }
+        }
+    }
+
+    /// Has a namespace removed. `because` is a label of the metric.
+    pub(super) fn discard(&self, holder: &mut Holder, because: &'static str) {
+        holder.usage = Use::Discarded(because);
+        metrics::counter!(DISCARDED, "because" => because).increment(1);
+        self.changed.notify_one();
+    }
+
+    /// Updates the metrics.
+    pub(super) fn count(&self) {
+        let state = self.state();
+        let free = state.holders.values().filter(|holder| holder.usage == Use::Free).count();
+        let used = state.holders.values().filter(|holder| matches!(holder.usage, Use::By(_))).count();
+        metrics::gauge!(KEPT, "state" => "free").set(free as f64);
+        metrics::gauge!(KEPT, "state" => "used").set(used as f64);
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,219 @@
+//! Keeps as many namespaces ready as the worker asked for. Works in the background, on one at a time.
+
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use longshore_engine::namespace_metrics::MADE;
+use longshore_engine::{EngineError, WorkerSetup};
+use longshore_protocol::process::blocking;
+
+use super::holder::{Found, Holder, Use, name};
+use super::pool::Namespaces;
+use super::record;
+
+/// After making or removing one, rest this many times as long as it took. The Engine starts containers in four lanes: so
+/// steps lose a third of one.
+const REST: u32 = 2;
+
+/// How often to look for holders that have died, because the Engine was restarted for instance. Mostly a container that
+/// asks for one notices earlier.
+const LOOK_EVERY: Duration = Duration::from_secs(30);
+
+/// When the Engine fails to make one, it is asked again after this, which doubles up to the maximum.
+const RETRY_FIRST: Duration = Duration::from_millis(500);
+const RETRY_MAX: Duration = Duration::from_secs(30);
+
+impl Namespaces {
+    /// Makes sure that there is one, either of an earlier incarnation or new. This shows that containers with a
+    /// supervisor work here.
+    pub(crate) async fn first(&self) -> Result<(), EngineError> {
+        let Some(duty) = self.supervisors.duty() else { return Ok(()) };
+        let records = duty.dir.join("net");
+        let _working = self.working.lock().await;
+        let found = self.containers.list(&duty.worker).await?;
+        {
+            let mut state = self.state();
+            if state.ended {
+                return Ok(());
+            }
+            let highest = found.iter().map(|found| found.number + 1).max().unwrap_or(1);
+            state.next = state.next.max(highest);
+            state.records = Some(records);
+        }
+        for found in found {
+            let is_known = self.state().holders.contains_key(&found.number); // from an earlier try
+            if is_known || self.adopt(duty, found).await {
+                return Ok(());
+            }
+        }
+        self.make(duty).await
+    }
+
+    /// Keeps the right number. Runs until [`end`](Self::end), or until it is dropped.
+    pub(crate) async fn fill(&self) {
+        let Some(duty) = self.supervisors.duty() else { return };
+        let mut retry = RETRY_FIRST;
+        let mut adopting = true;
+        loop {
+            let began = Instant::now();
+            let worked = {
+                let _working = self.working.lock().await;
+                if self.state().records.is_none() {
+                    return;
+                }
+                if adopting { self.adopt_all(duty).await.map(|()| true) } else { self.work(duty).await }
+            };
+            self.count();
+            match worked {
+                Ok(true) => {
+                    adopting = false;
+                    retry = RETRY_FIRST;
+                    tokio::time::sleep(began.elapsed() * REST).await;
+                }
+                Ok(false) => {
+                    let changed = tokio::time::timeout(LOOK_EVERY, self.changed.notified()).await;
+                    if changed.is_err() {
+                        self.discard_dead().await;
+                    }
+                }
+                Err(error) => {
+                    tracing::warn!(%error, wait_ms = retry.as_millis(), "no network namespace could be kept ready");
+                    tokio::time::sleep(retry).await;
+                    retry = (retry * 2).min(RETRY_MAX);
+                }
+            }
+        }
+    }
+
+    /// Makes or removes one. Returns whether there was anything to do.
+    async fn work(&self, duty: &WorkerSetup) -> Result<bool, EngineError> {
+        let (discarded, missing) = {
+            let mut state = self.state();
+            let surplus = state.holders.len().saturating_sub(duty.namespaces);
+            let free = state.holders.values_mut().rev().filter(|holder| holder.usage == Use::Free);
+            for holder in free.take(surplus) {
+                self.discard(holder, "surplus");
+            }
+            let mut holders = state.holders.iter();
+            let discarded = holders.find(|(_, holder)| matches!(holder.usage, Use::Discarded(_)));
+            (discarded.map(|(number, _)| *number), state.holders.len() < duty.namespaces)
+        };
+        if let Some(number) = discarded {
+            self.remove(duty, number).await?;
+        } else if missing {
+            self.make(duty).await?;
+        }
+        Ok(discarded.is_some() || missing)
+    }
+
+    async fn make(&self, duty: &WorkerSetup) -> Result<(), EngineError> {
+        let (number, records) = {
+            let mut state = self.state();
+            let Some(records) = state.records.clone() else { return Ok(()) };
+            state.next += 1;
+            (state.next - 1, records)
+        };
+        let made = self.containers.make(&duty.worker, number).await?;
+        let id = made.id.clone();
+        // Without its record it can be used until this worker ends. The next incarnation replaces it.
+        if let Err(error) = blocking(move || record::write(&records, number, &id, None)).await {
+            tracing::warn!(number, %error, "the record of a network namespace could not be written");
+        }
+        self.state().holders.insert(number, made);
+        metrics::counter!(MADE).increment(1);
+        Ok(())
+    }
+
+    async fn remove(&self, duty: &WorkerSetup, number: u32) -> Result<(), EngineError> {
+        self.containers.remove(&name(&duty.worker, number)).await?;
+        let records = {
+            let mut state = self.state();
+            state.holders.remove(&number);
+            state.records.clone()
+        };
+        if let Some(records) = records {
+            let erased = blocking(move || record::erase(&records, number)).await;
+            // It does no harm: it names a container that is gone, and the number does not come back.
+            let _ = erased.inspect_err(|error| tracing::debug!(number, %error, "a record could not be removed"));
+        }
+        Ok(())
+    }
+
+    /// Adopts all namespaces of earlier incarnations.
+    async fn adopt_all(&self, duty: &WorkerSetup) -> Result<(), EngineError> {
+        let found = self.containers.list(&duty.worker).await?;
+        let new = found.into_iter().filter(|found| !self.state().holders.contains_key(&found.number));
+        let adopting: Vec<_> = new.map(|found| self.adopt(duty, found)).collect();
+        join_all(adopting).await;
+        Ok(())
+    }
+
+    /// Adopts one namespace. Returns whether it can be used; if not, it is marked to be removed.
+    async fn adopt(&self, duty: &WorkerSetup, found: Found) -> bool {
+        let Some(records) = self.state().records.clone() else { return false };
+        let number = found.number;
+        let mut holder = self.containers.adopt(&duty.worker, found).await;
+        let id = holder.id.clone();
+        let tenant = blocking(move || record::read(&records, number, &id)).await;
+        match (&holder.usage, tenant) {
+            (Use::Free, Some(tenant)) => holder.tenant = tenant,
+            (Use::Free, None) => holder.usage = Use::Discarded("unknown"),
+            _ => {}
+        }
+        let adopted = !matches!(holder.usage, Use::Discarded(_));
+        tracing::debug!(number, usage = ?holder.usage, "found a kept network namespace");
+        self.state().holders.insert(number, holder);
+        adopted
+    }
+
+    async fn discard_dead(&self) {
+        let is_free = |holder: &Holder| holder.usage == Use::Free;
+        let free: Vec<_> = {
+            let state = self.state();
+            let free = state.holders.iter().filter(|(_, holder)| is_free(holder));
+            free.map(|(number, holder)| (*number, holder.process)).collect()
+        };
+        let dead = blocking(move || free.into_iter().filter(|(_, process)| !process.lives()).collect::<Vec<_>>()).await;
+        let mut state = self.state();
+        for (number, _) in dead {
+            if let Some(holder) = state.holders.get_mut(&number).filter(|holder| is_free(holder)) {
+                self.discard(holder, "dead");
+            }
+        }
+    }
+
+    /// Removes all of them, and keeps none from now on.
+    pub(crate) async fn end(&self) {
+        {
+            let mut state = self.state();
+            state.records = None;
+            state.ended = true;
+        }
+        self.changed.notify_one();
+        let Some(duty) = self.supervisors.duty() else { return };
+        let _working = self.working.lock().await;
+        self.state().holders.clear();
+        self.count();
+        if let Err(error) = self.remove_all(duty).await {
+            // P17: without a worker they end by themselves.
+            tracing::warn!(%error, "kept network namespaces could not be removed");
+        }
+        let records = duty.dir.join("net");
+        let erased = blocking(move || record::erase_all(&records)).await;
+        let _ = erased.inspect_err(|error| tracing::debug!(%error, "the records of namespaces could not be removed"));
+    }
+
+    /// Removes every holder that the Engine lists, also those that could not be removed earlier.
+    async fn remove_all(&self, duty: &WorkerSetup) -> Result<(), EngineError> {
+        let found = self.containers.list(&duty.worker).await?;
+        let names: Vec<String> = found.iter().map(|found| name(&duty.worker, found.number)).collect();
+        if !self.containers.api.client().may_deadlock_on_parallel_exits() {
+            return join_all(names.iter().map(|name| self.containers.remove(name))).await.into_iter().collect();
+        }
+        for name in &names {
+            // The first error ends it: an Engine that does not answer would cost its time limit for each.
+            self.containers.remove(name).await?;
+        }
+        Ok(())
+    }
+}

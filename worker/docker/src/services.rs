@@ -1,0 +1,202 @@
+//! The containers beside a step. Each joins the network of the step's container, and has that one's name before its own.
+
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bollard::exec::StartExecResults;
+use bollard::models::{
+    ContainerCreateBody, ContainerStateStatusEnum as Status, ExecConfig, HealthConfig, HostConfig, HostConfigLogConfig,
+};
+use bollard::query_parameters::LogsOptionsBuilder;
+use futures_util::future::try_join_all;
+use futures_util::{Stream, TryStreamExt as _};
+use longshore_engine::{ContainerName, EngineError, Probed, ServiceExit};
+use longshore_protocol::extras::{Probe, Service};
+
+use super::api::{Api, ProxyEnvironment, QUESTION, errors};
+use super::containers::{self, names_of};
+use super::supervised::MOUNTED_AT;
+
+/// A start is 0.1 to 0.3 s; on a host that swaps, seconds.
+const START: Duration = Duration::from_mins(2);
+
+/// A probe that takes longer has failed. The Engine cannot end it: it goes with its container.
+const PROBE: Duration = Duration::from_secs(10);
+
+/// How much of a probe's output explains its failure.
+const PROBE_BYTES_MAX: usize = 500;
+
+/// The Engine notes a probe's exit a moment after its output has ended.
+const EXIT_PAUSE: Duration = Duration::from_millis(5);
+
+/// The Engine keeps two files of this size of a service's output.
+const LOG_FILE_SIZE: &str = "16m";
+
+pub(super) struct ServiceContainers {
+    api: Api,
+    proxies: Arc<ProxyEnvironment>,
+    /// The containers that are known to have no services: nobody needs to ask when they are removed.
+    without: Mutex<HashSet<ContainerName>>,
+}
+
+impl ServiceContainers {
+    pub(super) fn new(api: Api, proxies: Arc<ProxyEnvironment>) -> Self {
+        Self { api, proxies, without: Mutex::default() }
+    }
+
+    /// Notes a new container that has no services.
+    pub(super) fn expect_none(&self, step: &ContainerName) {
+        self.without().insert(step.clone());
+    }
+
+    pub(super) fn forget(&self, step: &ContainerName) {
+        self.without().remove(step);
+    }
+
+    pub(super) async fn start(&self, step: &ContainerName, service: &Service) -> Result<(), EngineError> {
+        self.forget(step);
+        let name = step.service(&service.name);
+        match containers::create(&self.api, &name, body(step, service, &self.proxies)).await {
+            Err(EngineError::Refused { status: 409, reason, .. }) if reason.contains("is already in use") => {
+                // The Engine would start one that has ended once more.
+                if self.api.inspect(&name).await?.state.and_then(|state| state.status) != Some(Status::CREATED) {
+                    return Ok(());
+                }
+            }
+            Err(EngineError::Refused { status: 404, reason, .. }) => {
+                return Err(EngineError::NoImage { reference: service.image.clone(), reason });
+            }
+            Err(EngineError::Refused { status, reason, .. })
+                if status == 400 || containers::is_wrong_shape(&reason) || reason.contains("command specified") =>
+            {
+                return Err(EngineError::CannotStart { reason, exit: None });
+            }
+            created => created?,
+        }
+        let call = self.api.client().start_container(&name, None);
+        self.api.limited("start", START, call).await.map_err(|error| errors::start_refused(error, &name))
+    }
+
+    pub(super) async fn probe(
+        &self,
+        step: &ContainerName,
+        service: &str,
+        probe: &Probe,
+    ) -> Result<Probed, EngineError> {
+        // The step's container has the supervisor's binary, whatever the images have.
+        let by_supervisor = |port: &u16, path: Option<&String>| {
+            let argv = [format!("{MOUNTED_AT}/supervisor"), "probe".to_owned(), service.to_owned(), port.to_string()];
+            (step.to_string(), argv.into_iter().chain(path.cloned()).collect())
+        };
+        let (container, argv) = match probe {
+            Probe::Command(argv) => (step.service(service), argv.clone()),
+            Probe::Port(port) => by_supervisor(port, None),
+            Probe::Http { port, path } => by_supervisor(port, Some(path)),
+        };
+        match self.api.limited("probe", PROBE, self.execute(&container, argv)).await {
+            Ok((0, _)) => Ok(Probed::Ready),
+            Ok((code, output)) if output.is_empty() => Ok(Probed::NotReady(format!("exit code {code}"))),
+            Ok((_, output)) => Ok(Probed::NotReady(output)),
+            // The service may end at any moment, and Engines have many words for that.
+            Err(error @ (EngineError::Slow { .. } | EngineError::Refused { .. })) => {
+                Ok(Probed::NotReady(error.to_string()))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Runs a program in a container. Returns its exit code and the end of its output.
+    async fn execute(&self, container: &str, argv: Vec<String>) -> Result<(i64, String), bollard::errors::Error> {
+        let client = self.api.client();
+        let config =
+            ExecConfig { cmd: Some(argv), attach_stdout: Some(true), attach_stderr: Some(true), ..Default::default() };
+        let id = client.create_exec(container, config).await?.id;
+        let output = match client.start_exec(&id, None).await? {
+            StartExecResults::Attached { output, .. } => tail(output, PROBE_BYTES_MAX).await?,
+            StartExecResults::Detached => Vec::new(),
+        };
+        loop {
+            let found = client.inspect_exec(&id).await?;
+            if let Some(code) = found.exit_code.filter(|_| found.running != Some(true)) {
+                return Ok((code, String::from_utf8_lossy(&output).trim().to_owned()));
+            }
+            tokio::time::sleep(EXIT_PAUSE).await;
+        }
+    }
+
+    pub(super) async fn exit(&self, step: &ContainerName, service: &str) -> Result<Option<ServiceExit>, EngineError> {
+        let state = self.api.inspect(&step.service(service)).await?.state.unwrap_or_default();
+        let code = state.exit_code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX);
+        Ok((state.running != Some(true)).then_some(ServiceExit { code, oom_killed: state.oom_killed == Some(true) }))
+    }
+
+    pub(super) async fn log(
+        &self,
+        step: &ContainerName,
+        service: &str,
+        bytes_max: usize,
+    ) -> Result<Vec<u8>, EngineError> {
+        let name = step.service(service);
+        let output = self.api.client().logs(&name, Some(LogsOptionsBuilder::new().stdout(true).stderr(true).build()));
+        self.api.limited("logs", QUESTION, tail(output, bytes_max)).await.map_err(|error| errors::gone(error, &name))
+    }
+
+    pub(super) async fn remove(&self, step: &ContainerName) -> Result<(), EngineError> {
+        if self.without().contains(step) {
+            return Ok(());
+        }
+        let prefix = step.service("");
+        let found = self.api.list_containers(Some(("name", &prefix))).await?;
+        let names: Vec<_> = found.iter().flat_map(names_of).filter(|name| name.starts_with(&prefix)).collect();
+        try_join_all(names.into_iter().map(|name| containers::remove(&self.api, name))).await.map(drop)
+    }
+
+    fn without(&self) -> MutexGuard<'_, HashSet<ContainerName>> {
+        self.without.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A service has the rights of a step, unless it is privileged.
+fn body(step: &ContainerName, service: &Service, proxies: &ProxyEnvironment) -> ContainerCreateBody {
+    let rotation = [("max-size", LOG_FILE_SIZE), ("max-file", "2")].map(|(key, value)| (key.into(), value.into()));
+    let mut host = HostConfig {
+        network_mode: Some(format!("container:{step}")),
+        log_config: Some(HostConfigLogConfig {
+            typ: Some("json-file".to_owned()),
+            config: Some(HashMap::from(rotation)),
+        }),
+        // It has no caches, which alone belong to a tenant.
+        ..containers::with_shape(containers::host_config(&service.resources), &service.shape, "")
+    };
+    if service.privileged {
+        host = HostConfig { privileged: Some(true), security_opt: None, cap_drop: None, cap_add: None, ..host };
+    }
+    let env: Vec<_> = service.env.clone().into_iter().collect();
+    let env = proxies.without_passwords().below(&env);
+    ContainerCreateBody {
+        image: Some(service.image.clone()),
+        cmd: (!service.command.is_empty()).then(|| service.command.clone()),
+        env: Some(env.into_iter().map(|(name, value)| format!("{name}={value}")).collect()),
+        healthcheck: Some(HealthConfig { test: Some(vec!["NONE".to_owned()]), ..Default::default() }),
+        host_config: Some(host),
+        ..Default::default()
+    }
+}
+
+/// The end of some output. It begins with a whole line if it has one: the rest of a secret could not be masked.
+async fn tail<T: AsRef<[u8]>, E>(output: impl Stream<Item = Result<T, E>>, bytes_max: usize) -> Result<Vec<u8>, E> {
+    let mut output = pin!(output);
+    let (mut kept, mut is_cut) = (VecDeque::<u8>::new(), false);
+    while let Some(piece) = output.try_next().await? {
+        kept.extend(piece.as_ref());
+        if let Some(last) = kept.drain(..kept.len().saturating_sub(bytes_max)).next_back() {
+            is_cut = last != b'\n';
+        }
+    }
+    if let Some(end) = kept.iter().position(|byte| *byte == b'\n').filter(|end| is_cut && end + 1 < kept.len()) {
+        kept.drain(..=end);
+    }
+    Ok(kept.into())
+}

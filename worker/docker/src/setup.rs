@@ -1,0 +1,169 @@
+//! Prepares the Engine for a worker, and finds out whether supervisors work here: whether the Engine's containers see the
+//! worker's files, may execute them, and have process ids that the worker can tell apart. The first container that holds a
+//! network namespace tries all of it.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use longshore_engine::{EngineError, ErrorClass, ExecMode, WorkerSetup};
+use longshore_protocol::WorkerId;
+
+use super::api::QUESTION;
+use super::containers::names_of;
+use super::parts::Parts;
+
+/// An Engine that does not answer is asked again after this, which doubles up to the maximum, as everywhere.
+const RETRY_FIRST: Duration = Duration::from_millis(100);
+const RETRY_MAX: Duration = Duration::from_secs(3);
+
+/// A start may fail because of something else on the host, but not three times in a row.
+const TRIES: u32 = 3;
+
+/// A failure of the worker's disk is no error here: then there are no supervisors.
+pub(super) async fn begin(parts: &Arc<Parts>, duty: WorkerSetup) {
+    let worker = duty.worker.clone();
+    let refused = match parts.supervisors.begin(duty).await {
+        Ok(true) => None,
+        Ok(false) => return, // the second call for this Engine: the first one's work goes on
+        Err(because) => Some(because),
+    };
+    parts.supervisors.set_way(None);
+    let (parts, life) = (Arc::clone(parts), parts.api.life().clone());
+    tokio::spawn(async move { Box::pin(life.run_until_cancelled(run(&parts, worker, refused))).await });
+}
+
+/// Finds out how commands run here, and then keeps network namespaces until the Engine is dropped. `refused` says why
+/// there are no supervisors, if that is known.
+async fn run(parts: &Parts, worker: WorkerId, refused: Option<String>) {
+    // Before anything is created or adopted: nobody could tell a new flattening from an unfinished one.
+    if let Err(error) = parts.snapshots.remove_unfinished(&worker).await {
+        tracing::debug!(%error, "unfinished snapshots could not be removed");
+    }
+    let because = match refused {
+        Some(because) => because,
+        None => match try_supervisor(parts).await {
+            Ok(()) => return use_supervisors(parts).await,
+            Err(because) => because,
+        },
+    };
+    find_ipv6(parts, &worker).await;
+    tracing::info!(because, "there are no supervisors: each command is the first process of its container");
+    parts.supervisors.set_way(Some(ExecMode::Direct { because }));
+}
+
+async fn use_supervisors(parts: &Parts) {
+    // A crash may have left directories. They are listed before steps can make new ones.
+    let directories = parts.supervisors.directories().await;
+    parts.supervisors.set_way(Some(ExecMode::Supervised));
+    if let (Some(directories), Ok(containers)) = (directories, parts.api.list_containers(None).await) {
+        let names = containers.iter().flat_map(names_of).map(str::to_owned).collect();
+        directories.retain(names).await;
+    }
+    Box::pin(parts.namespaces.fill()).await; // boxed: it is large, and there is one in a process
+}
+
+/// Waits for an Engine that does not answer: all who need to know the way wait as well. After any other failure steps do
+/// without IPv6.
+async fn find_ipv6(parts: &Parts, worker: &WorkerId) {
+    let mut retry = RETRY_FIRST;
+    while let Err(error) = parts.ipv6.find(&parts.api, worker).await {
+        if !matches!(error, EngineError::Unreachable { .. }) {
+            parts.ipv6.set(false);
+            tracing::warn!(%error, "it is not known whether the Engine has IPv6: steps do without it");
+            return;
+        }
+        tokio::time::sleep(retry).await;
+        retry = (retry * 2).min(RETRY_MAX);
+    }
+}
+
+/// Starts a container with a supervisor. `Err` says why that does not work.
+async fn try_supervisor(parts: &Parts) -> Result<(), String> {
+    let mut retry = RETRY_FIRST;
+    let mut tries = 0;
+    parts.ipv6.set(true);
+    loop {
+        // Boxed because it is large.
+        let Err(error) = Box::pin(parts.namespaces.first()).await else { return Ok(()) };
+        let failed_to_start = matches!(error, EngineError::Refused { operation: "start", .. });
+        if failed_to_start && parts.supervisors.leave_oom_score() {
+            tracing::debug!(%error, "trying a supervisor without an OOM score");
+            continue;
+        }
+        // An Engine that does not answer says nothing about supervisors.
+        let is_away = matches!(error, EngineError::Unreachable { .. });
+        tries += u32::from(!is_away);
+        if !is_away && (error.class() != ErrorClass::Retry || tries >= TRIES) {
+            let dir = parts.supervisors.duty().map_or(Path::new(""), |duty| duty.dir.as_path());
+            return Err(explain(&error, dir, has_selinux(parts).await));
+        }
+        tracing::debug!(%error, "trying a supervisor again");
+        tokio::time::sleep(retry).await;
+        retry = (retry * 2).min(RETRY_MAX);
+    }
+}
+
+async fn has_selinux(parts: &Parts) -> bool {
+    let info = parts.api.limited("info", QUESTION, parts.api.client().info()).await;
+    info.is_ok_and(|info| info.security_options.iter().flatten().any(|option| option.contains("name=selinux")))
+}
+
+/// Why supervisors do not work, with a hint.
+fn explain(error: &EngineError, dir: &Path, has_selinux: bool) -> String {
+    let reason = match error {
+        // Without the container's name: it is gone.
+        EngineError::Refused { operation: "supervise", reason, .. } => {
+            reason.split_once(": ").map_or(reason.as_str(), |(_, why)| why).to_owned()
+        }
+        error => error.to_string(),
+    };
+    let has = |texts: &[&str]| texts.iter().any(|text| reason.contains(text));
+    let dir = dir.display();
+    if has(&["bind source path does not exist", "no such file or directory"]) {
+        format!(
+            "the Engine does not see the worker's state directory {dir}: it has other files (another machine, or the \
+             worker is in a container). Mount the directory at the same path on both sides. ({reason})"
+        )
+    } else if has_selinux {
+        format!(
+            "the Engine labels its containers for SELinux, whose policy denies them the supervisor and its socket in \
+             {dir}; `ausearch -m avc` shows that. Start dockerd without --selinux-enabled. ({reason})"
+        )
+    } else if has(&["permission denied", "operation not permitted", "exec format error"]) {
+        format!(
+            "the Engine's containers may not execute the supervisor in {dir}: is it on a file system mounted noexec, \
+             or is the machine of another architecture? Choose another state directory. ({reason})"
+        )
+    } else {
+        reason
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn explained(operation: &'static str, reason: &str) -> String {
+        let error = EngineError::Refused { operation, status: 500, reason: reason.to_owned() };
+        explain(&error, Path::new("/state"), false)
+    }
+
+    #[test]
+    fn a_failure_comes_with_a_hint() {
+        let reason = "invalid mount config for type \"bind\": bind source path does not exist: /state/c/net.1";
+        let unseen = explained("start", reason);
+        assert!(unseen.contains("/state") && unseen.contains("same path"), "{unseen}");
+        let noexec = explained("start", "exec: \"/dev/longshore/supervisor\": permission denied: unknown");
+        assert!(noexec.contains("noexec"), "{noexec}");
+        assert_eq!(explained("supervise", "longshore.w.net.1: the kernel: sorry"), "the kernel: sorry");
+    }
+
+    #[test]
+    fn a_denial_by_selinux_is_not_blamed_on_the_file_system() {
+        let reason = "exec: \"/dev/longshore/supervisor\": permission denied: unknown".to_owned();
+        let hint =
+            explain(&EngineError::Refused { operation: "start", status: 500, reason }, Path::new("/state"), true);
+        assert!(hint.contains("SELinux") && !hint.contains("noexec"), "{hint}");
+    }
+}

@@ -1,0 +1,155 @@
+//! Finds out what a commit of a container would run into, before it begins.
+//!
+//! - In a layer, the name `.wh.x` means that `x` was deleted. The Engine commits such a file as it is, and unpacks it
+//!   as that deletion: the next step would miss both files. So such a container is not committed.
+//! - The Engine writes sparse files in full. A commit that does not fit on its disk is refused before that is full.
+
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use bollard::models::ContainerInspectResponse;
+use longshore_engine::{ContainerName, EngineError};
+use longshore_protocol::process::blocking;
+use longshore_supervisor::wire::{Contents, SparseFile};
+
+use super::time_limit;
+use crate::api::{Api, errors};
+use crate::containers::{layer_of, walk};
+use crate::supervised::Supervisors;
+
+/// With this storage driver, only a step makes files named `.wh.…`. Others mark deletions that way on disk.
+const PLAIN_LAYERS: &str = "overlay2";
+
+/// What is known of a container that can be committed.
+pub(super) struct Checked {
+    /// For people, if there is something to know.
+    pub(super) note: Option<String>,
+    /// The length of the files in its own layer, if the worker or the supervisor has seen them.
+    pub(super) bytes: Option<u64>,
+    /// The room on their disk, likewise.
+    pub(super) free: Option<u64>,
+}
+
+/// Refuses a container that cannot be committed as it is.
+pub(super) async fn check(
+    api: &Api,
+    supervisors: &Supervisors,
+    container: &ContainerName,
+    inspected: &ContainerInspectResponse,
+) -> Result<Checked, EngineError> {
+    let seen = match plain_layer(inspected) {
+        Some(layer) => blocking(move || search(&layer).ok()).await,
+        None => None,
+    };
+    let (bytes, contents) = match seen.or_else(|| supervisors.contents(container)) {
+        Some(contents) => (Some(contents.bytes), contents),
+        None => (None, changed(api, container).await?),
+    };
+    Ok(Checked { note: assess(&contents)?, bytes, free: contents.free })
+}
+
+/// The container's own layer, if the names in it can be trusted.
+fn plain_layer(inspected: &ContainerInspectResponse) -> Option<PathBuf> {
+    let driver = inspected.graph_driver.as_ref()?;
+    (driver.name == PLAIN_LAYERS).then(|| layer_of(inspected)).flatten()
+}
+
+/// Searches the layer. Nothing runs in the container that could change it meanwhile.
+fn search(layer: &Path) -> io::Result<Contents> {
+    let mut contents = Contents::default();
+    walk(layer, |path, entry, kind| {
+        contents.add_name(path);
+        if kind.is_file() {
+            let about = entry.metadata()?;
+            contents.add_file(path, about.len(), about.blocks(), about.nlink());
+        }
+        Ok(())
+    })?;
+    let disk = rustix::fs::statvfs(layer)?;
+    // Includes what is reserved for root: the Engine runs as root.
+    contents.free = Some(disk.f_bfree.saturating_mul(disk.f_frsize));
+    Ok(contents)
+}
+
+/// The Engine's own list of changes, for layers that nobody else can read: it has names and no sizes.
+async fn changed(api: &Api, container: &ContainerName) -> Result<Contents, EngineError> {
+    let call = api.client().container_changes(container.as_str());
+    let changes = api.limited("list changes", time_limit::AT_LEAST, call).await;
+    let mut contents = Contents::default();
+    for change in changes.map_err(|error| errors::gone(error, container.as_str()))?.unwrap_or_default() {
+        contents.add_name(Path::new(change.path.trim_start_matches('/')));
+    }
+    Ok(contents)
+}
+
+fn assess(contents: &Contents) -> Result<Option<String>, EngineError> {
+    let Contents { reserved, sparse, bytes, free } = contents;
+    if !reserved.is_empty() {
+        return Err(EngineError::ReservedNames { files: reserved.join(", ") });
+    }
+    let files: Vec<String> = sparse.iter().map(shown).collect();
+    let written = format!("sparse files are written in full: {}", files.join(", "));
+    if let Some(free) = free.filter(|free| bytes > free) {
+        let mut reason = format!("the snapshot takes {}, and {} are free", size(*bytes), size(free));
+        if !files.is_empty() {
+            reason = format!("{reason}; {written}");
+        }
+        return Err(EngineError::DiskFull { reason });
+    }
+    Ok((!files.is_empty()).then_some(written))
+}
+
+fn shown(file: &SparseFile) -> String {
+    format!("{} ({}, of which {} were on the disk)", file.path, size(file.bytes), size(file.stored))
+}
+
+fn size(bytes: u64) -> String {
+    format!("{} MB", bytes.div_ceil(1_000_000))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::{self, File};
+
+    use super::*;
+
+    /// A layer with a file of a terabyte that takes nothing.
+    fn sparse() -> tempfile::TempDir {
+        let layer = tempfile::tempdir().unwrap();
+        fs::create_dir(layer.path().join("images")).unwrap();
+        File::create(layer.path().join("images/disk")).unwrap().set_len(1_000_000_000_000).unwrap();
+        fs::write(layer.path().join("small"), "small").unwrap();
+        layer
+    }
+
+    #[test]
+    fn a_sparse_file_that_would_fill_the_disk_is_reported_before_the_commit() {
+        let layer = sparse();
+        let mut contents = search(layer.path()).unwrap();
+        assert_eq!(contents.bytes, 1_000_000_000_005);
+        assert!(contents.free.is_some());
+        contents.free = Some(70_000_000_000);
+        let error = assess(&contents).unwrap_err();
+        assert!(matches!(error, EngineError::DiskFull { .. }), "{error:?}");
+        let words = "the snapshot takes 1000001 MB, and 70000 MB are free; sparse files are written in full: \
+                     /images/disk (1000000 MB, of which 0 MB were on the disk)";
+        assert!(error.to_string().ends_with(words), "{error}");
+        contents.free = Some(2_000_000_000_000);
+        assert!(assess(&contents).unwrap().is_some_and(|note| note.contains("/images/disk")));
+    }
+
+    #[test]
+    fn files_that_no_layer_can_hold_are_reported() {
+        let layer = tempfile::tempdir().unwrap();
+        fs::create_dir(layer.path().join("a")).unwrap();
+        for name in ["a/b", "a/.wh.b", ".wh..wh..opq"] {
+            fs::write(layer.path().join(name), "").unwrap();
+        }
+        let error = assess(&search(layer.path()).unwrap()).unwrap_err().to_string();
+        assert!(error.contains("/a/.wh.b") && error.contains("/.wh..wh..opq"), "{error}");
+        fs::remove_file(layer.path().join("a/.wh.b")).unwrap();
+        fs::remove_file(layer.path().join(".wh..wh..opq")).unwrap();
+        assert_eq!(assess(&search(layer.path()).unwrap()).unwrap(), None);
+    }
+}

@@ -1,0 +1,75 @@
+//! Commits containers in which nothing runs.
+
+use bollard::models::ContainerInspectResponse;
+use longshore_engine::{Committed, ContainerName, EngineError};
+use longshore_protocol::SnapshotId;
+use tokio::time::Instant;
+
+use super::remove::Snapshots;
+use super::{check, config, flatten};
+use crate::api::errors;
+use crate::supervised::Supervisors;
+
+/// The containerd store counts only an image's compressed layers, and keeps their files besides.
+const COMPRESSING_DRIVER: &str = "overlayfs";
+
+impl Snapshots {
+    pub(crate) async fn commit(
+        &self,
+        supervisors: &Supervisors,
+        container: &ContainerName,
+        snapshot: &SnapshotId,
+    ) -> Result<Committed, EngineError> {
+        let refused = |reason: String| EngineError::Refused { operation: "commit", status: 400, reason };
+        let inspected = self.api.inspect(container.as_str()).await?;
+        if is_running(supervisors, container, &inspected).await? {
+            return Err(refused(format!("{container} still runs")));
+        }
+        let parent_id = inspected.image.clone().unwrap_or_default();
+        let parent = self.api.inspect_image(&parent_id).await?.ok_or_else(|| EngineError::NoImage {
+            reference: parent_id.clone(),
+            reason: format!("the image of {container} is gone"),
+        })?;
+        let name = snapshot.as_str().rsplit_once(':');
+        let name = name.ok_or_else(|| refused(format!("{snapshot} is not the name of a snapshot")))?;
+        let checked = check::check(&self.api, supervisors, container, &inspected).await?;
+        let replaced = self.api.inspect_image(snapshot.as_str()).await?.and_then(|image| image.id);
+
+        let is_flat = flatten::is_needed(&parent);
+        let began = Instant::now();
+        let (made, files) = if is_flat {
+            self.commit_flat(container, &parent, name, checked.free).await?
+        } else {
+            let own = inspected.config.unwrap_or_default();
+            let image = parent.config.clone().unwrap_or_default();
+            let limit = self.time_limit.of(checked.bytes);
+            let made = config::commit(&self.api, container.as_str(), &own, image, name, limit).await;
+            (made.map_err(|error| errors::gone(error, container.as_str()))?, checked.bytes)
+        };
+        self.time_limit.record(files, began.elapsed());
+
+        if let Some(replaced) = replaced.filter(|replaced| *replaced != made) {
+            // The new image has taken the name. Without one, nobody would ever remove the old image.
+            if let Err(error) = self.remove_if_unnamed(&replaced).await {
+                tracing::warn!(%snapshot, image = replaced, %error, "the replaced snapshot could not be removed");
+            }
+        }
+        let size = self.api.inspect_image(&made).await.ok().flatten().and_then(|image| image.size);
+        // A flat snapshot shares nothing with its parent.
+        let shared = if is_flat { Some(0) } else { parent.size };
+        let bytes = size.zip(shared).map(|(size, shared)| u64::try_from(size - shared).unwrap_or(0));
+        let bytes = if inspected.driver.as_deref() == Some(COMPRESSING_DRIVER) { bytes.max(files) } else { bytes };
+        Ok(Committed { bytes, note: checked.note })
+    }
+}
+
+async fn is_running(
+    supervisors: &Supervisors,
+    container: &ContainerName,
+    inspected: &ContainerInspectResponse,
+) -> Result<bool, EngineError> {
+    match supervisors.is_running(container).await {
+        Some(running) => running,
+        None => Ok(inspected.state.as_ref().and_then(|state| state.running) == Some(true)),
+    }
+}

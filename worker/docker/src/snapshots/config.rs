@@ -1,0 +1,97 @@
+//! The commit call. The new image gets the configuration of the container's own image, not the step's.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use bollard::models::{ContainerConfig, ImageConfig};
+use bollard::query_parameters::CommitContainerOptionsBuilder;
+use longshore_engine::EngineError;
+
+use crate::api::Api;
+
+/// What the Engine gives a process whose image sets no PATH.
+const DEFAULT_PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
+/// Commits a container, and returns the new image's id. `container` is the configuration that it was created with, and
+/// `image` that of its image.
+pub(super) async fn commit(
+    api: &Api,
+    name: &str,
+    container: &ContainerConfig,
+    image: ImageConfig,
+    (repository, tag): (&str, &str),
+    limit: Duration,
+) -> Result<String, EngineError> {
+    let options = CommitContainerOptionsBuilder::new().container(name).repo(repository).tag(tag);
+    // No process writes in the container. A waiting supervisor has only files in a mount: its binary and its socket.
+    // Freezing it would cost 10 ms, and stop its answers.
+    let options = options.pause(false).build();
+    let call = api.client().commit_container(options, restored(image, container));
+    api.limited("commit", limit, call).await.map(|made| made.id)
+}
+
+/// The configuration that restores the image's own one in a commit.
+///
+/// The Engine merges it with what the *container* was created with: an empty field takes the container's value, and
+/// maps and environments are united. So every field says what it must become.
+fn restored(image: ImageConfig, container: &ContainerConfig) -> ContainerConfig {
+    let own = |image: Option<String>, container: Option<&String>, neutral: &str| {
+        let image = image.filter(|value| !value.is_empty());
+        // "None" cannot be sent if the container has a value. A neutral value has the same effect.
+        image.or_else(|| container.filter(|value| !value.is_empty()).map(|_| neutral.to_owned()))
+    };
+    ContainerConfig {
+        user: own(image.user, container.user.as_ref(), "0"),
+        working_dir: own(image.working_dir, container.working_dir.as_ref(), "/"),
+        env: Some(environment(image.env.unwrap_or_default(), container.env.as_deref().unwrap_or_default())),
+        // An empty list stays empty. A missing one would become the container's, which is the step's command.
+        entrypoint: Some(image.entrypoint.unwrap_or_default()),
+        cmd: image.cmd,
+        healthcheck: image.healthcheck,
+        exposed_ports: image.exposed_ports,
+        volumes: image.volumes,
+        labels: image.labels,
+        on_build: image.on_build,
+        shell: image.shell,
+        stop_signal: image.stop_signal,
+        ..Default::default()
+    }
+}
+
+/// The image's environment, and the names that the step added *without a value*. This keeps the Engine from adding name
+/// and value, and means "not set" when a container of the image starts.
+fn environment(image: Vec<String>, container: &[String]) -> Vec<String> {
+    let name_of = |entry: &str| entry.split('=').next().unwrap_or_default().to_owned();
+    let known: HashSet<String> = image.iter().map(|entry| name_of(entry)).collect();
+    let added = container.iter().map(|entry| name_of(entry)).filter(|name| !known.contains(name));
+    // Without a PATH the next step would not get the Engine's default either.
+    let added = added.map(|name| if name == "PATH" { DEFAULT_PATH.to_owned() } else { name });
+    let added: Vec<String> = added.collect();
+    image.into_iter().chain(added).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_steps_variables_lose_their_values() {
+        let image = vec!["PATH=/usr/bin".to_owned(), "A=1".to_owned()];
+        let step = ["PATH=/evil".to_owned(), "A=2".to_owned(), "TOKEN=secret".to_owned()];
+        assert_eq!(environment(image.clone(), &step), ["PATH=/usr/bin", "A=1", "TOKEN"]);
+        assert_eq!(environment(Vec::new(), &["PATH=/x".to_owned()]), [DEFAULT_PATH]);
+        // A second commit in a chain changes nothing more.
+        assert_eq!(environment(vec!["TOKEN".to_owned()], &["TOKEN=again".to_owned()]), ["TOKEN"]);
+    }
+
+    #[test]
+    fn missing_settings_are_sent_as_neutral_values() {
+        let container =
+            ContainerConfig { user: Some("me".into()), working_dir: Some("/w".into()), ..Default::default() };
+        let sent = restored(ImageConfig::default(), &container);
+        assert_eq!((sent.user.as_deref(), sent.working_dir.as_deref()), (Some("0"), Some("/")));
+        assert_eq!((sent.entrypoint, sent.cmd), (Some(Vec::new()), None));
+        let sent = restored(ImageConfig::default(), &ContainerConfig::default());
+        assert_eq!((sent.user, sent.working_dir), (None, None));
+    }
+}

@@ -1,0 +1,303 @@
+//! Makes a snapshot with one layer: the container's whole tree, instead of one more layer on those of its image.
+//!
+//! overlay2 stops at 125 layers, so a chain of commits is flattened before that: `export → sieve → import`, one stream in
+//! constant memory, which uses no disk but the Engine's. Then a container of the imported image, which never starts, is
+//! committed: a commit can set all of an image's configuration, and an import cannot (`docs/decisions/snapshots.md`).
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use bollard::errors::Error as ClientError;
+use bollard::models::{ContainerCreateBody, ImageInspect};
+use bollard::query_parameters::{
+    CreateContainerOptionsBuilder, CreateImageOptionsBuilder, InspectContainerOptionsBuilder,
+};
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream, Stream, StreamExt, TryStreamExt};
+use longshore_engine::{ContainerName, EngineError};
+use longshore_protocol::WorkerId;
+use longshore_protocol::process::blocking;
+
+use super::remove::Snapshots;
+use super::sieve::{Entry, Sieve, SieveError};
+use super::{config, listing, time_limit};
+use crate::api::{Api, QUESTION, errors};
+use crate::containers::{self, layer_of, names_of};
+
+/// The most layers of a snapshot. overlay2 allows 125, other drivers no less, and a user's image that is built on a
+/// snapshot needs some.
+const LAYERS_MAX: usize = 100;
+
+/// An import needs so much more than the files: an eighth, for directories and the Engine's list of them.
+const OVERHEAD_DIVISOR: u64 = 8;
+
+/// Whether a commit on this image would have too many layers.
+pub(super) fn is_needed(image: &ImageInspect) -> bool {
+    let layers = image.root_fs.as_ref().and_then(|root| root.layers.as_ref()).map_or(0, Vec::len);
+    layers + 1 > LAYERS_MAX
+}
+
+impl Snapshots {
+    /// Commits a container as one layer, and returns the image's id and the size of its files. `free` is the room that
+    /// the supervisor has seen. After an error, [`remove_unfinished`](Self::remove_unfinished) finds what is left.
+    pub(super) async fn commit_flat(
+        &self,
+        container: &ContainerName,
+        image: &ImageInspect,
+        (repository, tag): (&str, &str),
+        free: Option<u64>,
+    ) -> Result<(String, Option<u64>), EngineError> {
+        let names = Names::of(container);
+        tracing::info!(%container, snapshot = %format_args!("{repository}:{tag}"), "flattening");
+        // An earlier try may have left something.
+        self.remove_names(&names).await?;
+        let made = async {
+            let Tree { bytes, created } = check_room(&self.api, container, free).await?;
+            let limit = self.time_limit.of(bytes);
+            import(&self.api, container, &names, image, created, limit).await?;
+            names.create(&self.api).await?;
+            let own = self.api.inspect(&names.container).await?.config.unwrap_or_default();
+            let image = image.config.clone().unwrap_or_default();
+            Ok((config::commit(&self.api, &names.container, &own, image, (repository, tag), limit).await?, bytes))
+        };
+        let made = made.await;
+        if let Err(error) = self.remove_names(&names).await {
+            tracing::warn!(%container, %error, "what a snapshot was flattened with could not be removed");
+        }
+        made
+    }
+
+    /// Removes the container, and the imported image's name. The image stays as long as the snapshot, as its parent.
+    async fn remove_names(&self, names: &Names) -> Result<(), EngineError> {
+        containers::remove(&self.api, &names.container).await?;
+        self.remove_image(&names.image()).await
+    }
+
+    /// Removes what this worker left when it was killed while flattening.
+    pub(crate) async fn remove_unfinished(&self, worker: &WorkerId) -> Result<(), EngineError> {
+        let prefix = prefix(worker);
+        let found = self.api.list_containers(Some(("name", &prefix))).await?;
+        for name in found.iter().flat_map(names_of).filter(|name| name.starts_with(&prefix)) {
+            containers::remove(&self.api, name).await?;
+        }
+        let found = listing::images(&self.api, &repository(worker)).await?;
+        for name in found.into_iter().flat_map(|image| image.repo_tags) {
+            self.remove_image(&name).await?;
+        }
+        Ok(())
+    }
+}
+
+/// What exists while a container is flattened. The names contain the worker's, which finds them after a crash.
+struct Names {
+    container: String,
+    repository: String,
+    tag: String,
+}
+
+impl Names {
+    fn of(container: &ContainerName) -> Self {
+        let fence = container.as_str().splitn(3, '.').nth(2).unwrap_or_default().replace('.', "-");
+        let worker = container.owner();
+        Self { container: format!("{}{fence}", prefix(&worker)), repository: repository(&worker), tag: fence }
+    }
+
+    fn image(&self) -> String {
+        format!("{}:{}", self.repository, self.tag)
+    }
+
+    /// Creates a container that is only committed. It has a command because the Engine asks for one.
+    async fn create(&self, api: &Api) -> Result<(), EngineError> {
+        let body = ContainerCreateBody {
+            image: Some(self.image()),
+            entrypoint: Some(vec!["never".to_owned()]),
+            ..ContainerCreateBody::default()
+        };
+        let options = CreateContainerOptionsBuilder::new().name(&self.container).build();
+        api.limited("create", QUESTION, api.client().create_container(Some(options), body)).await.map(drop)
+    }
+}
+
+fn prefix(worker: &WorkerId) -> String {
+    format!("longshore.{worker}.flat.")
+}
+
+fn repository(worker: &WorkerId) -> String {
+    // Repository names are lower case; worker ids need not be.
+    format!("longshore-flat/{}", worker.as_str().to_ascii_lowercase())
+}
+
+/// All files of a container.
+struct Tree {
+    bytes: Option<u64>,
+    /// When the container was created, in seconds since the Unix epoch.
+    created: u64,
+}
+
+/// Refuses if the Engine's disk is seen to have no room for the tree.
+async fn check_room(api: &Api, container: &ContainerName, free: Option<u64>) -> Result<Tree, EngineError> {
+    let options = InspectContainerOptionsBuilder::new().size(true).build();
+    let call = api.client().inspect_container(container.as_str(), Some(options));
+    // The Engine counts every file, which takes more than milliseconds.
+    let inspected = api.limited("size", time_limit::AT_LEAST, call).await;
+    let inspected = inspected.map_err(|error| errors::gone(error, container.as_str()))?;
+    let bytes = inspected.size_root_fs.and_then(|size| u64::try_from(size).ok());
+    if let Some((size, free)) = bytes.zip(free_bytes(layer_of(&inspected)).await.or(free))
+        && free < size + size / OVERHEAD_DIVISOR
+    {
+        let reason = format!("{free} bytes are free, and the flat snapshot of {container} takes {size}");
+        return Err(EngineError::DiskFull { reason });
+    }
+    Ok(Tree { bytes, created: created(api, inspected.id.as_deref().unwrap_or(container.as_str())).await? })
+}
+
+/// How much is free where the container's files are. `None` if that cannot be seen from here: the Engine is on another
+/// host, or in another mount namespace.
+async fn free_bytes(layer: Option<PathBuf>) -> Option<u64> {
+    let layer = layer?;
+    let stat = blocking(move || rustix::fs::statvfs(&layer)).await.ok()?;
+    Some(stat.f_bavail.saturating_mul(stat.f_frsize))
+}
+
+/// A listing has it as a number, an inspection only as text.
+async fn created(api: &Api, id: &str) -> Result<u64, EngineError> {
+    let found = api.list_containers(Some(("id", id))).await?;
+    let created = found.into_iter().next().and_then(|container| container.created);
+    Ok(created.and_then(|created| u64::try_from(created).ok()).unwrap_or(u64::MAX))
+}
+
+async fn import(
+    api: &Api,
+    container: &ContainerName,
+    names: &Names,
+    image: &ImageInspect,
+    created: u64,
+    limit: Duration,
+) -> Result<(), EngineError> {
+    let broken = Arc::new(Mutex::new(None));
+    let tree = export(api, container, created, Arc::clone(&broken));
+    let options = CreateImageOptionsBuilder::new().from_src("-").repo(&names.repository).tag(&names.tag);
+    let options = options.platform(&platform(image)).build();
+    let mut progress = api.client().create_image(Some(options), Some(bollard::body_try_stream(tree)), None);
+    let importing = async {
+        while progress.try_next().await?.is_some() {}
+        Ok(())
+    };
+    let imported = api.limited("flatten", limit, importing).await;
+    // If the export broke off, that is the reason, and the Engine's complaint about the tar's end is not.
+    let broken = broken.lock().unwrap_or_else(PoisonError::into_inner).take();
+    broken.map_or(imported, Err)
+}
+
+fn platform(image: &ImageInspect) -> String {
+    let parts = [&image.os, &image.architecture, &image.variant];
+    let parts: Vec<&str> =
+        parts.into_iter().filter_map(|part| part.as_deref()).filter(|part| !part.is_empty()).collect();
+    parts.join("/")
+}
+
+/// The container's tree as a tar, without the files that the Engine puts into every container. An error ends the stream,
+/// and is put into `broken`.
+fn export(
+    api: &Api,
+    container: &ContainerName,
+    created: u64,
+    broken: Arc<Mutex<Option<EngineError>>>,
+) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
+    let tree = api.client().export_container(container.as_str()).boxed();
+    let sieve = Sieve::new(move |entry: Entry<'_>| is_engines_own(&entry, created));
+    let next = |mut export: Export<_>| async move {
+        match export.next().await {
+            Ok(piece) => Ok(piece.map(|piece| (piece, export))),
+            Err(error) => {
+                export.broken.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(error);
+                Err(io::Error::other("the export broke off"))
+            }
+        }
+    };
+    stream::try_unfold(Export { tree, sieve, api: api.clone(), broken }, next)
+}
+
+struct Export<F> {
+    tree: BoxStream<'static, Result<Bytes, ClientError>>,
+    sieve: Sieve<F>,
+    api: Api,
+    broken: Arc<Mutex<Option<EngineError>>>,
+}
+
+impl<F: FnMut(Entry<'_>) -> bool> Export<F> {
+    /// The next piece that is not empty; `None` at the end of a complete tar.
+    async fn next(&mut self) -> Result<Option<Bytes>, EngineError> {
+        let bad_tar = |error: SieveError| EngineError::Refused {
+            operation: "export",
+            status: 500,
+            reason: format!("what the Engine exported is not a whole tar: {error}"),
+        };
+        while let Some(piece) = self.tree.next().await {
+            let piece = piece.map_err(|error| self.api.error("export", error))?;
+            let kept = self.sieve.pass(piece).map_err(bad_tar)?;
+            if !kept.is_empty() {
+                return Ok(Some(kept.freeze()));
+            }
+        }
+        // An Engine that fails in the middle ends its answer as if it were complete.
+        self.sieve.finish().map_err(bad_tar).map(|()| None)
+    }
+}
+
+/// Whether the Engine made this entry when it created the container, as a mount point. A commit does not have such
+/// files. Those of an image or a step look different, or are older than the container.
+fn is_engines_own(entry: &Entry<'_>, created: u64) -> bool {
+    let form = match entry.path {
+        b".dockerenv" | b"dev/console" | b"etc/hostname" | b"etc/hosts" | b"etc/resolv.conf" => {
+            entry.kind == b'0' && entry.size == 0 && entry.mode == 0o755
+        }
+        b"etc/mtab" => entry.kind == b'2' && entry.link == b"/proc/mounts",
+        b"dev/pts" | b"dev/shm" => entry.kind == b'5' && entry.mode == 0o755,
+        _ => false,
+    };
+    form && entry.mtime >= created
+}
+
+#[cfg(test)]
+mod tests {
+    use bollard::models::ImageInspectRootFs;
+
+    use super::*;
+
+    #[test]
+    fn only_entries_as_new_as_the_container_are_the_engines() {
+        let file = Entry { path: b"etc/hosts", kind: b'0', size: 0, link: b"", mode: 0o755, mtime: 100 };
+        assert!(is_engines_own(&file, 100));
+        assert!(!is_engines_own(&file, 101), "older than the container: the image's");
+        assert!(!is_engines_own(&Entry { size: 1, ..file }, 100));
+        assert!(!is_engines_own(&Entry { mode: 0o644, ..file }, 100));
+        assert!(!is_engines_own(&Entry { path: b"etc/passwd", ..file }, 100));
+        let link = Entry { path: b"etc/mtab", kind: b'2', link: b"/proc/mounts", ..file };
+        assert!(is_engines_own(&link, 100) && !is_engines_own(&Entry { link: b"../proc/mounts", ..link }, 100));
+        let dir = Entry { path: b"dev/shm", kind: b'5', ..file };
+        assert!(is_engines_own(&dir, 100) && !is_engines_own(&Entry { path: b"dev", ..dir }, 100));
+    }
+
+    #[test]
+    fn a_commit_with_too_many_layers_is_flattened() {
+        let of = |layers: usize| ImageInspect {
+            root_fs: Some(ImageInspectRootFs { typ: "layers".to_owned(), layers: Some(vec![String::new(); layers]) }),
+            ..ImageInspect::default()
+        };
+        assert!(!is_needed(&ImageInspect::default()) && !is_needed(&of(LAYERS_MAX - 1)));
+        assert!(is_needed(&of(LAYERS_MAX)) && is_needed(&of(120)));
+    }
+
+    #[test]
+    fn an_unfinished_flattening_has_its_workers_name() {
+        let container = ContainerName::parse("longshore.W-1.0123456789abcdef0123456789abcdef.7").unwrap();
+        let names = Names::of(&container);
+        assert_eq!(names.container, "longshore.W-1.flat.0123456789abcdef0123456789abcdef-7");
+        assert!(names.container.starts_with(&prefix(&container.owner())));
+        assert!(ContainerName::parse(&names.container).is_none(), "it is no attempt's");
+        assert_eq!(names.image(), "longshore-flat/w-1:0123456789abcdef0123456789abcdef-7");
+    }
+}

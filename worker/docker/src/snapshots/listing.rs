@@ -1,0 +1,224 @@
+//! Knows the Engine's snapshots: it lists them once, and then follows the Engine's events.
+//!
+//! With the containerd image store, a listing takes about 65 ms an image, and fails while images are removed. So there
+//! is one for each watch, and another only when events may have been missed.
+
+use std::collections::{BTreeSet, HashMap};
+use std::pin::pin;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use bollard::errors::Error as ClientError;
+use bollard::models::{EventMessage, ImageInspect, ImageSummary};
+use bollard::query_parameters::{EventsOptionsBuilder, ListImagesOptionsBuilder};
+use futures_util::stream::{BoxStream, StreamExt};
+use longshore_engine::{EngineError, SNAPSHOT_CHANGES_MAX, SnapshotChange, SnapshotWatch};
+use longshore_protocol::SnapshotId;
+use tokio::sync::mpsc;
+
+use crate::api::Api;
+
+/// Enough for four thousand images in the containerd store. Other stores answer in milliseconds.
+const LISTING: Duration = Duration::from_mins(5);
+
+/// The containerd store answers 404 when an image is removed during a listing: half of the time where 20 a second are
+/// removed.
+const LISTING_TRIES: u32 = 10;
+
+/// The events that change an image's names. A commit with a name is a `tag`.
+const ACTIONS: [&str; 4] = ["tag", "untag", "delete", "load"];
+
+/// So many events are taken at once: as many as a chain of snapshots has that is removed at once.
+const EVENTS_MAX: usize = 64;
+
+/// The events begin a little before the listing, because the two clocks may differ. Repeated events change nothing.
+const CLOCKS_APART: Duration = Duration::from_secs(2);
+
+/// How long a watch lasts. A TCP connection can be dead without any sign of it.
+const WATCH: Duration = Duration::from_hours(1);
+
+type Events = BoxStream<'static, Vec<Result<EventMessage, ClientError>>>;
+
+/// The images with names that match a pattern.
+pub(crate) async fn images(api: &Api, reference: &str) -> Result<Vec<ImageSummary>, EngineError> {
+    let filters = HashMap::from([("reference", vec![reference])]);
+    let options = ListImagesOptionsBuilder::new().filters(&filters).build();
+    let mut tries = 1;
+    loop {
+        let call = api.client().list_images(Some(options.clone()));
+        match api.limited("list images", LISTING, call).await {
+            Err(EngineError::Refused { status: 404, .. }) if tries < LISTING_TRIES => tries += 1,
+            answer => return answer,
+        }
+    }
+}
+
+pub(crate) async fn list(api: &Api) -> Result<Vec<SnapshotId>, EngineError> {
+    Ok(Names::of(newest_first(api).await?).0)
+}
+
+async fn newest_first(api: &Api) -> Result<Vec<ImageSummary>, EngineError> {
+    let mut found = images(api, "longshore/*").await?;
+    found.sort_by_key(|image| std::cmp::Reverse(image.created));
+    Ok(found)
+}
+
+pub(crate) async fn watch(api: &Api) -> Result<SnapshotWatch, EngineError> {
+    let mut events = events(api);
+    let mut early = Vec::new();
+    // Both at once, so that no change during the listing is missed.
+    let mut listing = pin!(newest_first(api));
+    let found = loop {
+        tokio::select! {
+            found = &mut listing => break found?,
+            some = events.next() => early.extend(changed(api, some)?),
+        }
+    };
+    let (here, names) = Names::of(found);
+    let (changes, receiver) = mpsc::channel(SNAPSHOT_CHANGES_MAX);
+    let api = api.clone();
+    tokio::spawn(async move {
+        let followed = api.life().run_until_cancelled(follow(&api, events, early, names, &changes)).await;
+        if let Some(Err(error)) = followed {
+            tracing::debug!(%error, "the Engine's events broke off");
+        }
+    });
+    Ok(SnapshotWatch { here, changes: receiver })
+}
+
+fn events(api: &Api) -> Events {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().saturating_sub(CLOCKS_APART);
+    let filters = HashMap::from([("type", vec!["image"]), ("event", ACTIONS.to_vec())]);
+    let options = EventsOptionsBuilder::new().since(&since.as_secs().to_string()).filters(&filters).build();
+    api.client().events(Some(options)).ready_chunks(EVENTS_MAX).boxed()
+}
+
+/// The ids of the images that some events are about.
+fn changed(api: &Api, events: Option<Vec<Result<EventMessage, ClientError>>>) -> Result<BTreeSet<String>, EngineError> {
+    let ids = events.ok_or_else(|| api.lost("its events ended"))?.into_iter().filter_map(|event| match event {
+        Ok(event) => event.actor.and_then(|actor| actor.id).map(Ok),
+        Err(error) => Some(Err(api.error("events", error))),
+    });
+    ids.collect()
+}
+
+/// Reports changes until a new listing is needed, or nobody listens.
+async fn follow(
+    api: &Api,
+    mut events: Events,
+    early: Vec<String>,
+    mut names: Names,
+    changes: &mpsc::Sender<SnapshotChange>,
+) -> Result<(), EngineError> {
+    let mut ids: BTreeSet<String> = early.into_iter().collect();
+    let mut over = pin!(tokio::time::sleep(WATCH));
+    loop {
+        for id in std::mem::take(&mut ids) {
+            // In older Engines an `untag` names the image and not the tag. So the image's present names are looked up,
+            // which are right however old the event is.
+            let image = api.inspect_image(&id).await?;
+            for change in names.update(&id, image) {
+                if changes.send(change).await.is_err() {
+                    return Ok(());
+                }
+            }
+        }
+        tokio::select! {
+            () = changes.closed() => return Ok(()),
+            () = &mut over => return Ok(()),
+            some = events.next() => ids = changed(api, some)?,
+        }
+    }
+}
+
+/// The known snapshots, with the ids of their images.
+#[derive(Debug, Default)]
+struct Names(HashMap<SnapshotId, String>);
+
+impl Names {
+    fn of(found: Vec<ImageSummary>) -> (Vec<SnapshotId>, Self) {
+        let mut names = Self::default();
+        let mut here = Vec::new();
+        for image in found {
+            for snapshot in snapshots(image.repo_tags) {
+                names.0.insert(snapshot.clone(), image.id.clone());
+                here.push(snapshot);
+            }
+        }
+        (here, names)
+    }
+
+    /// Notes an image's present names; `None` if it is not here any more.
+    fn update(&mut self, id: &str, image: Option<ImageInspect>) -> Vec<SnapshotChange> {
+        let now: Vec<SnapshotId> = snapshots(image.and_then(|image| image.repo_tags).unwrap_or_default()).collect();
+        let gone = self.0.extract_if(|snapshot, known| known == id && !now.contains(snapshot));
+        let mut changes: Vec<_> = gone.map(|(snapshot, _)| SnapshotChange::Removed(snapshot)).collect();
+        for snapshot in now {
+            if self.0.insert(snapshot.clone(), id.to_owned()).as_deref() != Some(id) {
+                changes.push(SnapshotChange::Made(snapshot));
+            }
+        }
+        changes
+    }
+}
+
+pub(super) fn snapshots(tags: Vec<String>) -> impl Iterator<Item = SnapshotId> {
+    tags.into_iter().filter(|tag| is_snapshot(tag)).map(SnapshotId)
+}
+
+/// Whether a name has one of the forms of [`SnapshotId`]: `longshore/cache:<recipe>-<image>`, `longshore/image:<image>`
+/// or `longshore/<owner>:<execution>-<attempt>`. Other images named `longshore/…` are somebody else's, and are neither
+/// reported nor removed.
+fn is_snapshot(tag: &str) -> bool {
+    let Some((repository, version)) = tag.strip_prefix("longshore/").and_then(|rest| rest.rsplit_once(':')) else {
+        return false;
+    };
+    let is_hex = |text: &str, len| text.len() == len && text.bytes().all(|b| b.is_ascii_hexdigit());
+    let ephemeral = version.split_once('-').is_some_and(|(id, n)| is_hex(id, 32) && n.parse::<u32>().is_ok());
+    // Older versions wrote names without the image.
+    let (recipe, image) = version.split_once('-').map_or((version, None), |(recipe, image)| (recipe, Some(image)));
+    let cached = repository == "cache" && is_hex(recipe, 40) && image.is_none_or(|image| is_hex(image, 32));
+    !repository.contains('/') && (ephemeral || cached || repository == "image" && is_hex(version, 32))
+}
+
+#[cfg(test)]
+mod tests {
+    use longshore_protocol::ImageHash;
+
+    use super::*;
+
+    #[test]
+    fn only_names_of_our_form_are_snapshots() {
+        let released = SnapshotId(format!("longshore/cache:{}", "0a".repeat(20)));
+        let cached = released.on_image(ImageHash::of(b"image"));
+        let ephemeral = format!("longshore/w-1:{}-12", "0a".repeat(16));
+        assert!([released.as_str(), cached.as_str(), &ephemeral].into_iter().all(is_snapshot));
+        assert!(is_snapshot(SnapshotId::of_image(ImageHash::of(b"image")).as_str()));
+        for other in [
+            "longshore/image:1",
+            "longshore/base:bookworm",
+            "longshore/w-1:latest",
+            "alpine:latest",
+            "longshore/cache:v1",
+        ] {
+            assert!(!is_snapshot(other), "{other}");
+        }
+    }
+
+    #[test]
+    fn each_change_of_a_name_is_reported_once() {
+        let [first, second] = ["0a", "0b"].map(|byte| SnapshotId(format!("longshore/cache:{}", byte.repeat(20))));
+        let called = |names: &[&SnapshotId]| {
+            let tags = names.iter().map(|name| name.as_str().to_owned()).chain(["a:1".to_owned()]).collect();
+            Some(ImageInspect { repo_tags: Some(tags), ..ImageInspect::default() })
+        };
+        let (made, removed) = (SnapshotChange::Made, SnapshotChange::Removed);
+        let mut names = Names::default();
+        assert_eq!(names.update("1", called(&[&first])), [made(first.clone())]);
+        assert_eq!(names.update("1", called(&[&first])), []);
+        assert_eq!(names.update("1", called(&[&second])), [removed(first.clone()), made(second.clone())]);
+        // Another image took the name. The removal of the old one does not remove the name.
+        assert_eq!(names.update("2", called(&[&second])), [made(second.clone())]);
+        assert_eq!(names.update("1", None), []);
+        assert_eq!(names.update("2", None), [removed(second)]);
+    }
+}

@@ -1,0 +1,193 @@
+//! Removes snapshots. The Engine keeps an image as long as a container uses it; such a snapshot loses its name at once, and
+//! is removed with its last container.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bollard::models::ImageDeleteResponseItem;
+use bollard::query_parameters::{RemoveImageOptionsBuilder, TagImageOptionsBuilder};
+use longshore_engine::locks::Locks;
+use longshore_engine::{ContainerName, EngineError};
+use longshore_protocol::SnapshotId;
+use tokio::time::Instant;
+
+use super::listing;
+use super::time_limit::TimeLimit;
+use crate::api::{Api, QUESTION, errors};
+
+/// Removing an image removes its layers from the disk.
+const REMOVE: Duration = Duration::from_mins(2);
+
+/// The repository of removed snapshots that a container still uses. No snapshot has such a name, so nobody finds them but
+/// [`Snapshots::remove_unused`].
+const REMOVED: &str = "longshore-removed";
+
+/// Somebody who removes a container may remove such a name too early, before the snapshot has lost its other name (seen
+/// with tests side by side). It will not happen so many times in a row.
+const RENAME_TRIES: u32 = 5;
+
+/// How often the Engine is asked for removed snapshots that this process does not know. They are another worker's, which
+/// also asks. A listing of 400 images took a busy Engine 0.3 s, so it is not made for each removed container.
+const LIST_EVERY: Duration = Duration::from_mins(1);
+
+/// The snapshots of an Engine. Clones share what is known of the removed ones.
+#[derive(Clone)]
+pub(crate) struct Snapshots {
+    pub(super) api: Api,
+    /// A snapshot that is tagged during its removal could get its name back.
+    pub(super) names: Arc<Locks<SnapshotId>>,
+    pub(super) time_limit: TimeLimit,
+    removed: Arc<Mutex<Removed>>,
+}
+
+/// Removed snapshots that were still in use when they were last tried.
+#[derive(Default)]
+struct Removed {
+    names: BTreeSet<String>,
+    listed: Option<Instant>,
+    /// The name that the image of each retired container has once it is removed. It is not tried meanwhile: that may be an
+    /// hour, and would cost every step a call.
+    held: BTreeMap<ContainerName, String>,
+}
+
+impl Removed {
+    fn free(&self) -> Vec<String> {
+        self.names.iter().filter(|name| self.held.values().all(|held| held != *name)).cloned().collect()
+    }
+
+    /// Whether to ask the Engine now. Only one caller is told to.
+    fn is_listing_due(&mut self) -> bool {
+        let due = self.listed.is_none_or(|listed| listed.elapsed() >= LIST_EVERY);
+        if due {
+            self.listed = Some(Instant::now());
+        }
+        due
+    }
+}
+
+impl Snapshots {
+    pub(crate) fn new(api: Api) -> Self {
+        Self { api, names: Arc::default(), time_limit: TimeLimit::default(), removed: Arc::default() }
+    }
+
+    /// A container stays for long, and its image with it.
+    pub(crate) fn hold(&self, container: &ContainerName, image_id: &str) {
+        let name = format!("{REMOVED}:{}", image_id.trim_start_matches("sha256:"));
+        self.removed().held.insert(container.clone(), name);
+    }
+
+    /// A container is gone.
+    pub(crate) fn release(&self, container: &ContainerName) {
+        self.removed().held.remove(container);
+    }
+
+    /// Removes a snapshot's name, and the image unless something still needs it.
+    pub(crate) async fn remove(&self, snapshot: &SnapshotId) -> Result<(), EngineError> {
+        let _name = self.names.lock(vec![snapshot.clone()]).await;
+        for _ in 0..RENAME_TRIES {
+            match self.remove_image(snapshot.as_str()).await {
+                // The last container may have ended before the image had its other name.
+                Ok(()) => return self.remove_unused().await,
+                Err(EngineError::Refused { status: 409, .. }) => {} // a container uses it
+                Err(error) => return Err(error),
+            }
+            let Some(id) = self.image_id(snapshot).await? else { return Ok(()) };
+            // With two names, the Engine removes one without asking who uses the image.
+            self.name_removed(&id).await?;
+        }
+        self.remove_image(snapshot.as_str()).await?;
+        self.remove_unused().await
+    }
+
+    async fn image_id(&self, snapshot: &SnapshotId) -> Result<Option<String>, EngineError> {
+        match self.api.inspect_image(snapshot.as_str()).await {
+            // A listing is slower, but does not look at the layers.
+            Err(error) if errors::lacks_layer(&error) => {
+                Ok(listing::images(&self.api, snapshot.as_str()).await?.pop().map(|image| image.id))
+            }
+            found => Ok(found?.and_then(|image| image.id)),
+        }
+    }
+
+    /// Gives an image the name by which it is removed after its last container.
+    async fn name_removed(&self, image_id: &str) -> Result<(), EngineError> {
+        let tag = image_id.trim_start_matches("sha256:");
+        let options = TagImageOptionsBuilder::new().repo(REMOVED).tag(tag).build();
+        match self.api.limited("tag", QUESTION, self.api.client().tag_image(image_id, Some(options))).await {
+            Ok(()) => {
+                self.removed().names.insert(format!("{REMOVED}:{tag}"));
+                Ok(())
+            }
+            // The container has ended since, and the image is gone.
+            Err(EngineError::Refused { status: 404, .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Removes the removed snapshots that nothing uses any more. Called when a container or a snapshot is gone, which may
+    /// have been the last to use one. Those whose worker has died are found by a listing: at the first call of each
+    /// process, then once a minute, and at its [`end`](Self::end).
+    pub(crate) async fn remove_unused(&self) -> Result<(), EngineError> {
+        let is_listing_due = self.removed().is_listing_due();
+        if is_listing_due {
+            let found = listing::images(&self.api, REMOVED).await?;
+            self.removed().names.extend(found.into_iter().flat_map(|image| image.repo_tags));
+        }
+        let names = self.removed().free();
+        for name in names {
+            match self.remove_image(&name).await {
+                Ok(()) => drop(self.removed().names.remove(&name)),
+                Err(EngineError::Refused { status: 409, .. }) => {} // still in use
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// The last [`remove_unused`](Self::remove_unused) of a process, with a listing. Another worker of this Engine may have
+    /// removed a snapshot that one of our containers used, and stopped since: then nobody else would come back for it.
+    pub(crate) async fn end(&self) {
+        self.removed().listed = None;
+        if let Err(error) = self.remove_unused().await {
+            tracing::warn!(%error, "a removed snapshot may still be here");
+        }
+    }
+
+    /// Removes an image that has no name any more. If it is in use it gets a name: else nobody would ever remove it.
+    pub(crate) async fn remove_if_unnamed(&self, image_id: &str) -> Result<(), EngineError> {
+        let Some(image) = self.api.inspect_image(image_id).await? else { return Ok(()) };
+        if image.repo_tags.is_some_and(|tags| !tags.is_empty()) {
+            return Ok(());
+        }
+        match self.delete(image_id).await {
+            Err(EngineError::Refused { status: 409, .. }) => self.name_removed(image_id).await, // in use
+            deleted => deleted.map(drop),
+        }
+    }
+
+    /// Removes a name, and the image if it has no other, with its unnamed parents. `Ok` also if there is none.
+    pub(super) async fn remove_image(&self, name: &str) -> Result<(), EngineError> {
+        let deleted = self.delete(name).await?;
+        // The containerd store reports an image as deleted, but keeps it for ever if another one was made from it. By its
+        // id it can be removed: the other one has all of its layers. Other stores have really deleted it.
+        match deleted.into_iter().find_map(|item| item.deleted) {
+            Some(id) => self.remove_if_unnamed(&id).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Returns what the Engine did: nothing if there is no such image.
+    async fn delete(&self, reference: &str) -> Result<Vec<ImageDeleteResponseItem>, EngineError> {
+        let options = RemoveImageOptionsBuilder::new().force(false).noprune(false).build();
+        let call = self.api.client().remove_image(reference, Some(options), None);
+        match self.api.limited("remove image", REMOVE, call).await {
+            Err(EngineError::Refused { status: 404, .. }) => Ok(Vec::new()),
+            deleted => deleted,
+        }
+    }
+
+    fn removed(&self) -> MutexGuard<'_, Removed> {
+        self.removed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,49 @@
+//! When snapshots were last used (P27). The Engine notes when an image was last tagged. That
+//! time stands for its use: it survives a worker, and all workers of the Engine see it.
+
+use bollard::models::ImageInspect;
+use bollard::query_parameters::TagImageOptionsBuilder;
+use longshore_engine::EngineError;
+use longshore_engine::layers::SnapshotInfo;
+use longshore_protocol::SnapshotId;
+
+use super::listing;
+use super::remove::Snapshots;
+use crate::api::QUESTION;
+use crate::api::errors::lacks_layer;
+
+impl Snapshots {
+    /// Gives a snapshot the name that it has.
+    pub(crate) async fn touch(&self, snapshot: &SnapshotId) -> Result<(), EngineError> {
+        let Some((repository, tag)) = snapshot.as_str().rsplit_once(':') else { return Ok(()) };
+        let _name = self.names.lock(vec![snapshot.clone()]).await;
+        let options = TagImageOptionsBuilder::new().repo(repository).tag(tag).build();
+        match self.api.limited("tag", QUESTION, self.api.client().tag_image(snapshot.as_str(), Some(options))).await {
+            Err(EngineError::Refused { status: 404, .. }) => Ok(()),
+            answer => answer,
+        }
+    }
+
+    /// Least recently used first.
+    pub(crate) async fn describe(&self) -> Result<Vec<SnapshotInfo>, EngineError> {
+        let mut found = Vec::new();
+        for listed in listing::images(&self.api, "longshore/*").await? {
+            let image = match self.api.inspect_image(&listed.id).await {
+                // Without times, a damaged one goes first.
+                Err(error) if lacks_layer(&error) => Some(ImageInspect::default()),
+                image => image?,
+            };
+            let Some(image) = image else { continue };
+            let times = [image.metadata.and_then(|metadata| metadata.last_tag_time), image.created];
+            let used_at_ms = times.iter().flatten().find_map(|time| unix_ms(time)).unwrap_or(0);
+            found.extend(listing::snapshots(listed.repo_tags).map(|id| SnapshotInfo { id, used_at_ms }));
+        }
+        found.sort_by_key(|info| info.used_at_ms);
+        Ok(found)
+    }
+}
+
+/// `None` also for the year 1, which means never.
+fn unix_ms(time: &str) -> Option<u64> {
+    u64::try_from(time.parse::<jiff::Timestamp>().ok()?.as_millisecond()).ok()
+}

@@ -1,0 +1,76 @@
+//! P10: takes over containers of an earlier incarnation of the worker.
+
+use std::sync::Arc;
+
+use bollard::models::MountPoint;
+use longshore_engine::{Adopted, ContainerName, EngineError};
+use longshore_protocol::output::Offsets;
+use tokio::sync::oneshot;
+
+use super::create::{MOUNTED_AT, OOM_SCORE_ADJ};
+use super::errors::broken;
+use super::files::Files;
+use super::limits::limits_of;
+use super::link::Opening;
+use super::supervisors::{Begun, ImageDefaults, Supervised, Supervisors};
+
+impl Supervisors {
+    /// Takes over a step's container. `have` is how much of its command's output is on the worker's disk.
+    pub(crate) async fn adopt(&self, container: &ContainerName, have: Offsets) -> Result<Adopted, EngineError> {
+        // Until the way is known, unfinished snapshots of the last incarnation are removed. A commit of this container
+        // could be taken for one.
+        self.exec_mode().await;
+        let begun = self.begun()?;
+        let name = container.as_str();
+        let inspected = self.api.inspect(name).await?;
+        if inspected.state.and_then(|state| state.running) != Some(true) {
+            return Err(EngineError::Gone { name: name.to_owned() });
+        }
+        if !has_supervisor(begun, name, &inspected.mounts.unwrap_or_default()) {
+            return Err(broken(name, "it has no supervisor of this worker"));
+        }
+        let image = self.api.inspect_image(&inspected.image.unwrap_or_default()).await?;
+        let image = image.ok_or_else(|| broken(name, "the image that it was created from is gone"))?;
+        let host = inspected.host_config.unwrap_or_default();
+        let resources = limits_of(&host);
+        let (connected, adopted) = self.take_over(begun, name, have).await?;
+        let image = Arc::new(ImageDefaults::of(image.config.as_ref()).without_caches(Some(&host)));
+        let supervised = Supervised { image, resources, ..connected };
+        self.containers().insert(name.to_owned(), supervised);
+        Ok(adopted)
+    }
+
+    /// Takes over a container of Longshore's own, in which no command ever runs.
+    pub(crate) async fn resume(&self, name: &str) -> Result<(), EngineError> {
+        let begun = self.begun()?;
+        let (supervised, adopted) = self.take_over(begun, name, Offsets::default()).await?;
+        if !matches!(adopted, Adopted::Idle) {
+            return Err(broken(name, "a command was started in it"));
+        }
+        // The last incarnation found out whether the Engine can set OOM scores. No failed start will tell this one.
+        let host = self.api.inspect(name).await?.host_config.unwrap_or_default();
+        if host.oom_score_adj != Some(OOM_SCORE_ADJ) {
+            self.leave_oom_score();
+        }
+        self.containers().insert(name.to_owned(), supervised);
+        Ok(())
+    }
+
+    async fn take_over(&self, begun: &Begun, name: &str, have: Offsets) -> Result<(Supervised, Adopted), EngineError> {
+        // Closes an earlier connection of this process.
+        self.containers().remove(name);
+        let listener = begun.listen(name, Files::listen).await?;
+        let (answer, adopted) = oneshot::channel();
+        let connected = self.connect(begun, name, listener, Opening::Adopt(have, answer)).await?;
+        let adopted = connected.link.answer(adopted).await?;
+        Ok((connected, adopted))
+    }
+}
+
+/// Whether a container has a supervisor of this worker: its mounts show it.
+fn has_supervisor(begun: &Begun, name: &str, mounts: &[MountPoint]) -> bool {
+    let dir = begun.files.dir(name).display().to_string();
+    mounts
+        .iter()
+        .any(|mount| mount.destination.as_deref() == Some(MOUNTED_AT) && mount.source.as_deref() == Some(dir.as_str()))
+}

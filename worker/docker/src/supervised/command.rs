@@ -1,0 +1,128 @@
+//! Starts commands, extends their leases, and stops them.
+
+use std::time::Duration;
+
+use longshore_engine::BootTime;
+use longshore_engine::{CommandSpec, ContainerName, EngineError, Running};
+use longshore_supervisor::wire::{self, StartCommand};
+use tokio::time::timeout;
+
+use super::errors::broken;
+use super::link::Request;
+use super::supervisors::{ImageDefaults, Supervisors};
+use crate::api::ProxyEnvironment;
+use crate::containers;
+
+/// A start takes less than a millisecond. A program on a slow disk takes as long as that disk.
+const START: Duration = Duration::from_mins(2);
+
+/// How long killed processes may take to end, as when the Engine kills them.
+const KILLED: Duration = Duration::from_secs(30);
+
+impl Supervisors {
+    /// Starts a command. `None`: the container has no supervisor.
+    pub(crate) async fn start(
+        &self,
+        container: &ContainerName,
+        command: &CommandSpec,
+    ) -> Option<Result<Running, EngineError>> {
+        let supervised = self.find(container.as_str())?;
+        self.note_contents(container.as_str(), None);
+        if command.argv.is_empty() {
+            return Some(Err(EngineError::CannotStart { reason: "an empty command".to_owned(), exit: None }));
+        }
+        let run = run_of(&supervised.image, command, &self.proxies);
+        let call = supervised.link.call(|answer| Request::Start(Box::new(run), answer));
+        let slow = EngineError::Slow { operation: "start", limit: START };
+        Some(timeout(START, call).await.unwrap_or(Err(slow)))
+    }
+
+    /// P18: extends the lease of the running command. The supervisor does not answer.
+    pub(crate) async fn extend(&self, container: &ContainerName, dead_by: BootTime) -> Result<(), EngineError> {
+        let supervised = self.find(container.as_str());
+        let supervised =
+            supervised.ok_or_else(|| broken(container.as_str(), "this worker is not connected to its supervisor"))?;
+        supervised.link.send(Request::Extend(dead_by)).await
+    }
+
+    /// Whether a command runs. `None`: the container has no supervisor.
+    pub(crate) async fn is_running(&self, container: &ContainerName) -> Option<Result<bool, EngineError>> {
+        let supervised = self.find(container.as_str())?;
+        Some(supervised.link.call(Request::IsRunning).await)
+    }
+
+    /// Sends TERM to everything in a container, and KILL after `grace`. If there is no supervisor for that, the Engine
+    /// kills the container.
+    pub(crate) async fn stop(&self, container: &ContainerName, grace: Duration) -> Result<(), EngineError> {
+        let Some(supervised) = self.find(container.as_str()) else {
+            return containers::stop(&self.api, container, grace).await;
+        };
+        let call = supervised.link.call(|answer| Request::Stop(grace, answer));
+        match timeout(grace.saturating_add(KILLED), call).await {
+            Ok(Ok(())) => return Ok(()),
+            Ok(Err(error)) => tracing::debug!(%container, %error, "the supervisor is lost: killing the container"),
+            Err(_) => tracing::warn!(%container, "the supervisor does not end the command: killing the container"),
+        }
+        containers::stop(&self.api, container, Duration::ZERO).await
+    }
+}
+
+/// The image's settings, then the user's proxies, and then the step's settings, which replace both.
+fn run_of(image: &ImageDefaults, command: &CommandSpec, proxies: &ProxyEnvironment) -> StartCommand {
+    StartCommand {
+        id: command.attempt.clone(),
+        argv: command.argv.clone(),
+        // Of two variables with one name the last one counts.
+        env: image.env.iter().cloned().chain(proxies.below(&command.env)).collect(),
+        workdir: command.workdir.clone().filter(|dir| !dir.is_empty()).or_else(|| image.workdir.clone()),
+        user: command.user.clone().filter(|user| !user.is_empty()).or_else(|| image.user.clone()),
+        limit_ms: u64::try_from(command.limit.as_millis()).unwrap_or(u64::MAX),
+        lease: command.lease.map(|lease| wire::Lease {
+            dead_by_ms: lease.dead_by.0,
+            grace_ms: u64::try_from(lease.grace.as_millis()).unwrap_or(u64::MAX),
+        }),
+        volumes: image.volumes.clone(),
+        secrets: command.provided.secrets.clone(),
+        values: command.provided.values,
+        summary: command.provided.summary,
+        caches: command.provided.caches.clone(),
+        unmounted: command.provided.unmounted.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use longshore_engine::{CommandLease, Provided};
+
+    use super::*;
+
+    #[test]
+    fn a_steps_settings_replace_the_images() {
+        let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
+        let image = ImageDefaults {
+            env: vec![pair("A", "image")],
+            workdir: Some("/image".to_owned()),
+            user: Some("image".to_owned()),
+            volumes: vec!["/v".to_owned()],
+        };
+        let mut command = CommandSpec {
+            attempt: "f".to_owned(),
+            argv: vec!["true".to_owned()],
+            env: vec![pair("A", "step")],
+            workdir: None,
+            user: Some(String::new()),
+            limit: Duration::from_millis(1500),
+            lease: Some(CommandLease { dead_by: BootTime(7_000), grace: Duration::from_secs(5) }),
+            provided: Provided::default(),
+        };
+        let run = run_of(&image, &command, &ProxyEnvironment::default());
+        assert_eq!(run.env, [pair("A", "image"), pair("A", "step")]);
+        assert_eq!((run.workdir.as_deref(), run.user.as_deref()), (Some("/image"), Some("image")));
+        assert_eq!((run.limit_ms, run.volumes), (1500, image.volumes.clone()));
+        assert_eq!(run.lease, Some(wire::Lease { dead_by_ms: 7_000, grace_ms: 5_000 }));
+        command.workdir = Some("/step".to_owned());
+        command.user = Some("0".to_owned());
+        let run = run_of(&image, &command, &ProxyEnvironment::default());
+        assert_eq!((run.workdir.as_deref(), run.user.as_deref()), (Some("/step"), Some("0")));
+    }
+}

@@ -1,0 +1,212 @@
+//! Creates containers whose first process is a supervisor.
+
+use std::io;
+use std::os::unix::net::UnixListener as StdUnixListener;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bollard::Docker;
+use bollard::models::{ContainerCreateBody, HostConfig, ImageConfig, Mount, MountType};
+use longshore_engine::EngineError;
+use longshore_protocol::job::Resources;
+use longshore_protocol::process::blocking;
+use tokio::net::UnixListener;
+use tokio::sync::oneshot;
+
+use super::errors::{broken, disk};
+use super::files::Files;
+use super::link::{self, Identity, Opening};
+use super::supervisors::{Begun, ImageDefaults, Supervised, Supervisors};
+use crate::containers::{self, Overlay, layer_of};
+
+/// Where a container sees its directory. It is under `/dev`, the container's own tmpfs: a mount point there is in no
+/// commit.
+pub(crate) const MOUNTED_AT: &str = "/dev/longshore";
+
+/// A start is 0.1 to 0.3 s; on a host that swaps, seconds.
+const START: Duration = Duration::from_mins(2);
+
+/// With this score the kernel's OOM killer ends the step's processes before the supervisor, which resets the score for
+/// all that it starts. If the Engine cannot set it, a supervisor of 1 MB is still the last to be killed in a container
+/// whose memory something else has filled.
+pub(super) const OOM_SCORE_ADJ: i64 = -999;
+
+impl Supervisors {
+    /// Creates a container with the image and host configuration of `body`, and waits for its supervisor. On an error
+    /// there is none of that name, unless it was there before ([`EngineError::Refused`] with 409).
+    pub(crate) async fn create(
+        &self,
+        name: &str,
+        mut body: ContainerCreateBody,
+        image: Option<&ImageConfig>,
+        resources: Resources,
+    ) -> Result<(), EngineError> {
+        let image = ImageDefaults::of(image).without_caches(body.host_config.as_ref());
+        // Boxed: a body is large, and there are three of them.
+        match Box::pin(self.create_once(name, body.clone(), image.clone(), resources)).await {
+            // The first container tells whether the kernel has IPv6. A worker that adopts its network namespaces starts
+            // none before the first step's.
+            Err(error) if self.ipv6.give_up(&error, &mut body) => {
+                tracing::debug!(%error, "the kernel has no IPv6: containers do without it");
+                Box::pin(self.create_once(name, body, image, resources)).await
+            }
+            created => created,
+        }
+    }
+
+    async fn create_once(
+        &self,
+        name: &str,
+        mut body: ContainerCreateBody,
+        image: ImageDefaults,
+        resources: Resources,
+    ) -> Result<(), EngineError> {
+        let begun = self.begun()?;
+        let (files, of_name) = (Arc::clone(&begun.files), name.to_owned());
+        // The Engine refuses to create a container if the source of a mount is missing.
+        blocking(move || files.make_dir(&of_name)).await.map_err(|error| disk(name, &error))?;
+        let dir = begun.files.dir(name).display().to_string();
+        add_supervisor(&mut body, &image, self.lowers_oom_score(), dir, begun.duty.orphan);
+        containers::create(&self.api, name, body).await?;
+
+        match self.start_supervisor(begun, name).await {
+            Ok(connected) => {
+                let supervised = Supervised { image: Arc::new(image), resources, ..connected };
+                self.containers().insert(name.to_owned(), supervised);
+                Ok(())
+            }
+            Err(error) => {
+                if let Err(error) = containers::remove(&self.api, name).await {
+                    tracing::warn!(container = name, %error, "a container without a supervisor was not removed");
+                }
+                self.forget(name).await;
+                Err(error)
+            }
+        }
+    }
+
+    /// Starts a created container, and waits until its supervisor has connected.
+    async fn start_supervisor(&self, begun: &Begun, name: &str) -> Result<Supervised, EngineError> {
+        let listener = begun.listen(name, Files::install).await?;
+        let call = self.api.client().start_container(name, None);
+        self.api.limited("start", START, call).await.map_err(|error| match error {
+            // The step's command has no part in this start, so a refusal is not the step's fault.
+            EngineError::Refused { operation, status, reason } => {
+                EngineError::Refused { operation, status: status.max(500), reason }
+            }
+            error => error,
+        })?;
+        let (answer, opened) = oneshot::channel();
+        let connected = self.connect(begun, name, listener, Opening::New(answer)).await?;
+        connected.link.answer(opened).await?;
+        Ok(connected)
+    }
+
+    /// Begins to talk to the supervisor of a running container. `opening` gets its first answer. The caller fills in
+    /// the image and the limits.
+    pub(super) async fn connect(
+        &self,
+        begun: &Begun,
+        name: &str,
+        listener: UnixListener,
+        opening: Opening,
+    ) -> Result<Supervised, EngineError> {
+        let inspected = self.api.inspect(name).await?;
+        let layer = layer_of(&inspected);
+        let state = inspected.state.unwrap_or_default();
+        // Read after the start: as long as the container's first process runs, no other process has this number.
+        let pid = state.pid.and_then(|pid| i32::try_from(pid).ok()).filter(|pid| *pid > 0);
+        let Some(pid) = pid.filter(|_| state.running == Some(true)) else {
+            let code = state.exit_code.unwrap_or_default();
+            return Err(broken(name, &format!("its supervisor ended at once, with {code}")));
+        };
+        let client = Docker::clone(self.api.client());
+        let identity = Identity { container: name.to_owned(), pid, client, orphan: begun.duty.orphan };
+        let link = link::open(identity, listener, opening, self.api.life().clone());
+        let upper = layer.clone();
+        let overlay = blocking(move || Overlay::of(pid, upper.as_deref())).await;
+        let unseen = |error: &io::Error| tracing::debug!(container = name, %error, "cannot see a container's layers");
+        let overlay = overlay.inspect_err(unseen).ok().map(Arc::new);
+        let (image, resources) = (Arc::default(), Resources::default());
+        Ok(Supervised {
+            link,
+            pid,
+            image,
+            layer,
+            overlay,
+            resources,
+            contents: None,
+            baseline: None,
+            extracting: Arc::default(),
+        })
+    }
+}
+
+impl Begun {
+    /// Listens in a container's directory.
+    pub(super) async fn listen(
+        &self,
+        container: &str,
+        listen: fn(&Files, &str) -> io::Result<StdUnixListener>,
+    ) -> Result<UnixListener, EngineError> {
+        let (files, name) = (Arc::clone(&self.files), container.to_owned());
+        let listener = blocking(move || listen(&files, &name)).await;
+        listener.and_then(UnixListener::from_std).map_err(|error| disk(container, &error))
+    }
+}
+
+/// Makes the supervisor the first process of a new container.
+fn add_supervisor(
+    body: &mut ContainerCreateBody,
+    image: &ImageDefaults,
+    lowers_oom_score: bool,
+    dir: String,
+    orphan: Duration,
+) {
+    let mut argv = ["supervisor", "sock"].map(|file| format!("{MOUNTED_AT}/{file}")).to_vec();
+    // P17: it also counts if the worker is killed before the supervisor has connected.
+    argv.push(orphan.as_millis().to_string());
+    body.entrypoint = Some(argv);
+    // Set only where the image has another one: snapshots inherit what stands here.
+    body.user = image.user.as_deref().filter(|user| !matches!(*user, "0" | "root")).map(|_| "0".to_owned());
+    body.working_dir = image.workdir.as_deref().filter(|dir| *dir != "/").map(|_| "/".to_owned());
+    let host = body.host_config.get_or_insert_with(HostConfig::default);
+    host.oom_score_adj = lowers_oom_score.then_some(OOM_SCORE_ADJ);
+    host.mounts.get_or_insert_default().push(Mount {
+        typ: Some(MountType::BIND),
+        source: Some(dir),
+        target: Some(MOUNTED_AT.to_owned()),
+        read_only: Some(true),
+        ..Default::default()
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn body_with_supervisor(user: Option<&str>, workdir: Option<&str>) -> ContainerCreateBody {
+        let image =
+            ImageDefaults { user: user.map(str::to_owned), workdir: workdir.map(str::to_owned), ..Default::default() };
+        let mut body = ContainerCreateBody::default();
+        add_supervisor(&mut body, &image, true, "/state/c/x".to_owned(), Duration::from_secs(3));
+        body
+    }
+
+    #[test]
+    fn only_what_the_image_sets_is_replaced() {
+        for (user, workdir) in [(None, None), (Some("root"), Some("/")), (Some("0"), None)] {
+            let body = body_with_supervisor(user, workdir);
+            assert_eq!((body.user, body.working_dir), (None, None));
+        }
+        let body = body_with_supervisor(Some("me"), Some("/home/me"));
+        assert_eq!((body.user.as_deref(), body.working_dir.as_deref()), (Some("0"), Some("/")));
+        let argv = ["/dev/longshore/supervisor", "/dev/longshore/sock", "3000"];
+        assert_eq!(body.entrypoint.unwrap(), argv);
+        let mounts = body.host_config.unwrap().mounts.unwrap();
+        assert_eq!(
+            (mounts.len(), mounts[0].read_only, mounts[0].source.as_deref()),
+            (1, Some(true), Some("/state/c/x"))
+        );
+    }
+}

@@ -1,0 +1,15 @@
+//! Failures of supervisors and of what they need. They are never the step's fault.
+
+use longshore_engine::EngineError;
+
+use crate::api::errors;
+
+/// The supervisor failed. It may work in a moment, or in another container.
+pub(super) fn broken(container: &str, reason: &str) -> EngineError {
+    EngineError::Refused { operation: "supervise", status: 500, reason: format!("{container}: {reason}") }
+}
+
+/// The worker's own disk failed.
+pub(super) fn disk(container: &str, error: &std::io::Error) -> EngineError {
+    errors::refused("supervise", 500, format!("the directory of {container}: {error}"))
+}

@@ -1,0 +1,73 @@
+//! Takes a tar from a container's supervisor, through a connection of its own.
+
+use std::io;
+use std::time::Duration;
+
+use longshore_engine::{ContainerName, EngineError};
+use longshore_supervisor::extraction::{Extract, Extracted};
+use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::time::timeout;
+
+use super::errors::broken;
+use super::files::Files;
+use super::link::Request;
+use super::supervisors::Supervisors;
+
+/// A supervisor connects at once; on a host that swaps, soon.
+const CONNECT: Duration = Duration::from_secs(30);
+
+/// As large as the supervisor's chunks.
+const READ_BYTES: usize = 512 * 1024;
+
+/// The answer names patterns, which came in one frame.
+const ANSWER_BYTES_MAX: u64 = 2 * longshore_supervisor::wire::FRAME_BYTES_MAX as u64;
+
+impl Supervisors {
+    /// Whether this process talks to a supervisor in this container.
+    pub(crate) fn supervises(&self, container: &ContainerName) -> bool {
+        self.containers().contains_key(container.as_str())
+    }
+
+    /// Writes the tar of a container's files.
+    pub(crate) async fn extract(
+        &self,
+        container: &ContainerName,
+        request: &Extract,
+        tar: &mut (impl AsyncWrite + Send + Unpin),
+    ) -> Result<Extracted, EngineError> {
+        let supervised = self.require(container).await?;
+        let _turn = supervised.extracting.lock().await;
+        let listener = self.begun()?.listen(container.as_str(), Files::listen_for_files).await?;
+        let workdir = request.workdir.clone().filter(|dir| !dir.is_empty()).or(supervised.image.workdir.clone());
+        supervised.link.call(|answer| Request::Extract(Extract { workdir, ..request.clone() }, answer)).await?;
+
+        let lost = |error: io::Error| broken(container.as_str(), &format!("its files broke off: {error}"));
+        let accepted = timeout(CONNECT, accept(&listener, supervised.pid)).await;
+        let mut stream = accepted.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(lost)?;
+        let mut buffer = Vec::with_capacity(READ_BYTES);
+        while let length @ 1.. = stream.read_u32_le().await.map_err(lost)? {
+            let mut chunk = (&mut stream).take(length.into());
+            while chunk.limit() > 0 {
+                buffer.clear();
+                if chunk.read_buf(&mut buffer).await.map_err(lost)? == 0 {
+                    return Err(lost(io::ErrorKind::UnexpectedEof.into()));
+                }
+                tar.write_all(&buffer).await.map_err(|error| EngineError::output(&error))?;
+            }
+        }
+        buffer.clear();
+        stream.take(ANSWER_BYTES_MAX).read_to_end(&mut buffer).await.map_err(lost)?;
+        serde_json::from_slice(&buffer).map_err(|error| lost(error.into()))
+    }
+}
+
+/// The first connection that the kernel attributes to the supervisor.
+async fn accept(listener: &UnixListener, pid: i32) -> io::Result<UnixStream> {
+    loop {
+        let (stream, _) = listener.accept().await?;
+        if stream.peer_cred().is_ok_and(|peer| peer.pid() == Some(pid)) {
+            return Ok(stream);
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! Streams a tar to a container's supervisor, which unpacks it. The Engine's own call would leave the mount point of
+//! the supervisor's directory among the container's files.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use longshore_engine::{ContainerName, EngineError};
+use longshore_supervisor::injection::check_target;
+use longshore_supervisor::wire::Inject;
+use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+use super::link::{Link, Request};
+use super::supervisors::{Supervised, Supervisors};
+
+/// Half an hour moves some 10 GB over a slow line to a slow disk. Sources are smaller.
+const INJECT: Duration = Duration::from_mins(30);
+
+/// One read of the input, one frame.
+const CHUNK_BYTES: usize = 64 * 1024;
+
+impl Supervisors {
+    /// Unpacks a tar in a container. Gives the tar back if the container has no supervisor.
+    pub(crate) async fn inject<R: AsyncRead + Send + Unpin>(
+        &self,
+        container: &ContainerName,
+        user: Option<&str>,
+        target: &str,
+        tar: R,
+    ) -> Result<Result<(), EngineError>, R> {
+        let Some(supervised) = self.find(container.as_str()) else { return Err(tar) };
+        let slow = EngineError::Slow { operation: "inject", limit: INJECT };
+        Ok(timeout(INJECT, inject(&supervised, user, target, tar)).await.unwrap_or(Err(slow)))
+    }
+}
+
+async fn inject(
+    supervised: &Supervised,
+    user: Option<&str>,
+    target: &str,
+    tar: impl AsyncRead + Send + Unpin,
+) -> Result<(), EngineError> {
+    check_target(target)?;
+    let user = user.filter(|user| !user.is_empty()).map(str::to_owned).or_else(|| supervised.image.user.clone());
+    let link = &supervised.link;
+    let (answer, unpacked) = oneshot::channel();
+    link.send(Request::Inject(Inject { target: target.to_owned(), user }, answer)).await?;
+
+    let mut unpacked = pin!(link.answer(unpacked));
+    // An answer before the tar's end is a refusal. Then the rest is not read.
+    let (early, read) = tokio::select! {
+        early = &mut unpacked => (Some(early), Ok(())),
+        read = feed(link, tar) => (None, read),
+    };
+    // Always, or the supervisor would wait for the rest. A tar without its end mark fails anyway.
+    link.send(Request::InjectEnd).await?;
+    let unpacked = match early {
+        Some(answer) => answer,
+        None => unpacked.await,
+    };
+    match read {
+        // An error of the input comes first: a reader that checks a hash fails only at the very end, when all is
+        // unpacked.
+        Err(Unread::Input(error)) => Err(EngineError::Input { reason: error.to_string() }),
+        Err(Unread::Link(error)) => Err(error),
+        Ok(()) => unpacked,
+    }
+}
+
+/// Why the tar was not sent completely.
+enum Unread {
+    Input(std::io::Error),
+    Link(EngineError),
+}
+
+async fn feed(link: &Link, mut tar: impl AsyncRead + Unpin) -> Result<(), Unread> {
+    loop {
+        let mut chunk = BytesMut::with_capacity(CHUNK_BYTES);
+        while chunk.len() < CHUNK_BYTES {
+            // Small reads are collected: a frame for each would cost more than its bytes.
+            if tar.read_buf(&mut chunk).await.map_err(Unread::Input)? == 0 {
+                break;
+            }
+        }
+        if chunk.is_empty() {
+            return Ok(());
+        }
+        link.send(Request::InjectData(chunk.freeze())).await.map_err(Unread::Link)?;
+    }
+}

@@ -1,0 +1,56 @@
+//! While a supervisor is not connected, the Engine is asked whether its container still runs.
+
+use std::time::Duration;
+
+use bollard::Docker;
+use longshore_engine::EngineError;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::super::errors::broken;
+use crate::api::QUESTION;
+
+/// How long the supervisor of a running container may be disconnected. It connects again within 500 ms; the rest is for
+/// a host that swaps. A worker that starts again waits as long for those that it adopts.
+const AWAY_MAX: Duration = Duration::from_secs(10);
+
+/// The connection may have ended because the container has. The Engine needs this long to notice, so it is asked after
+/// this time, and again after the same time.
+const CHECK_PAUSE: Duration = Duration::from_millis(50);
+
+/// Identifies a container and its supervisor.
+pub(in super::super) struct Identity {
+    pub(in super::super) container: String,
+    /// The container's first process, as this host numbers it: only its connections are accepted.
+    pub(in super::super) pid: i32,
+    pub(in super::super) client: Docker,
+    pub(in super::super) orphan: Duration,
+}
+
+/// Asks the Engine about the container. `Some` if it has ended, or its supervisor was disconnected for too long.
+pub(super) async fn check_container(identity: &Identity, away_since: Instant) -> Option<EngineError> {
+    let away = away_since.elapsed();
+    if away >= AWAY_MAX {
+        let reason = format!("its supervisor was not connected for {} s", AWAY_MAX.as_secs());
+        return Some(broken(&identity.container, &reason));
+    }
+    sleep_until(Instant::now() + CHECK_PAUSE).await;
+    let asked = timeout(QUESTION, identity.client.inspect_container(&identity.container, None)).await;
+    match asked {
+        Ok(Ok(found)) => {
+            let state = found.state.unwrap_or_default();
+            // With another process it was restarted, and is no longer the same.
+            if state.running == Some(true) && state.pid == Some(identity.pid.into()) {
+                return None;
+            }
+            let code = state.exit_code.unwrap_or_default();
+            let oom = if state.oom_killed == Some(true) { ", out of memory" } else { "" };
+            let reason = format!("{} has ended, with {code}{oom}", identity.container);
+            Some(EngineError::Refused { operation: "supervise", status: 410, reason })
+        }
+        Ok(Err(bollard::errors::Error::DockerResponseServerError { status_code: 404, .. })) => {
+            Some(EngineError::Gone { name: identity.container.clone() })
+        }
+        // The Engine does not answer. With `live-restore` its containers go on meanwhile.
+        Ok(Err(_)) | Err(_) => None,
+    }
+}

@@ -1,0 +1,89 @@
+//! The handle by which the rest of the Engine talks to a container's supervisor.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use longshore_protocol::output::Offsets;
+use longshore_supervisor::extraction::Extract;
+use longshore_supervisor::wire::{Clean, Cleaned, Inject, StartCommand};
+use tokio::sync::{mpsc, oneshot};
+
+use longshore_engine::BootTime;
+use longshore_engine::{Adopted, EngineError, Running};
+
+/// How many requests wait for the task. Callers take turns anyway; only the chunks of a tar come in a row.
+const REQUESTS_MAX: usize = 4;
+
+pub(super) type Answer<T> = oneshot::Sender<Result<T, EngineError>>;
+
+/// What the task is asked to do. Whatever has an answer gets one, also when the supervisor is lost.
+pub(in super::super) enum Request {
+    Start(Box<StartCommand>, Answer<Running>),
+    /// Whether a command runs.
+    IsRunning(Answer<bool>),
+    /// P18: extends the command's lease. It has no answer.
+    Extend(BootTime),
+    /// Answered when nothing of the command runs any more.
+    Stop(Duration, Answer<()>),
+    Clean(Clean, Answer<Cleaned>),
+    /// Answered when the tar is unpacked, or as soon as it fails.
+    Inject(Inject, Answer<()>),
+    InjectData(Bytes),
+    InjectEnd,
+    /// Answered when the supervisor will be asked. Its tar comes through another connection.
+    Extract(Extract, Answer<()>),
+    /// Answered when the connection has ended.
+    End(Answer<()>),
+}
+
+/// How the first connection begins.
+pub(in super::super) enum Opening {
+    /// The container is new, and nothing runs in it.
+    New(Answer<()>),
+    /// The container may run a command, of whose output the worker has so much.
+    Adopt(Offsets, Answer<Adopted>),
+}
+
+/// A connection to a supervisor. It closes with the last clone, and the container goes on.
+#[derive(Clone)]
+pub(in super::super) struct Link {
+    requests: mpsc::Sender<Request>,
+    /// Why the task has ended.
+    lost: Arc<OnceLock<EngineError>>,
+}
+
+impl Link {
+    pub(super) fn new() -> (Self, mpsc::Receiver<Request>, Arc<OnceLock<EngineError>>) {
+        let (requests, receiver) = mpsc::channel(REQUESTS_MAX);
+        let lost = Arc::new(OnceLock::new());
+        (Self { requests, lost: Arc::clone(&lost) }, receiver, lost)
+    }
+
+    pub(in super::super) async fn send(&self, request: Request) -> Result<(), EngineError> {
+        self.requests.send(request).await.map_err(|_| self.reason())
+    }
+
+    /// Sends a request and waits for its answer.
+    pub(in super::super) async fn call<T>(&self, request: impl FnOnce(Answer<T>) -> Request) -> Result<T, EngineError> {
+        let (answer, receiver) = oneshot::channel();
+        self.send(request(answer)).await?;
+        self.answer(receiver).await
+    }
+
+    pub(in super::super) async fn answer<T>(
+        &self,
+        receiver: oneshot::Receiver<Result<T, EngineError>>,
+    ) -> Result<T, EngineError> {
+        receiver.await.unwrap_or_else(|_| Err(self.reason()))
+    }
+
+    fn reason(&self) -> EngineError {
+        let closed = || EngineError::Refused {
+            operation: "supervise",
+            status: 500,
+            reason: "the connection to its supervisor is closed".to_owned(),
+        };
+        self.lost.get().cloned().unwrap_or_else(closed)
+    }
+}

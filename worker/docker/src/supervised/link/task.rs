@@ -1,0 +1,386 @@
+//! The task behind one [`Link`]: it listens for the container's supervisor, and goes on when connections are lost,
+//! until the container has ended or nobody holds the link any more.
+
+use std::sync::{Arc, OnceLock};
+
+use longshore_engine::BootTime;
+use longshore_engine::EngineError;
+use longshore_protocol::extras::SUMMARY_VARIABLE;
+use longshore_protocol::output::Offsets;
+use longshore_supervisor::extraction::Extract;
+use longshore_supervisor::wire::{self, ToSupervisor};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::super::errors::broken;
+use super::absence::{Identity, check_container};
+use super::command::{Command, Starting};
+use super::connection::{Connection, Exchanged};
+use super::handle::{Answer, Link, Opening, Request};
+
+/// Of a container that was adopted over an upgrade. The step's next attempt gets a new one.
+const TOO_OLD: &str = "its supervisor is of a version without outputs, values, secrets and caches";
+
+/// Begins to talk to a supervisor. `opening` gets its first answer.
+pub(in super::super) fn open(
+    identity: Identity,
+    listener: UnixListener,
+    opening: Opening,
+    life: CancellationToken,
+) -> Link {
+    let (link, requests, lost) = Link::new();
+    let task = Task::new(identity, listener, requests, opening);
+    tokio::spawn(task.run(life, lost));
+    link
+}
+
+pub(super) struct Task {
+    pub(super) identity: Identity,
+    listener: UnixListener,
+    requests: mpsc::Receiver<Request>,
+    pub(super) connection: Option<Connection>,
+    /// Since when the supervisor is not connected.
+    away_since: Instant,
+    pub(super) opening: Option<Opening>,
+    /// As in the supervisor's hello.
+    pub(super) provides: bool,
+    pub(super) command: Option<Command>,
+    /// P18: the end of the command's lease, as it was extended last.
+    extended: Option<BootTime>,
+    stops: Vec<Stop>,
+    pub(super) cleaning: Option<(wire::Clean, Answer<wire::Cleaned>)>,
+    pub(super) injecting: Option<Answer<()>>,
+    ending: Option<Answer<()>>,
+}
+
+struct Stop {
+    /// When the grace ends.
+    until: Instant,
+    answer: Answer<()>,
+}
+
+/// What happens next.
+enum Event {
+    Request(Option<Request>),
+    Accepted(std::io::Result<UnixStream>),
+    Exchanged(std::io::Result<Exchanged>),
+    Checked(Option<EngineError>),
+    /// Some output was handed on, or spooled.
+    Moved,
+}
+
+impl Task {
+    pub(super) fn new(
+        identity: Identity,
+        listener: UnixListener,
+        requests: mpsc::Receiver<Request>,
+        opening: Opening,
+    ) -> Self {
+        Self {
+            identity,
+            listener,
+            requests,
+            connection: None,
+            away_since: Instant::now(),
+            opening: Some(opening),
+            provides: false,
+            command: None,
+            extended: None,
+            stops: Vec::new(),
+            cleaning: None,
+            injecting: None,
+            ending: None,
+        }
+    }
+
+    /// Runs until the supervisor is lost, or nobody needs it any more.
+    pub(super) async fn run(mut self, life: CancellationToken, lost: Arc<OnceLock<EngineError>>) {
+        let error = loop {
+            self.advance();
+            let result = match life.run_until_cancelled(self.next_event()).await {
+                None | Some(Event::Request(None)) => {
+                    Err(self.broken("nobody uses the connection to its supervisor any more"))
+                }
+                Some(event) => self.handle_event(event),
+            };
+            if let Err(error) = result {
+                break error;
+            }
+        };
+        self.close(error, &lost);
+    }
+
+    fn handle_event(&mut self, event: Event) -> Result<(), EngineError> {
+        match event {
+            Event::Request(Some(request)) => {
+                self.handle(request);
+                Ok(())
+            }
+            Event::Accepted(accepted) => self.accepted(accepted),
+            Event::Exchanged(Ok(Exchanged::Received(messages))) => {
+                messages.into_iter().try_for_each(|message| self.receive(message))
+            }
+            Event::Exchanged(Err(error)) => self.disconnected(&error),
+            Event::Checked(Some(error)) => Err(error),
+            Event::Exchanged(Ok(Exchanged::Sent)) | Event::Checked(None) | Event::Moved | Event::Request(None) => {
+                Ok(())
+            }
+        }
+    }
+
+    /// Waits for the next event. Nothing is lost when the other branches are dropped.
+    async fn next_event(&mut self) -> Event {
+        let stopping = !self.stops.is_empty();
+        let Self { identity, listener, requests, connection, command, away_since, .. } = self;
+        let away_since = *away_since;
+        let is_away = connection.is_none();
+        let has_room = connection.as_ref().is_none_or(Connection::has_room);
+        let is_idle = connection.as_ref().is_some_and(|connection| connection.greeted && connection.is_idle());
+        let wants_more = command.as_ref().is_none_or(|command| command.wants_more(stopping));
+        let has_queued = command.as_ref().is_some_and(Command::has_queued);
+        let exchange = async {
+            match connection {
+                Some(connection) => connection.exchange(wants_more).await,
+                None => std::future::pending().await,
+            }
+        };
+        let progress = async {
+            match command {
+                Some(command) if has_queued => command.hand_on().await,
+                // Only one acknowledgement is in the buffer at a time. The next one covers all that has come meanwhile.
+                Some(command) if is_idle => command.spooled().await,
+                _ => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            request = requests.recv(), if has_room => Event::Request(request),
+            accepted = listener.accept() => Event::Accepted(accepted.map(|(stream, _)| stream)),
+            exchanged = exchange => Event::Exchanged(exchanged),
+            () = progress => Event::Moved,
+            found = check_container(identity, away_since), if is_away => Event::Checked(found),
+        }
+    }
+
+    /// Acknowledges output, and answers those who wait for the command's end.
+    fn advance(&mut self) {
+        let stopping = !self.stops.is_empty();
+        let acked = match (&mut self.command, &self.connection) {
+            (Some(command), Some(connection)) if connection.greeted && connection.is_idle() => command.ack(stopping),
+            _ => None,
+        };
+        if let (Some(upto), Some(command)) = (acked, &self.command) {
+            let upto = wire::Offsets { stdout: upto.stdout, stderr: upto.stderr };
+            let acked = wire::Acked { id: command.id.to_string(), upto };
+            self.send(&ToSupervisor::Acked(acked));
+        }
+        // Nothing of it runs any more, even if its output is still being read.
+        if self.command.as_ref().is_none_or(Command::has_ended) {
+            self.stops.drain(..).for_each(|stop| drop(stop.answer.send(Ok(()))));
+        }
+        if self.command.as_ref().is_some_and(Command::is_over)
+            && let Some(command) = self.command.take()
+        {
+            command.finish(None);
+        }
+    }
+
+    fn handle(&mut self, request: Request) {
+        match request {
+            Request::Start(run, answer) if run.needs_provision() && !self.provides => {
+                let _ = answer.send(Err(self.broken(TOO_OLD)));
+            }
+            Request::Start(mut run, answer) => {
+                if run.summary && !self.provides {
+                    // A container that was parked before an upgrade. Its supervisor makes no such file.
+                    run.env.push((SUMMARY_VARIABLE.to_owned(), "/dev/null".to_owned()));
+                }
+                let (mut command, running) = Command::new(&run.id, Offsets::default());
+                command.starting = Some(Starting { run: (*run).clone(), running, answer });
+                self.command = Some(command);
+                self.extended = None;
+                self.send(&ToSupervisor::Start(*run));
+            }
+            Request::IsRunning(answer) => {
+                let _ = answer.send(Ok(self.command.as_ref().is_some_and(Command::runs)));
+            }
+            Request::Extend(dead_by) => {
+                self.extended = self.extended.max(Some(dead_by));
+                self.send_extend();
+            }
+            Request::Stop(grace, answer) => {
+                self.stops.push(Stop { until: Instant::now() + grace, answer });
+                self.send_stop();
+            }
+            Request::Clean(clean, answer) => self.clean(clean, answer),
+            Request::Inject(inject, answer) => self.inject(inject, answer),
+            Request::InjectData(bytes) => self.inject_data(&bytes),
+            Request::InjectEnd => self.send(&ToSupervisor::InjectEnd),
+            Request::Extract(extract, answer) => drop(answer.send(self.extract(extract))),
+            Request::End(answer) => {
+                if self.connection.is_some() {
+                    self.send(&ToSupervisor::End);
+                    self.ending = Some(answer);
+                } else {
+                    let _ = answer.send(Ok(()));
+                }
+            }
+        }
+    }
+
+    fn clean(&mut self, clean: wire::Clean, answer: Answer<wire::Cleaned>) {
+        // Somebody may still wait for the last command, but its output and exit are now gone.
+        if self.command.is_some() {
+            self.output_lost("the container was cleaned before the command's exit was read");
+        }
+        self.send(&ToSupervisor::Clean(clean.clone()));
+        self.cleaning = Some((clean, answer));
+    }
+
+    fn inject(&mut self, inject: wire::Inject, answer: Answer<()>) {
+        if self.is_greeted() {
+            self.send(&ToSupervisor::Inject(inject));
+            self.injecting = Some(answer);
+        } else {
+            let _ = answer.send(Err(self.broken("its supervisor is not connected")));
+        }
+    }
+
+    fn extract(&mut self, extract: Extract) -> Result<(), EngineError> {
+        if !self.is_greeted() {
+            return Err(self.broken("its supervisor is not connected"));
+        }
+        if !self.provides {
+            return Err(self.broken(TOO_OLD));
+        }
+        if self.command.as_ref().is_some_and(Command::runs) {
+            return Err(self.broken("a command runs in it"));
+        }
+        self.send(&ToSupervisor::Extract(extract));
+        Ok(())
+    }
+
+    /// After a failure the rest of the tar is not sent: the supervisor waits only for its end.
+    fn inject_data(&mut self, bytes: &[u8]) {
+        if self.injecting.is_some()
+            && let Some(connection) = &mut self.connection
+        {
+            let sent = connection.send_data(bytes);
+            debug_assert!(sent.is_ok(), "a chunk is far below a frame's limit");
+        }
+    }
+
+    /// Whether the supervisor has sent its hello.
+    pub(super) fn is_greeted(&self) -> bool {
+        self.connection.as_ref().is_some_and(|connection| connection.greeted)
+    }
+
+    /// Sends a message if the supervisor is connected. Otherwise the next hello makes up for it.
+    pub(super) fn send(&mut self, message: &ToSupervisor) {
+        let Some(connection) = self.connection.as_mut().filter(|connection| connection.greeted) else { return };
+        if let Err(error) = connection.send(message) {
+            // Only a command can be too long, and then the kernel would not take it either: that is the request's
+            // fault.
+            let reason = error.to_string();
+            if let Some(Starting { answer, .. }) = self.command.take().and_then(|command| command.starting) {
+                let _ = answer.send(Err(EngineError::CannotStart { reason, exit: Some(126) }));
+            }
+        }
+    }
+
+    pub(super) fn send_extend(&mut self) {
+        if let (Some(BootTime(dead_by_ms)), Some(command)) = (self.extended, &self.command) {
+            let extend = wire::Extend { id: command.id.to_string(), dead_by_ms };
+            self.send(&ToSupervisor::Extend(extend));
+        }
+    }
+
+    pub(super) fn send_stop(&mut self) {
+        let now = Instant::now();
+        let Some(grace) = self.stops.iter().map(|stop| stop.until.saturating_duration_since(now)).min() else { return };
+        let Some(command) = &self.command else { return };
+        let grace_ms = u64::try_from(grace.as_millis()).unwrap_or(u64::MAX);
+        let stop = wire::Stop { id: command.id.to_string(), grace_ms };
+        self.send(&ToSupervisor::Stop(stop));
+    }
+
+    /// Takes a connection if the kernel says that it comes from the container's first process.
+    fn accepted(&mut self, accepted: std::io::Result<UnixStream>) -> Result<(), EngineError> {
+        let stream = accepted.map_err(|error| self.broken(&format!("its socket failed: {error}")))?;
+        let pid = stream.peer_cred().ok().and_then(|cred| cred.pid());
+        if pid == Some(self.identity.pid) {
+            // The supervisor has closed its first connection, and this side may not have noticed.
+            if self.connection.is_some() {
+                self.disconnected(&std::io::Error::other("it connected again"))?;
+            }
+            self.connection = Some(Connection::new(stream));
+            return Ok(());
+        }
+        let Some(pid) = pid.filter(|pid| *pid != 0) else {
+            // The worker cannot see this process, so nobody can prove to be the supervisor.
+            let why = "the kernel does not tell the process id of its supervisor: the worker is in a process namespace \
+                       that does not contain the Engine's containers (in a pod, set `hostPID: true`)";
+            return Err(self.broken(why));
+        };
+        if let Some(Opening::New(_)) = self.opening {
+            // No other process can connect to a new container.
+            let own = self.identity.pid;
+            let why = format!(
+                "its supervisor is process {pid} to the worker and {own} to the Engine: they number processes apart"
+            );
+            return Err(self.broken(&why));
+        }
+        // A step pretends to be the supervisor. It gets no answer.
+        tracing::debug!(
+            container = self.identity.container,
+            pid,
+            "a connection from another process than the supervisor was refused"
+        );
+        Ok(())
+    }
+
+    fn disconnected(&mut self, error: &std::io::Error) -> Result<(), EngineError> {
+        tracing::debug!(container = self.identity.container, %error, "the supervisor's connection has ended");
+        self.connection = None;
+        self.away_since = Instant::now();
+        if let Some(answer) = self.ending.take() {
+            let _ = answer.send(Ok(()));
+            return Err(self.broken("its supervisor was told to end"));
+        }
+        if let Some(answer) = self.injecting.take() {
+            // The tar cannot be sent again from its beginning.
+            let _ = answer.send(Err(self.broken("the connection to its supervisor was lost")));
+        }
+        Ok(())
+    }
+
+    fn close(self, error: EngineError, lost: &OnceLock<EngineError>) {
+        tracing::debug!(container = self.identity.container, %error, "the connection to the supervisor is closed for good");
+        let _ = lost.set(error.clone());
+        match self.opening {
+            Some(Opening::New(answer)) => drop(answer.send(Err(error.clone()))),
+            Some(Opening::Adopt(_, answer)) => drop(answer.send(Err(error.clone()))),
+            None => {}
+        }
+        if let Some((_, answer)) = self.cleaning {
+            let _ = answer.send(Err(error.clone()));
+        }
+        for answer in [self.injecting, self.ending].into_iter().flatten() {
+            let _ = answer.send(Err(error.clone()));
+        }
+        // Whether the container has ended is not known here. The callers make sure of it.
+        self.stops.into_iter().for_each(|stop| drop(stop.answer.send(Err(error.clone()))));
+        if let Some(command) = self.command {
+            command.finish(Some(error));
+        }
+    }
+
+    pub(super) fn broken(&self, reason: &str) -> EngineError {
+        broken(&self.identity.container, reason)
+    }
+}
+
+#[cfg(test)]
+#[path = "task_tests.rs"]
+mod tests;

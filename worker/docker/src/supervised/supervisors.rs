@@ -1,0 +1,264 @@
+//! The containers of one Engine whose supervisors this process talks to.
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+
+use bollard::models::{HostConfig, ImageConfig};
+use longshore_engine::{ContainerName, EngineError, ExecMode, WorkerSetup};
+use longshore_protocol::job::Resources;
+use longshore_protocol::process::{blocking, watch};
+use longshore_supervisor::wire::Contents;
+
+use super::errors::broken;
+use super::files::Files;
+use super::link::{Link, Request};
+use crate::api::{Api, ProxyEnvironment};
+use crate::containers::{Baseline, Ipv6, Overlay, has_cache_at};
+
+/// A supervisor that is told to end does so at once; on a host that swaps, soon. Otherwise the Engine kills it.
+const END: Duration = Duration::from_secs(2);
+
+pub(crate) struct Supervisors {
+    pub(super) api: Api,
+    /// Given to every command.
+    pub(super) proxies: Arc<ProxyEnvironment>,
+    pub(super) ipv6: Arc<Ipv6>,
+    begun: OnceLock<Begun>,
+    /// `None` until it is known whether supervisors work here.
+    way: watch::Sender<Option<ExecMode>>,
+    /// Whether containers can get an OOM score below 0. An Engine without `CAP_SYS_RESOURCE` (rootless, or in a
+    /// container) cannot do that, and says only that the start failed.
+    lowers_oom_score: AtomicBool,
+    /// By container. Whoever removes a container calls [`forget`](Self::forget).
+    containers: Mutex<HashMap<String, Supervised>>,
+}
+
+/// What a worker needs supervisors for, and their files.
+pub(super) struct Begun {
+    pub(super) duty: WorkerSetup,
+    pub(super) files: Arc<Files>,
+}
+
+/// A container with a supervisor.
+#[derive(Clone)]
+pub(super) struct Supervised {
+    pub(super) link: Link,
+    /// The supervisor's process id on the host.
+    pub(super) pid: i32,
+    pub(super) image: Arc<ImageDefaults>,
+    /// Its own layer on the Engine's disk, if the Engine names it.
+    pub(super) layer: Option<PathBuf>,
+    /// The directories of its root, if the worker sees them.
+    pub(super) overlay: Option<Arc<Overlay>>,
+    /// Its limits, as they were set last.
+    pub(super) resources: Resources,
+    /// What the supervisor found when it searched the container's files. `None` once another command was started.
+    pub(super) contents: Option<Contents>,
+    /// The files that a reset returns to.
+    pub(super) baseline: Option<Arc<Baseline>>,
+    /// Locked while files are extracted: there is one socket for them.
+    pub(super) extracting: Arc<tokio::sync::Mutex<()>>,
+}
+
+/// What an image sets for commands.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct ImageDefaults {
+    pub(super) env: Vec<(String, String)>,
+    pub(super) workdir: Option<String>,
+    pub(super) user: Option<String>,
+    pub(super) volumes: Vec<String>,
+}
+
+impl ImageDefaults {
+    pub(super) fn of(config: Option<&ImageConfig>) -> Self {
+        let Some(config) = config else { return Self::default() };
+        let set = |value: &Option<String>| value.clone().filter(|value| !value.is_empty());
+        let env = config.env.iter().flatten().filter_map(|entry| {
+            // A name without a value means "not set".
+            entry.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()))
+        });
+        Self {
+            env: env.collect(),
+            workdir: set(&config.working_dir),
+            user: set(&config.user),
+            volumes: volumes_of(Some(config)),
+        }
+    }
+
+    /// A cache takes the place of a VOLUME, and must not be emptied as that would be.
+    pub(super) fn without_caches(mut self, host: Option<&HostConfig>) -> Self {
+        self.volumes.retain(|volume| !has_cache_at(host, volume));
+        self
+    }
+}
+
+/// The VOLUMEs that an image declares, in order.
+pub(crate) fn volumes_of(config: Option<&ImageConfig>) -> Vec<String> {
+    let mut volumes: Vec<_> = config.and_then(|config| config.volumes.clone()).into_iter().flatten().collect();
+    volumes.sort_unstable();
+    volumes
+}
+
+impl Supervisors {
+    pub(crate) fn new(api: Api, proxies: Arc<ProxyEnvironment>, ipv6: Arc<Ipv6>) -> Self {
+        let because = "no worker has begun".to_owned();
+        let (way, _) = watch::channel(Some(ExecMode::Direct { because }));
+        Self {
+            api,
+            proxies,
+            ipv6,
+            begun: OnceLock::new(),
+            way,
+            lowers_oom_score: AtomicBool::new(true),
+            containers: Mutex::default(),
+        }
+    }
+
+    /// Says which of a container's layers is gone, if the worker sees them.
+    pub(crate) async fn lost_layer(&self, container: &ContainerName) -> Option<String> {
+        let overlay = self.find(container.as_str())?.overlay?;
+        blocking(move || overlay.lost_layer().map(|layer| layer.display().to_string())).await
+    }
+
+    /// Unpacks the supervisor for a worker. `false`: that was done before. `Err` says why there are no supervisors.
+    pub(crate) async fn begin(&self, duty: WorkerSetup) -> Result<bool, String> {
+        if duty.direct {
+            return Err("it was asked for".to_owned());
+        }
+        let dir = duty.dir.clone();
+        let files = blocking(move || Files::unpack(&dir)).await;
+        let files =
+            files.map_err(|error| format!("the supervisor cannot be unpacked in {}: {error}", duty.dir.display()))?;
+        Ok(self.begun.set(Begun { duty, files: Arc::new(files) }).is_ok())
+    }
+
+    pub(super) fn begun(&self) -> Result<&Begun, EngineError> {
+        let not_begun = || EngineError::Refused {
+            operation: "supervise",
+            status: 400,
+            reason: "there is no supervisor here: no worker has begun, or it does without".to_owned(),
+        };
+        self.begun.get().ok_or_else(not_begun)
+    }
+
+    /// What the worker asked for when it began, unless it does without supervisors.
+    pub(crate) fn duty(&self) -> Option<&WorkerSetup> {
+        self.begun.get().map(|begun| &begun.duty)
+    }
+
+    /// How commands run here. Waits until that is known.
+    pub(crate) async fn exec_mode(&self) -> ExecMode {
+        let mut way = self.way.subscribe();
+        let found = way.wait_for(Option::is_some).await.map(|way| way.clone());
+        found.ok().flatten().expect("INVARIANT: the sender lives as long as `self`, and a value was waited for")
+    }
+
+    pub(crate) fn set_way(&self, way: Option<ExecMode>) {
+        self.way.send_replace(way);
+    }
+
+    pub(super) fn lowers_oom_score(&self) -> bool {
+        self.lowers_oom_score.load(Ordering::Relaxed)
+    }
+
+    /// From now on containers get no OOM score. Returns whether they did.
+    pub(crate) fn leave_oom_score(&self) -> bool {
+        self.lowers_oom_score.swap(false, Ordering::Relaxed)
+    }
+
+    pub(super) fn containers(&self) -> MutexGuard<'_, HashMap<String, Supervised>> {
+        self.containers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn find(&self, container: &str) -> Option<Supervised> {
+        self.containers().get(container).cloned()
+    }
+
+    /// Finds a container that must have a supervisor.
+    pub(super) async fn require(&self, container: &ContainerName) -> Result<Supervised, EngineError> {
+        if let Some(found) = self.find(container.as_str()) {
+            return Ok(found);
+        }
+        self.api.inspect(container.as_str()).await?;
+        Err(broken(container.as_str(), "this worker is not connected to its supervisor"))
+    }
+
+    /// What a commit of a container would run into, if its supervisor has searched the files.
+    pub(crate) fn contents(&self, container: &ContainerName) -> Option<Contents> {
+        self.find(container.as_str())?.contents
+    }
+
+    pub(super) fn note_contents(&self, container: &str, contents: Option<Contents>) {
+        if let Some(found) = self.containers().get_mut(container) {
+            found.contents = contents;
+        }
+    }
+
+    /// Tells a container's supervisor to end, and the container ends with it: the Engine then removes it in a sixth of the
+    /// time. Does nothing if there is no supervisor, or it is not connected.
+    pub(crate) async fn end(&self, container: &str) {
+        let Some(found) = self.find(container) else { return };
+        match tokio::time::timeout(END, found.link.call(Request::End)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => tracing::debug!(container, %error, "the supervisor is not connected: it will be killed"),
+            Err(_) => tracing::debug!(container, "the supervisor does not end: it will be killed"),
+        }
+    }
+
+    /// Forgets a container that was removed, and removes its directory.
+    pub(crate) async fn forget(&self, container: &str) {
+        self.containers().remove(container);
+        let Some(begun) = self.begun.get() else { return };
+        let (files, name) = (Arc::clone(&begun.files), container.to_owned());
+        if let Err(error) = blocking(move || files.remove_dir(&name)).await {
+            tracing::warn!(container, %error, "the directory of a removed container could not be removed");
+        }
+    }
+
+    /// The directories that containers have now.
+    pub(crate) async fn directories(&self) -> Option<Directories> {
+        let files = Arc::clone(&self.begun.get()?.files);
+        let names = blocking({
+            let files = Arc::clone(&files);
+            move || files.list()
+        });
+        Some(Directories { names: names.await.ok()?, files })
+    }
+}
+
+/// A list of containers' directories, some of which a crash may have left behind.
+pub(crate) struct Directories {
+    files: Arc<Files>,
+    names: std::collections::HashSet<String>,
+}
+
+impl Directories {
+    /// Removes those that belong to none of these containers.
+    pub(crate) async fn retain(self, containers: Vec<String>) {
+        blocking(move || self.files.retain(&self.names, &containers)).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_images_name_without_a_value_is_not_set() {
+        let config = ImageConfig {
+            env: Some(vec!["PATH=/bin".into(), "TOKEN".into(), "A=b=c".into()]),
+            user: Some(String::new()),
+            working_dir: Some("/w".into()),
+            volumes: Some(vec!["/z".into(), "/a".into()]),
+            ..Default::default()
+        };
+        let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
+        let defaults = ImageDefaults::of(Some(&config));
+        assert_eq!(defaults.env, [pair("PATH", "/bin"), pair("A", "b=c")]);
+        assert_eq!((defaults.workdir.as_deref(), defaults.user), (Some("/w"), None));
+        assert_eq!(defaults.volumes, ["/a", "/z"]);
+    }
+}

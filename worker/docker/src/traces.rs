@@ -1,0 +1,112 @@
+//! What an Engine holds of a worker, alive or dead. By this a worker knows its Engine again, and the objects of dead workers
+//! are found and removed.
+
+use std::collections::BTreeSet;
+
+use bollard::query_parameters::TagImageOptionsBuilder;
+use longshore_engine::EngineError;
+use longshore_protocol::WorkerId;
+
+use super::api::{Api, QUESTION};
+use super::containers::{self, names_of};
+use super::images::{EMPTY_IMAGE, ensure_empty_image};
+use super::parts::Parts;
+use super::snapshots;
+
+/// The repository of marks: each is one more name of the empty image. It is not below `longshore/`, where snapshots are
+/// listed.
+const MARKS: &str = "longshore-worker";
+
+/// Leaves a worker's mark.
+pub(super) async fn mark(api: &Api, worker: &WorkerId) -> Result<(), EngineError> {
+    if is_marked(api, worker).await? {
+        return Ok(());
+    }
+    ensure_empty_image(api).await?;
+    let options = TagImageOptionsBuilder::new().repo(MARKS).tag(worker.as_str()).build();
+    api.limited("tag", QUESTION, api.client().tag_image(EMPTY_IMAGE, Some(options))).await
+}
+
+async fn is_marked(api: &Api, worker: &WorkerId) -> Result<bool, EngineError> {
+    Ok(api.inspect_image(&format!("{MARKS}:{worker}")).await?.is_some())
+}
+
+/// Whether there is a mark, a container or a snapshot of this worker.
+pub(super) async fn holds(api: &Api, worker: &WorkerId) -> Result<bool, EngineError> {
+    Ok(is_marked(api, worker).await? || !have_left(api, vec![worker.clone()]).await?.is_empty())
+}
+
+/// Those of these workers that have a container or a snapshot here.
+pub(super) async fn have_left(api: &Api, mut workers: Vec<WorkerId>) -> Result<BTreeSet<WorkerId>, EngineError> {
+    let mut found = BTreeSet::new();
+    if workers.is_empty() {
+        return Ok(found);
+    }
+    let containers = containers(api).await?;
+    let has_container = |worker: &mut WorkerId| {
+        let prefix = format!("longshore.{worker}.");
+        containers.iter().any(|(name, _)| name.starts_with(&prefix))
+    };
+    found.extend(workers.extract_if(.., has_container));
+    if workers.is_empty() {
+        return Ok(found);
+    }
+    let snapshots = snapshots::list(api).await?;
+    let has_snapshot = |worker: &WorkerId| {
+        // Repository names are lower case; worker ids need not be.
+        let prefix = format!("longshore/{}:", worker.as_str().to_ascii_lowercase());
+        snapshots.iter().any(|snapshot| snapshot.as_str().starts_with(&prefix))
+    };
+    found.extend(workers.into_iter().filter(has_snapshot));
+    Ok(found)
+}
+
+/// Removes what was made for dead workers themselves, not for an attempt.
+pub(super) async fn remove_dead(parts: &Parts, is_dead: impl Fn(&WorkerId, bool) -> bool) -> Result<(), EngineError> {
+    let mut workers = BTreeSet::new();
+    for (name, ended) in containers(&parts.api).await? {
+        let Some(worker) = owner_of_own(&name).filter(|worker| is_dead(worker, ended)) else { continue };
+        // The Engine ends it: its supervisor and its directory belong to the other worker.
+        containers::remove(&parts.api, &name).await?;
+        workers.insert(worker);
+    }
+    for worker in workers {
+        parts.snapshots.remove_unfinished(&worker).await?;
+    }
+    Ok(())
+}
+
+/// The worker for which a container was made: `longshore.<worker>.net.<n>`, `longshore.<worker>.flat.<fence>` or
+/// `longshore.<worker>.ipv6`. `None` for containers of attempts, and of somebody else.
+fn owner_of_own(container: &str) -> Option<WorkerId> {
+    let mut parts = container.strip_prefix("longshore.")?.split('.');
+    let (worker, kind) = (parts.next()?, parts.next()?);
+    worker.parse().ok().filter(|_| matches!(kind, "net" | "flat" | "ipv6"))
+}
+
+/// The names of containers that may be Longshore's, and whether each has ended. A new one has not.
+async fn containers(api: &Api) -> Result<Vec<(String, bool)>, EngineError> {
+    let found = api.list_containers(Some(("name", "longshore."))).await?;
+    let named = found.iter().filter_map(|container| {
+        let ended =
+            container.state.as_ref().is_some_and(|state| matches!(state.to_string().as_str(), "exited" | "dead"));
+        Some((names_of(container).next()?.to_owned(), ended))
+    });
+    Ok(named.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_containers_of_workers_themselves_are_removed() {
+        let worker = |name: &str| owner_of_own(name).map(|worker| worker.to_string());
+        assert_eq!(worker("longshore.e1-2.net.1").as_deref(), Some("e1-2"));
+        assert_eq!(worker("longshore.w.flat.0123-1").as_deref(), Some("w"));
+        for other in ["longshore.w.0123456789abcdef0123456789abcdef.1", "longshore.net", "my-longshore.w.net.1", "web"]
+        {
+            assert_eq!(worker(other), None, "{other}");
+        }
+    }
+}

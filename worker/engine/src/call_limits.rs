@@ -1,0 +1,110 @@
+//! Limits how many calls of one kind the Engine handles at once, independent of the slots: beyond some number, more
+//! calls only slow each other down (`docs/decisions/engine.md`).
+
+use longshore_protocol::metric::{MetricDoc, MetricKind};
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::Instant;
+
+/// The limits of the worker. The one for pulls is in the Docker engine: only there it is known whether an image must be
+/// pulled at all.
+#[derive(Debug)]
+pub struct CallLimits {
+    /// For `create` and `start`.
+    pub start: CallLimit,
+    /// For `commit`.
+    pub commit: CallLimit,
+    /// For batches of output: each takes some MiB while it is encoded.
+    pub output: Semaphore,
+}
+
+impl CallLimits {
+    /// The limits for an Engine with this many CPUs. The reference machine has two: there, four starts and two commits
+    /// at once have the highest throughput. Beyond the upper bounds a daemon's locks and the disk are the limit.
+    pub fn new(cpus: Option<u32>) -> Self {
+        let cpus = cpus.unwrap_or(2) as usize;
+        Self {
+            start: CallLimit::new("start", (2 * cpus).clamp(4, 16)),
+            commit: CallLimit::new("commit", cpus.clamp(2, 8)),
+            output: Semaphore::new(4),
+        }
+    }
+}
+
+/// Lets through a fixed number of calls at once. The others wait in line.
+#[derive(Debug)]
+pub struct CallLimit {
+    name: &'static str,
+    limit: usize,
+    permits: Semaphore,
+}
+
+impl CallLimit {
+    /// For pulls: the Engine already fetches three layers of each at once.
+    pub fn pulls() -> Self {
+        Self::new("pull", 3)
+    }
+
+    fn new(name: &'static str, limit: usize) -> Self {
+        Self { name, limit, permits: Semaphore::new(limit) }
+    }
+
+    /// Waits in line. The call may run until the permit is dropped.
+    pub async fn acquire(&self) -> SemaphorePermit<'_> {
+        metrics::gauge!(LIMIT, "gate" => self.name).set(self.limit as f64);
+        let arrived = Instant::now();
+        let permit = self.permits.acquire().await.expect("INVARIANT: the semaphore is never closed");
+        metrics::histogram!(WAIT_SECONDS, "gate" => self.name).record(arrived.elapsed());
+        permit
+    }
+}
+
+const KINDS: (&str, &[&str]) = ("gate", &["start", "commit", "pull"]);
+
+const LIMIT: &str = "longshore_worker_gate_limit";
+const WAIT_SECONDS: &str = "longshore_worker_gate_wait_seconds";
+
+/// The limit of each kind of call.
+pub const LIMIT_METRIC: MetricDoc = MetricDoc {
+    name: LIMIT,
+    kind: MetricKind::Gauge,
+    help: "How many calls of a kind the Engine may handle at once; 0 before the first call.",
+    labels: &[KINDS],
+};
+
+/// The waiting time of each kind of call.
+pub const WAIT_METRIC: MetricDoc = MetricDoc {
+    name: WAIT_SECONDS,
+    kind: MetricKind::Histogram,
+    help: "Time that calls waited in line before they went to the Engine.",
+    labels: &[KINDS],
+};
+
+/// From no wait at all to a pull that waits for others.
+pub const WAIT_BUCKETS: (&str, &[f64]) =
+    (WAIT_SECONDS, &[0.001, 0.01, 0.05, 0.1, 0.25, 0.5, 1.0, 2.0, 5.0, 15.0, 60.0]);
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_next_call_goes_when_one_has_ended() {
+        let limits = CallLimits::new(Some(1));
+        let first = limits.commit.acquire().await;
+        let _second = limits.commit.acquire().await;
+        assert!(limits.commit.acquire().now_or_never().is_none());
+        drop(first);
+        assert!(limits.commit.acquire().now_or_never().is_some());
+    }
+
+    #[test]
+    fn more_cpus_allow_more_calls_up_to_a_bound() {
+        let of = |cpus| {
+            let limits = CallLimits::new(cpus);
+            (limits.start.limit, limits.commit.limit)
+        };
+        assert_eq!([None, Some(1), Some(4), Some(64)].map(of), [(4, 2), (4, 2), (8, 4), (16, 8)]);
+    }
+}

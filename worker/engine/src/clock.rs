@@ -1,0 +1,100 @@
+//! The wall clock, for timestamps that people read, and the host's boot clock, for deadlines. Durations are measured
+//! with `Instant`.
+
+use std::sync::OnceLock;
+use std::time::{Duration, Instant as Clock};
+
+use rustix::time::{ClockId, clock_gettime};
+use tokio::time::Instant;
+
+pub use longshore_protocol::process::wall_ms as now_ms;
+
+/// The newest call counts for one part in this many, so an average follows about the last ten.
+const AVERAGE_SHARE: u32 = 8;
+
+/// A moment of the host's `CLOCK_BOOTTIME`, ms. This clock also counts while the host sleeps, and the supervisors use
+/// it too (P17, P18).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct BootTime(
+    /// Since the host booted.
+    pub u64,
+);
+
+impl BootTime {
+    /// Now. Stands still while tokio's time is paused.
+    pub fn now() -> Self {
+        static FIRST: OnceLock<(Duration, Clock)> = OnceLock::new();
+        if let Some(ms) = longshore_protocol::process::simulated_boot_ms() {
+            return Self(ms);
+        }
+        // Tokio counts by the monotonic clock unless a test has paused it. That clock lacks only the time that the host
+        // slept. P18: an error between two readings may only put this clock back, so that a lease ends early, not late.
+        let (at, first) = FIRST.get_or_init(|| (read(ClockId::Monotonic), Clock::now()));
+        let now = Instant::now().into_std();
+        let awake = match now.checked_duration_since(*first) {
+            Some(since) => *at + since,
+            None => at.saturating_sub(first.duration_since(now)),
+        };
+        let slept = read(ClockId::Boottime).saturating_sub(read(ClockId::Monotonic));
+        Self(millis(awake + slept))
+    }
+
+    /// This moment plus `time`.
+    #[must_use]
+    pub fn after(self, time: Duration) -> Self {
+        Self(self.0.saturating_add(millis(time)))
+    }
+
+    /// This moment minus `time`.
+    #[must_use]
+    pub fn before(self, time: Duration) -> Self {
+        Self(self.0.saturating_sub(millis(time)))
+    }
+
+    /// The time until then; zero if it is past.
+    pub fn away(self) -> Duration {
+        Duration::from_millis(self.0.saturating_sub(Self::now().0))
+    }
+}
+
+fn read(clock: ClockId) -> Duration {
+    let time = clock_gettime(clock);
+    let part = |value: i64| u64::try_from(value).unwrap_or(0);
+    Duration::from_secs(part(time.tv_sec)) + Duration::from_nanos(part(time.tv_nsec))
+}
+
+/// Milliseconds since `then`.
+pub fn since_ms(then: Instant) -> u64 {
+    millis(then.elapsed())
+}
+
+/// The average duration of calls, with one more in it.
+pub fn averaged(average: Option<Duration>, took: Duration) -> Duration {
+    average.map_or(took, |average| (average * (AVERAGE_SHARE - 1) + took) / AVERAGE_SHARE)
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn p17_p18_boot_equals_the_supervisors_clock_and_is_never_ahead_of_it() {
+        let before = millis(read(ClockId::Boottime));
+        let now = BootTime::now().0;
+        let after = millis(read(ClockId::Boottime));
+        // One millisecond for what is lost between the readings of two clocks.
+        assert!((before.saturating_sub(1)..=after).contains(&now), "{before} {now} {after}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn boot_stands_still_while_tokio_is_paused() {
+        let began = BootTime::now();
+        tokio::time::sleep(Duration::from_hours(1)).await;
+        assert_eq!(BootTime::now(), began.after(Duration::from_hours(1)));
+        assert_eq!(began.away(), Duration::ZERO);
+    }
+}

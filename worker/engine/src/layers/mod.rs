@@ -1,0 +1,190 @@
+//! The layers of images, so that snapshots can move between Engines (P23), and the disk that they fill (P27).
+
+mod digest;
+
+use std::io::Read;
+use std::path::Path;
+
+use bytes::Bytes;
+use longshore_protocol::SnapshotId;
+use tokio::sync::mpsc;
+
+pub use self::digest::Digest;
+use super::{ContainerName, EngineError, Image};
+
+/// Reads and loads images layer by layer, in constant memory. Every method may run at the same time as any other, and
+/// may be dropped half-way. `scratch` is a directory for temporary files, of which none stays behind.
+pub trait Layers {
+    /// Describes an image or a snapshot, if it is here. Pulls nothing.
+    fn find_image(&self, reference: &str) -> impl Future<Output = Result<Option<Layered>, EngineError>> + Send;
+
+    /// One reader for each layer of an image, lowest first. The caller compares what it reads with the diff id: the
+    /// files may have been damaged or removed.
+    fn read_layers(
+        &self,
+        image: &Layered,
+        route: Route,
+        scratch: &Path,
+    ) -> impl Future<Output = Result<Vec<LayerReader>, EngineError>> + Send;
+
+    /// How many of these layers are here, counted from the lowest. An Engine that cannot look up a layer by itself
+    /// looks only at the images that `hints` name. [`EngineError::LayerLost`] if one is here without its files.
+    fn layers_present(
+        &self,
+        layers: &[Digest],
+        hints: &[String],
+        route: Route,
+    ) -> impl Future<Output = Result<Present, EngineError>> + Send;
+
+    /// Makes a snapshot of the layers that are present and those in `pieces`. It replaces one of the same name. If
+    /// `pieces` closes before [`LayerPiece::End`], this fails and makes no snapshot.
+    fn load(
+        &self,
+        load: Load<'_>,
+        pieces: mpsc::Receiver<LayerPiece>,
+    ) -> impl Future<Output = Result<(), EngineError>> + Send;
+
+    /// Says which layer of a container was deleted behind the Engine's back: its commands run on without those files.
+    /// `None` also if this process cannot see the layers. Does not call the Engine.
+    fn lost_layer(&self, container: &ContainerName) -> impl Future<Output = Option<String>> + Send;
+
+    /// Notes on the Engine that a snapshot is used now. `Ok` also if it is not here. Docker's containerd store
+    /// ignores it.
+    fn touch_snapshot(&self, snapshot: &SnapshotId) -> impl Future<Output = Result<(), EngineError>> + Send;
+
+    /// All snapshots, least recently used first. Costs a call to the Engine for each.
+    fn describe_snapshots(&self) -> impl Future<Output = Result<Vec<SnapshotInfo>, EngineError>> + Send;
+
+    /// How full the disk with the Engine's images is; `None` if this process cannot see it.
+    fn disk_usage(&self) -> impl Future<Output = Result<Option<DiskUsage>, EngineError>> + Send;
+
+    /// What the Engine's own tools would use to reach the registry at `host[:port]`. Read anew at each call.
+    fn registry_access(&self, host: &str) -> impl Future<Output = RegistryAccess> + Send;
+}
+
+/// An image with its layers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Layered {
+    /// Its id and hash.
+    pub image: Image,
+    /// The diff ids, lowest first.
+    pub layers: Vec<Digest>,
+    /// Its OCI configuration, in JSON.
+    pub config: Bytes,
+}
+
+/// A layer's uncompressed tar. Reading blocks on the disk, never on another task.
+pub type LayerReader = Box<dyn Read + Send>;
+
+/// How layers leave and enter an Engine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Route {
+    /// By every shortcut that seems to work on this Engine.
+    Quick,
+    /// Only by whole archives, as its API documents them. For a second try.
+    Slow,
+}
+
+/// The lowest layers of an image that an Engine has already.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Present {
+    /// How many.
+    pub count: usize,
+    /// The image from which [`Layers::load`] copies them, if the Engine needs a whole archive.
+    pub copy_from: Option<String>,
+    /// Whether a pull skips the layers that a load has brought, and so makes an image that cannot be saved or pushed.
+    pub spoils_pulls: bool,
+}
+
+/// What [`Layers::load`] makes.
+#[derive(Clone, Copy, Debug)]
+pub struct Load<'a> {
+    /// Its name.
+    pub snapshot: &'a SnapshotId,
+    /// [`Layered::config`]
+    pub config: &'a Bytes,
+    /// [`Layered::layers`]
+    pub layers: &'a [Digest],
+    /// What [`Layers::layers_present`] answered.
+    pub present: &'a Present,
+    /// A directory for temporary files.
+    pub scratch: &'a Path,
+}
+
+/// A piece of the layers that an Engine lacks. They come lowest first.
+#[derive(Clone, Debug)]
+pub enum LayerPiece {
+    /// The next layer begins. Its uncompressed tar has so many bytes.
+    Begin(u64),
+    /// Some of those bytes.
+    Data(Bytes),
+    /// All layers were sent, and the sender found them intact.
+    End,
+}
+
+/// A snapshot's last use.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SnapshotInfo {
+    /// Its name.
+    pub id: SnapshotId,
+    /// When it was last committed, loaded or used, ms since the Unix epoch.
+    pub used_at_ms: u64,
+}
+
+/// How full a disk is. Blocks that are reserved for root count as neither used nor available, as in `df`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiskUsage {
+    /// Bytes in use.
+    pub used: u64,
+    /// Free bytes.
+    pub available: u64,
+}
+
+impl DiskUsage {
+    /// Of the disk that holds this path, if it can be seen. Blocks.
+    pub fn of(path: &Path) -> Option<Self> {
+        let disk = rustix::fs::statvfs(path).ok().filter(|disk| disk.f_blocks > 0)?;
+        let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
+        Some(Self { used: bytes(disk.f_blocks.saturating_sub(disk.f_bfree)), available: bytes(disk.f_bavail) })
+    }
+
+    /// Whether at least so many percent are used.
+    pub fn reaches(self, percent: u8) -> bool {
+        u128::from(self.used) * 100 >= self.total() * u128::from(percent)
+    }
+
+    /// Whether less than 1 GiB and less than 3% are free: the first alone is normal on a small disk, the second on a
+    /// large one.
+    pub fn is_nearly_full(self) -> bool {
+        self.available < 1 << 30 && u128::from(self.available) * 100 < self.total() * 3
+    }
+
+    fn total(self) -> u128 {
+        u128::from(self.used) + u128::from(self.available)
+    }
+}
+
+/// What it takes to reach a registry.
+#[derive(Clone, Debug, Default)]
+pub struct RegistryAccess {
+    /// `None`: anonymous.
+    pub login: Option<Login>,
+    /// Certificate authorities beside the system's, in PEM.
+    pub authorities: Vec<u8>,
+}
+
+/// Credentials for a registry.
+#[derive(Clone)]
+pub enum Login {
+    /// A user's name and password.
+    Password(String, String),
+    /// An OAuth refresh token, which Docker calls an identity token.
+    Token(String),
+}
+
+impl std::fmt::Debug for Login {
+    /// Without the secret (promise 8).
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Login").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,43 @@
+//! The metrics of kept namespaces.
+
+use longshore_protocol::metric::{MetricDoc, MetricKind};
+
+/// See [`NAMESPACE_METRICS`].
+pub const KEPT: &str = "longshore_worker_namespaces";
+/// See [`NAMESPACE_METRICS`].
+pub const ASKED: &str = "longshore_worker_namespaces_asked_total";
+/// See [`NAMESPACE_METRICS`].
+pub const MADE: &str = "longshore_worker_namespaces_made_total";
+/// See [`NAMESPACE_METRICS`].
+pub const REUSED: &str = "longshore_worker_namespaces_reused_total";
+/// See [`NAMESPACE_METRICS`].
+pub const DISCARDED: &str = "longshore_worker_namespaces_discarded_total";
+
+/// For the worker's table of metrics.
+pub const NAMESPACE_METRICS: [MetricDoc; 5] = [
+    MetricDoc {
+        name: KEPT,
+        kind: MetricKind::Gauge,
+        help: "Network namespaces that are kept for containers.",
+        labels: &[("state", &["free", "used"])],
+    },
+    MetricDoc {
+        name: ASKED,
+        kind: MetricKind::Counter,
+        help: "Containers that could have joined a kept network namespace, by whether one was ready.",
+        labels: &[("result", &["kept", "none"])],
+    },
+    MetricDoc { name: MADE, kind: MetricKind::Counter, help: "Network namespaces made to be kept.", labels: &[] },
+    MetricDoc {
+        name: REUSED,
+        kind: MetricKind::Counter,
+        help: "Kept network namespaces that a container left empty, so that another may have them.",
+        labels: &[],
+    },
+    MetricDoc {
+        name: DISCARDED,
+        kind: MetricKind::Counter,
+        help: "Kept network namespaces that are not given out again, by why.",
+        labels: &[("because", &["sockets", "disorder", "tenant", "dead", "unknown", "surplus", "outdated"])],
+    },
+];
