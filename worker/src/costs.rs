@@ -1,5 +1,5 @@
 //! What this worker's Engine takes for a commit and for a new container. Both differ between image stores and disks by
-//! a factor of ten, so the rules of [`keep`](crate::keep) go by what the worker has measured.
+//! a factor of ten, so the rules of [`chain`](crate::chain) go by what the worker has measured.
 
 use std::time::Duration;
 

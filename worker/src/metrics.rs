@@ -8,7 +8,7 @@ use longshore_protocol::Outcome;
 use longshore_protocol::broker::DEAD_LETTERS_METRIC;
 use longshore_protocol::metric::{MetricDoc, MetricKind, describe_and_touch};
 
-use crate::keep::Cause;
+use crate::policy::Cause;
 
 pub(crate) const COMMIT_SECONDS: &str = "longshore_worker_commit_seconds";
 pub(crate) const COMMIT_BY_SIZE_SECONDS: &str = "longshore_worker_commit_by_size_seconds";

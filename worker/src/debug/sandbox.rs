@@ -10,7 +10,7 @@ use longshore_protocol::{Attempt, ExecutionId, Fence, SnapshotId, WorkerId};
 
 use crate::state::context::Context;
 use crate::step::command::{self, Paths};
-use crate::step::{prepare, remove, snapshot};
+use crate::workspace::{commit, container};
 
 const EMPTY_TAR: [u8; 1024] = [0; 1024];
 
@@ -77,7 +77,7 @@ impl<'a, E: Engine> Sandbox<'a, E> {
                 return Ok(name);
             }
             self.copy_from(&name).await?;
-            remove::remove(self.context, &name).await;
+            container::remove(self.context, &name).await;
         }
         let spec = ContainerSpec {
             name: ContainerName::of(self.next_fence()),
@@ -90,7 +90,7 @@ impl<'a, E: Engine> Sandbox<'a, E> {
             hosts: Vec::new(),
         };
         self.container = Some(spec.clone());
-        prepare::create(self.context, &spec).await?;
+        container::create(self.context, &spec).await?;
         // Its files stay with the container.
         self.remove_own_snapshot().await;
         Ok(spec.name)
@@ -101,7 +101,7 @@ impl<'a, E: Engine> Sandbox<'a, E> {
         // The image of a container may have lost its name.
         if let Some(name) = self.container.as_ref().map(|container| container.name.clone()) {
             self.copy_from(&name).await?;
-            remove::remove(self.context, &name).await;
+            container::remove(self.context, &name).await;
             self.container = None;
         }
         self.context.engine.entrypoint(&self.image).await
@@ -110,14 +110,14 @@ impl<'a, E: Engine> Sandbox<'a, E> {
     /// Removes all that was made.
     pub(super) async fn clear(&mut self) {
         if let Some(container) = self.container.take() {
-            remove::remove(self.context, &container.name).await;
+            container::remove(self.context, &container.name).await;
         }
         self.remove_own_snapshot().await;
     }
 
     async fn remove_own_snapshot(&mut self) {
         if let Some(id) = self.own_snapshot.take() {
-            snapshot::remove(self.context, &id).await;
+            commit::remove_snapshot(self.context, &id).await;
         }
     }
 
@@ -136,7 +136,7 @@ pub(crate) async fn sweep<E: Engine>(context: &Context<E>) {
     let is_own = |id: &SnapshotId| id.owner().is_some_and(|owner| owner.eq_ignore_ascii_case(context.id.as_str()));
     for id in context.snapshots.all() {
         if is_own(&id) && id.as_str().ends_with(&format!("-{NO_ATTEMPT}")) {
-            snapshot::remove(context, &id).await;
+            commit::remove_snapshot(context, &id).await;
         }
     }
 }

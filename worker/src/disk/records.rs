@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 
 use longshore_engine::ContainerName;
 use longshore_protocol::event::{AttemptId, AttemptRecord, Finished, Phase, Usage};
-use longshore_protocol::extras::{Outputs, Shape};
-use longshore_protocol::job::{Job, Network};
+use longshore_protocol::extras::Outputs;
+use longshore_protocol::job::Job;
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::{Attempt, ExecutionId, ImageHash, Outcome, SnapshotId};
 use serde::{Deserialize, Serialize};
 
-use crate::keep::Chain;
+use crate::chain::Chain;
+use crate::policy::MadeWith;
 
 /// Identifies an attempt within one worker: its fence without the owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -96,13 +97,8 @@ pub(crate) struct ParkedContainer {
     /// Named after the attempt that it was created for, for its whole life.
     #[serde(with = "container_name")]
     pub(crate) container: ContainerName,
-    /// Only steps of this tenant may run in it.
-    pub(crate) tenant: String,
-    /// The network that it can reach.
-    pub(crate) network: Network,
-    /// What it was created with.
-    #[serde(default, skip_serializing_if = "Shape::is_empty")]
-    pub(crate) shape: Shape,
+    #[serde(flatten)]
+    pub(crate) made_with: MadeWith,
     /// The work in it that no commit holds.
     pub(crate) chain: Chain,
     /// The snapshot with the same files, if it was committed.
@@ -288,6 +284,8 @@ mod container_name {
 #[cfg(test)]
 pub(crate) mod tests {
     use longshore_protocol::event::AttemptResult;
+    use longshore_protocol::extras::Shape;
+    use longshore_protocol::job::Network;
     use longshore_protocol::job::{Base, Command, Keep, Resources, StepSpec};
     use longshore_protocol::output::Offsets;
     use longshore_protocol::{Epoch, Fence, RunId, Shard, StepName};
@@ -361,9 +359,7 @@ pub(crate) mod tests {
         ParkedContainer {
             container: ContainerName::of(&fence),
             claim,
-            tenant: "t".to_owned(),
-            network: Network::None,
-            shape: Shape::default(),
+            made_with: MadeWith { tenant: "t".to_owned(), network: Network::None, shape: Shape::default() },
             chain: Chain { ran_ms: 7, layer_bytes: Some(9), commit_took: None },
             committed: None,
             committing: false,

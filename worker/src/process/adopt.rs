@@ -13,15 +13,17 @@ use longshore_protocol::output::Offsets;
 use longshore_protocol::process::blocking;
 use tokio::time::Instant;
 
-use crate::disk::records::{AttemptKey, Entry, ParkedContainer, Records, Unfinished};
+use crate::disk::records::{AttemptKey, Records, Unfinished};
 use crate::disk::spool::{self, Position};
 use crate::metrics::{ADOPTED, SPOOL_BYTES};
 use crate::output::sender;
 use crate::state::context::Context;
 use crate::state::handle::{AttemptHandle, SpoolProgress};
 use crate::state::stop::StopReason;
+use crate::step::run;
 use crate::step::task::{Found, FoundState};
-use crate::step::{evict, park, remove, run};
+use crate::workspace::adopt::adopt_parked;
+use crate::workspace::container;
 
 /// The attempts of the last incarnation. They are in the tables, but do not continue yet.
 pub(super) struct AdoptedAttempts {
@@ -99,7 +101,7 @@ async fn find_state<E: Engine>(
     }
     if record.handed_back {
         // P11: removed before the end is reported.
-        remove::remove(context, container).await;
+        container::remove(context, container).await;
         return ("handed_back", FoundState::Lost(InfraCause::HandedBack.into()));
     }
     match answer {
@@ -109,7 +111,7 @@ async fn find_state<E: Engine>(
         Ok(Adopted::Idle) if record.taken.is_some() && !record.running => ("taken", FoundState::TakenContainer),
         // No command was started, and the container is the attempt's own: a new one replaces it, whatever is in it.
         Ok(Adopted::Idle) | Err(_) if record.taken.is_none() && !record.running => {
-            if remove::remove(context, container).await || !record.job.spec.exclusive {
+            if container::remove(context, container).await || !record.job.spec.exclusive {
                 ("prepared_again", FoundState::Nothing)
             } else {
                 // P18: the crash may have come between the command's start and the record of it.
@@ -125,43 +127,10 @@ async fn find_state<E: Engine>(
             };
             tracing::warn!(attempt = %fence, reason, "lost an attempt in the restart");
             // P11: removed before the end is reported.
-            remove::remove(context, container).await;
+            container::remove(context, container).await;
             ("lost", FoundState::Lost(reason.into()))
         }
     }
-}
-
-/// Adopts a parked container if a child can still continue in it. Cleaning or removing it happens after `hello`; a
-/// child waits for that.
-async fn adopt_parked<E: Engine>(context: &Arc<Context<E>>, parked: &ParkedContainer) {
-    let container = &parked.container;
-    context.containers.add(container);
-    let own = context.fence(&parked.claim).to_string();
-    let answer = context.retrying("adopt", || context.engine.adopt(container, Offsets::default())).await;
-    let what = match answer {
-        Ok(Adopted::Idle | Adopted::Command { .. }) if parked.committing => {
-            let (evicting, lock) = (Arc::clone(context), context.parked.park(parked.clone()));
-            context.cleanups.start_now(async move { evict::evict_in_doubt(&evicting, lock).await });
-            "parked"
-        }
-        Ok(Adopted::Idle) => {
-            drop(context.parked.park(parked.clone()));
-            "parked"
-        }
-        // The crash came before the container was cleaned.
-        Ok(Adopted::Command { attempt, .. }) if attempt == own => {
-            let (cleaning, lock) = (Arc::clone(context), context.parked.park(parked.clone()));
-            context.cleanups.start_now(async move { park::make_ready(&cleaning, lock).await });
-            "parked"
-        }
-        answer => {
-            tracing::info!(%container, ?answer, "lost a parked container in the restart");
-            context.parked.append(Entry::Unparked { claim: parked.claim.clone() }).await;
-            remove::remove(context, container).await;
-            "parked_lost"
-        }
-    };
-    metrics::counter!(ADOPTED, "what" => what).increment(1);
 }
 
 /// Returns the end of an attempt's spool, and how far its output has come.

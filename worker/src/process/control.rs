@@ -20,8 +20,9 @@ use crate::metrics::FENCED;
 use crate::state::context::Context;
 use crate::state::lease::Lease;
 use crate::state::stop::StopReason;
-use crate::step::{evict, snapshot};
+use crate::step::evict;
 use crate::transfer::{Order, Orders};
+use crate::workspace::{commit, evict};
 
 /// Messages are handled one after the other. More than one only saves round trips.
 const PREFETCH: u16 = 16;
@@ -234,11 +235,11 @@ async fn remove_all<E: Engine>(context: &Arc<Context<E>>, mut queued: mpsc::Rece
     while let Some(removal) = queued.recv().await {
         context.engine_back().await;
         match removal {
-            Removal::Snapshot(snapshot) => snapshot::remove(context, &snapshot).await,
+            Removal::Snapshot(snapshot) => commit::remove_snapshot(context, &snapshot).await,
             Removal::FilesOf(claim) => {
                 // Continues to its end even if the worker stops.
                 let releasing = Arc::clone(context);
-                context.cleanups.run(async move { evict::release(&releasing, &claim).await }).await;
+                context.cleanups.run(async move { evict::discard_files(&releasing, &claim).await }).await;
             }
         }
     }

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::metrics::{DISK_BYTES, DISK_FULL, EVICTIONS};
 use crate::state::context::Context;
-use crate::step::snapshot;
+use crate::workspace::commit;
 
 /// A ranking asks the Engine about every snapshot. The pause after it is so many times as long as it took.
 const RANKING_PAUSE: u32 = 20;
@@ -99,7 +99,7 @@ async fn evict<E: Engine>(context: &Context<E>, mut allowed: watch::Receiver<Vec
             if !disk.evictable().contains(&id) || !allowed.borrow().contains(&id) {
                 continue;
             }
-            snapshot::remove(context, &id).await;
+            commit::remove_snapshot(context, &id).await;
             disk.unrank(&id);
             if !context.snapshots.has(&id) {
                 tracing::info!(snapshot = %id, "evicted");

@@ -7,7 +7,7 @@ use longshore_engine::Engine;
 
 use crate::metrics::CONTAINERS_SWEPT;
 use crate::state::context::Context;
-use crate::step::remove;
+use crate::workspace::container;
 
 /// Removes leftover containers. If that fails, the next sweep tries again.
 pub(super) async fn sweep<E: Engine>(context: &Context<E>) {
@@ -22,7 +22,7 @@ pub(super) async fn sweep<E: Engine>(context: &Context<E>) {
         // Checked after the listing: a container is marked as in use before it is created.
         if container.owner() == context.id && !context.containers.has(&container) {
             tracing::info!(%container, "removes a leftover container");
-            remove::remove(context, &container).await;
+            container::remove(context, &container).await;
             metrics::counter!(CONTAINERS_SWEPT).increment(1);
         }
     }

@@ -31,8 +31,9 @@ use crate::report::{events, heartbeat};
 use crate::state::context::{Context, WorkerIdentity};
 use crate::state::reporter::EventQueue;
 use crate::state::stop::StopReason;
-use crate::step::{claim, evict, failed};
+use crate::step::{claim, evict};
 use crate::transfer::Orders;
+use crate::workspace::{evict, retired};
 use crate::{debug, metrics};
 
 /// How long a stopping worker sends what is queued. The rest is on its disk for the next incarnation.
@@ -208,7 +209,7 @@ async fn start<E: Engine>(
     context.cleanups.start_now(async move { evict::evict_surplus(&evicting).await });
     tasks.spawn(evict::evict_expired(Arc::clone(context)));
     if !context.config.failed_for.is_zero() {
-        tasks.spawn(failed::expire(Arc::clone(context)));
+        tasks.spawn(retired::expire(Arc::clone(context)));
     }
     if let Err(error) = declare(context).await {
         return context.fail(error.into());
@@ -305,7 +306,7 @@ async fn stop<E: Engine>(context: &Context<E>, tasks: &Tasks) {
 /// Removes all containers of this worker.
 async fn leave_engine<E: Engine>(context: &Context<E>) {
     evict::evict_all(context, context.config.leaving).await;
-    failed::discard_all(context).await;
+    retired::discard_all(context).await;
     context.cleanups.wait().await;
     context.engine.end().await;
 }

@@ -12,10 +12,11 @@ use longshore_protocol::{InfraStage, SnapshotId};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use super::image;
 use super::task::{End, Task, unless_stopped};
-use super::{image, snapshot};
 use crate::blobs::PIPE_BYTES;
 use crate::state::context::Context;
+use crate::workspace::commit;
 
 /// How many lines of progress may wait for the spool. Behind that the build waits.
 pub(crate) const LINES_MAX: usize = 64;
@@ -73,7 +74,7 @@ async fn ensure_one<E: Engine>(context: &Context<E>, task: &mut Task, build: &Bu
         let mut is_built = unless_stopped(&mut stop, InfraStage::Prepare, turn.lock()).await?;
         if !*is_built {
             // Or the old one would stay without a name. The Engine keeps it while a container has it.
-            snapshot::remove(context, &SnapshotId(reference.clone())).await;
+            commit::remove_snapshot(context, &SnapshotId(reference.clone())).await;
             return make(context, task, build, &reference).await.inspect(|_| *is_built = true);
         }
         image = context.find_image(&reference).await.map_err(End::unprepared)?;

@@ -11,10 +11,10 @@ use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::process::watch;
 use longshore_protocol::{InfraStage, Outcome};
 
-use super::remove;
 use super::task::{End, Task};
 use crate::state::context::Context;
 use crate::state::lease::Lease;
+use crate::workspace::container;
 
 /// Refuses an exclusive step if nobody here could end it in time.
 pub(super) async fn check_supported<E: Engine>(context: &Context<E>, job: &Job) -> Result<(), End> {
@@ -114,7 +114,7 @@ pub(super) fn out_of_lease() -> Outcome {
 /// Removes a container in which an attempt may still run. The end of an exclusive attempt is reported only when nothing
 /// of it runs (P11): if the Engine cannot remove the container, the supervisor's timer ends the command within a lease.
 pub(super) async fn remove<E: Engine>(context: &Context<E>, job: &Job, container: &ContainerName) {
-    let removed = remove::remove(context, container).await;
+    let removed = container::remove(context, container).await;
     if !removed && job.spec.exclusive {
         let lease = context.config.lease;
         tracing::warn!(%container, seconds = lease.as_secs(), "waits until the timer has ended an exclusive step");

@@ -107,12 +107,12 @@ async fn start_when_free<E: Engine>(
 
 /// Not retried: the command may have started although no answer came.
 async fn start<E: Engine>(context: &Context<E>, task: &Task, command: &CommandSpec) -> Result<Running, EngineError> {
-    if task.supervised {
+    if task.workspace.is_supervised() {
         // Takes under 1 ms, and no work of the Engine.
-        return context.engine.start(&task.container, command).await;
+        return context.engine.start(task.workspace.container(), command).await;
     }
     let _permit = context.call_limits.start.acquire().await;
-    context.engine.start(&task.container, command).await
+    context.engine.start(task.workspace.container(), command).await
 }
 
 /// Follows a command that was started `ran` ago, perhaps by an earlier incarnation (P10).
@@ -166,7 +166,7 @@ async fn write_output_until_end<E: Engine>(
     };
     // Owns copies of what it needs from `task`, because `write_all` borrows `task.spool` meanwhile.
     let watcher = Watcher {
-        container: task.container.clone(),
+        container: task.workspace.container().clone(),
         attempt: task.attempt.clone(),
         grace: Duration::from_millis(task.job.spec.grace_ms),
         deadline,
@@ -177,7 +177,7 @@ async fn write_output_until_end<E: Engine>(
         let ((), ended) = tokio::join!(report_start, watcher.watch(context, exit));
         Ok(ended)
     };
-    let (container, leases) = (task.container.clone(), task.attempt.lease.subscribe());
+    let (container, leases) = (task.workspace.container().clone(), task.attempt.lease.subscribe());
     let exclusive = task.job.spec.exclusive;
     let extend_lease = async {
         if exclusive {
@@ -185,7 +185,7 @@ async fn write_output_until_end<E: Engine>(
         }
         std::future::pending().await
     };
-    let command_over = task.supervised.then_some(&over);
+    let command_over = task.workspace.is_supervised().then_some(&over);
     let written = task.spool.write_all(output, &acked, command_over, stop_reading.clone());
     tokio::select! {
         biased;
@@ -329,7 +329,7 @@ fn started(task: &Task, ran: Duration) -> Started {
         claim: task.attempt.claim.clone(),
         prepare_ms: since_ms(task.delivered),
         queue_to_start_ms,
-        container: task.container.to_string(),
+        container: task.workspace.container().to_string(),
     }
 }
 

@@ -1,33 +1,31 @@
 //! The way of a step on its worker, one file per verb: [`claim`] → [`prepare`] → [`exec`] → [`snapshot`] → [`finish`].
-//! [`run`] shows it on one screen.
+//! [`run`] shows it on one screen. Its container belongs to a [workspace](crate::workspace).
 //!
-//! [`park`] gives a child its parent's container, [`evict`] commits and removes parked containers, [`remove`] removes
-//! any container, [`exclusive`] holds an exclusive step to its lease (P18), [`siblings`] lets the children of one
-//! parent reuse a container, [`failed`] keeps one for debug sessions.
+//! Features join that way at these points:
 //!
-//! Only steps with [`Extras`](longshore_protocol::extras::Extras) come to [`extras`], which checks them and waits for
-//! secrets, and to [`build`], [`inputs`], [`services`] and [`outputs`]. Any step may write a [`summary`].
+//! | point | features |
+//! |---|---|
+//! | before the workspace is acquired | [`support`], [`secrets`], [`build`] |
+//! | before the command | [`inputs`], [`services`] |
+//! | during the command | [`exclusive`] (P18) |
+//! | after the command | [`outputs`], [`summary`], [`network`] |
 
 pub(crate) mod build;
 pub mod claim;
 pub(crate) mod command;
 pub mod consumers;
-pub mod evict;
 pub mod exclusive;
 pub mod exec;
-mod extras;
-pub(crate) mod failed;
 pub mod finish;
 pub(crate) mod image;
 pub(crate) mod inputs;
 mod network;
 mod outputs;
-pub mod park;
 pub mod prepare;
-pub mod remove;
 pub mod run;
+mod secrets;
 mod services;
-mod siblings;
 pub mod snapshot;
 mod summary;
+mod support;
 pub mod task;

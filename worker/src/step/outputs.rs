@@ -14,7 +14,7 @@ use longshore_protocol::extras::{OutputFiles, Outputs, VALUES_BYTES_MAX, VALUES_
 use longshore_protocol::{InfraStage, Outcome};
 use tokio::time::{Instant, sleep};
 
-use super::extras::receive_secrets;
+use super::secrets::receive;
 use super::services::{self, Log};
 use super::task::{End, Task, in_time};
 use crate::files::archive::Archive;
@@ -147,7 +147,7 @@ async fn read_values<E: Engine>(context: &Context<E>, task: &Task) -> Result<BTr
         return Ok(BTreeMap::new());
     }
     let refused = |why: String| Problem::Own(format!("the file ${VALUES_VARIABLE} is refused: {why}"));
-    let read = || context.engine.read_file(&task.container, StepFile::Values, VALUES_BYTES_MAX);
+    let read = || context.engine.read_file(task.workspace.container(), StepFile::Values, VALUES_BYTES_MAX);
     let file = context.retrying("read_values", read).await;
     let Some(file) = file.map_err(Problem::infra)? else {
         return Err(refused(format!("it has more than {VALUES_BYTES_MAX} bytes; hand out large data with `outputs`")));
@@ -228,7 +228,7 @@ async fn extract<E: Engine>(
 ) -> Result<(Extracted, Archive), EngineError> {
     let archive = begin_archive(context, logs).await?;
     let (mut sink, tar) = tokio::io::duplex(CHUNK_BYTES);
-    let extracted = async move { context.engine.extract(&task.container, request, &mut sink).await };
+    let extracted = async move { context.engine.extract(task.workspace.container(), request, &mut sink).await };
     tokio::try_join!(biased; extracted, async { archive.end_with(tar).await.map_err(disk) })
 }
 

@@ -1,20 +1,17 @@
-//! Prepares a step's container: creates it from an image or a snapshot, or takes the parked container of the parent
-//! (P19) or a spare one of a sibling, and puts the sources and inputs into it.
+//! Prepares a step's workspace: finds its image or its parent's files, and adds the sources and inputs.
 
-use longshore_engine::{ContainerSpec, Created, Engine, EngineError, Image, Kept};
+use longshore_engine::{Created, Engine, EngineError, Image, Kept};
 use longshore_protocol::job::{Base, Keep};
 use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::{Fence, ImageHash, InfraStage, SnapshotId};
 use tokio::time::Instant;
 
-use super::park::{self, Taken};
 use super::task::{End, Task, record_phase, unless_stopped};
-use super::{build, exclusive, extras, image, inputs, services, siblings, snapshot};
-use crate::disk::records::AttemptKey;
-use crate::metrics::PARENTS;
+use super::{build, exclusive, image, inputs, services, support};
 use crate::state::context::Context;
-use crate::state::parked::spare::Fork;
 use crate::state::stop::Stop;
+use crate::workspace::Inherited;
+use crate::workspace::commit;
 
 /// What the step has now.
 pub(super) enum Prepared {
@@ -22,16 +19,6 @@ pub(super) enum Prepared {
     Container,
     /// The Engine has the snapshot of the step's cache key: nothing has to run.
     Cached(SnapshotId),
-}
-
-/// Where a step's files come from.
-enum Files {
-    /// The step took this container.
-    Taken,
-    /// A new container is created from this image, which the Engine has.
-    Image(String),
-    /// A new container is created from the parent's snapshot, which the Engine has.
-    Snapshot(Fork),
 }
 
 /// Prepares the container, or returns how the attempt ended without one.
@@ -46,7 +33,7 @@ pub(super) async fn prepare<E: Engine>(context: &Context<E>, task: &mut Task) ->
 /// P10: puts the sources (again) into a container that the attempt had taken before the worker's restart.
 pub(super) async fn prepare_taken<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
     let began = Instant::now();
-    let prepared = match Box::pin(extras::prepare(context, task)).await {
+    let prepared = match Box::pin(support::prepare(context, task)).await {
         Ok(()) => inject_files(context, task).await,
         Err(end) => Err(end),
     };
@@ -67,14 +54,14 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
     if !task.job.spec.extras.is_empty() {
         Box::pin(prepare_extras(context, task)).await?;
     }
-    let files = match task.job.base.clone() {
+    match task.job.base.clone() {
         Base::Image { reference, pinned } => {
             let Image { id, hash } = find_image(context, task, &reference, pinned).await?;
             task.image = Some(hash);
             if let Some(id) = find_cached(context, task).await? {
                 return Ok(Prepared::Cached(id));
             }
-            Files::Image(id.0)
+            create_container(context, task, id.0).await?;
         }
         Base::Parent { execution, attempt, snapshot, image: _ } => {
             // Before the parent's container is taken.
@@ -82,15 +69,16 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
                 return Ok(Prepared::Cached(id));
             }
             let parent = Fence { execution, attempt, owner: context.id.clone() };
-            find_parents_files(context, task, &parent, snapshot).await?
-        }
-    };
-    match files {
-        Files::Taken => {}
-        Files::Image(image) => create_container(context, task, image).await?,
-        Files::Snapshot(fork) => {
-            create_container(context, task, fork.snapshot.to_string()).await?;
-            siblings::set_baseline(context, task, fork).await;
+            let (child, parent) = ((&task.attempt, &task.job), (&parent, snapshot));
+            let inherited = task.workspace.inherit(context, child, parent, &mut task.spool).await;
+            match inherited.map_err(|error| End::infra(InfraStage::Prepare, error.to_string()))? {
+                Inherited::Container => {}
+                Inherited::Snapshot(fork) => {
+                    create_container(context, task, fork.snapshot.to_string()).await?;
+                    task.workspace.set_baseline(context, &task.job, fork).await;
+                }
+                Inherited::Lost => return Err(End::infra(InfraStage::Prepare, InfraCause::SnapshotLost)),
+            }
         }
     }
     note_excess_cpus(context, task).await;
@@ -102,7 +90,7 @@ async fn prepare_extras<E: Engine>(context: &Context<E>, task: &mut Task) -> Res
     for cache in &task.job.spec.extras.shape.caches {
         context.kept.note_use(&Kept::cache(&task.job.tenant, &cache.key));
     }
-    extras::prepare(context, task).await?;
+    support::prepare(context, task).await?;
     services::find_images(context, task).await
 }
 
@@ -125,56 +113,8 @@ async fn find_cached<E: Engine>(context: &Context<E>, task: &Task) -> Result<Opt
         return Ok(None);
     }
     let Some(id) = task.cache_snapshot() else { return Ok(None) };
-    Ok(snapshot_exists(context, &id).await?.then_some(id))
-}
-
-async fn snapshot_exists<E: Engine>(context: &Context<E>, id: &SnapshotId) -> Result<bool, End> {
-    context.retrying("snapshot_exists", || context.engine.snapshot_exists(id)).await.map_err(End::unprepared)
-}
-
-/// Finds the parent's files: its parked container, else a spare container or a snapshot, under any name that it may have.
-async fn find_parents_files<E: Engine>(
-    context: &Context<E>,
-    task: &mut Task,
-    parent: &Fence,
-    snapshot: Option<SnapshotId>,
-) -> Result<Files, End> {
-    let key = AttemptKey::new(parent.execution, parent.attempt);
-    let taken = park::take(context, &task.attempt, &task.job, key).await;
-    let committed = match taken.map_err(|error| End::infra(InfraStage::Prepare, error.to_string()))? {
-        Taken::Container(parked) => {
-            metrics::counter!(PARENTS, "found" => "parked").increment(1);
-            task.take(&parked);
-            if let Some(id) = parked.committed {
-                let fork = siblings::fork_of(&task.job, key, id);
-                siblings::set_baseline(context, task, fork).await;
-            }
-            return Ok(Files::Taken);
-        }
-        Taken::Snapshot(id) => Some(id),
-        Taken::Nothing { because } => {
-            if let Some(because) = because {
-                task.note(&format!("the step cannot use its parent's container and gets a new one: {because}")).await;
-            }
-            None
-        }
-    };
-    // The worker may have committed the parent's container after the parent finished.
-    for id in committed.into_iter().chain(snapshot).chain([SnapshotId::ephemeral(parent)]) {
-        let fork = siblings::fork_of(&task.job, key, id.clone());
-        let spare = siblings::take(context, task, &fork).await;
-        if spare.map_err(|error| End::infra(InfraStage::Prepare, format!("the worker's disk: {error}")))? {
-            metrics::counter!(PARENTS, "found" => "spare").increment(1);
-            return Ok(Files::Taken);
-        }
-        if snapshot_exists(context, &id).await? {
-            metrics::counter!(PARENTS, "found" => "snapshot").increment(1);
-            return Ok(Files::Snapshot(fork));
-        }
-        context.snapshots.remove(&id);
-    }
-    metrics::counter!(PARENTS, "found" => "lost").increment(1);
-    Err(End::infra(InfraStage::Prepare, InfraCause::SnapshotLost))
+    let exists = context.retrying("snapshot_exists", || context.engine.snapshot_exists(&id)).await;
+    Ok(exists.map_err(End::unprepared)?.then_some(id))
 }
 
 async fn create_container<E: Engine>(context: &Context<E>, task: &mut Task, image: String) -> Result<(), End> {
@@ -189,21 +129,10 @@ async fn create_container<E: Engine>(context: &Context<E>, task: &mut Task, imag
             return Err(End::error("the step has no command, and its image has neither an ENTRYPOINT nor a CMD"));
         }
     }
-    let extras = &task.job.spec.extras;
-    let spec = ContainerSpec {
-        name: task.container.clone(),
-        image,
-        command: task.command(),
-        resources: task.job.spec.resources,
-        network: task.job.spec.network,
-        tenant: task.job.tenant.clone(),
-        shape: extras.shape.clone(),
-        hosts: extras.services.iter().map(|service| service.name.clone()).collect(),
-    };
-    let Created { volumes } = match create(context, &spec).await {
+    let Created { volumes } = match task.workspace.create(context, &task.job, image.clone(), task.command()).await {
         Ok(created) => created,
-        Err(error @ EngineError::NoImage { .. }) => return Err(image_lost(context, task, spec.image, error).await),
-        Err(EngineError::CannotStart { reason, .. }) if !spec.shape.is_empty() => {
+        Err(error @ EngineError::NoImage { .. }) => return Err(image_lost(context, task, image, error).await),
+        Err(EngineError::CannotStart { reason, .. }) if !task.job.spec.extras.shape.is_empty() => {
             return Err(End::wrong_shape(&reason));
         }
         // The container may exist although no answer came.
@@ -218,36 +147,17 @@ async fn create_container<E: Engine>(context: &Context<E>, task: &mut Task, imag
     Ok(())
 }
 
-/// Never dropped half-way: the Engine could create the container after it was removed.
-pub(crate) async fn create<E: Engine>(context: &Context<E>, spec: &ContainerSpec) -> Result<Created, EngineError> {
-    context.containers.add(&spec.name);
-    let call = || async {
-        let _permit = context.call_limits.start.acquire().await;
-        let began = Instant::now();
-        match context.engine.create(spec).await {
-            // An earlier try created it without an answer, or an incarnation that is gone did. Only this attempt has a
-            // record with this name, so nothing in the container counts.
-            Err(EngineError::Exists { .. }) => {
-                context.engine.destroy(&spec.name).await?;
-                context.engine.create(spec).await
-            }
-            answer => answer.inspect(|_| context.costs().add_create(began.elapsed())),
-        }
-    };
-    context.retrying("create", call).await
-}
-
 /// The step's image or snapshot is gone or damaged. Removes what is left of it under a name of Longshore's, so that it is
 /// fetched or rebuilt.
 async fn image_lost<E: Engine>(context: &Context<E>, task: &mut Task, image: String, error: EngineError) -> End {
     context.host_disk.image_lost.send_replace(());
     if matches!(task.job.base, Base::Parent { .. }) {
         task.note(&error.to_string()).await;
-        snapshot::remove(context, &SnapshotId(image)).await;
+        commit::remove_snapshot(context, &SnapshotId(image)).await;
         return End::infra(InfraStage::Prepare, InfraCause::SnapshotLost);
     }
     if let Some(hash) = task.image {
-        snapshot::remove(context, &SnapshotId::of_image(hash)).await;
+        commit::remove_snapshot(context, &SnapshotId::of_image(hash)).await;
     }
     End::infra(InfraStage::Prepare, InfraCause::ImageMissing.with(error))
 }
@@ -263,7 +173,7 @@ async fn note_excess_cpus<E: Engine>(context: &Context<E>, task: &mut Task) {
 
 /// If this is dropped half-way, the container has only half of the files, and is removed.
 async fn inject_files<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
-    let Task { container, job, .. } = &*task;
+    let (container, job) = (task.workspace.container(), &task.job);
     if job.spec.sources.is_empty() && job.spec.extras.inputs.is_empty() {
         return Ok(());
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use longshore_engine::{ContainerName, Engine, EngineError, Entrypoint};
+use longshore_engine::{Engine, EngineError, Entrypoint};
 use longshore_protocol::event::{AttemptResult, Finished, Phases};
 use longshore_protocol::extras::ImageContents;
 use longshore_protocol::job::Job;
@@ -17,10 +17,10 @@ use super::task::{End, Found, FoundState, Task};
 use super::{exclusive, exec, network, outputs, services, snapshot, summary};
 use crate::disk::records::CommandResult;
 use crate::disk::spool::Position;
-use crate::keep::Chain;
 use crate::output::writer::{OutputLimits, SpoolWriter};
 use crate::state::context::Context;
 use crate::state::handle::AttemptHandle;
+use crate::workspace::Workspace;
 
 /// Runs a claimed attempt, or continues an adopted one from what was `found`. Frees the slot once `finished` is queued; the
 /// container is cleaned up afterwards.
@@ -34,26 +34,19 @@ pub(crate) async fn run<E: Engine>(
 ) {
     let Found { spool, taken, image, state } = found;
     let fence = context.fence(&attempt.claim);
-    let (container, chain) = match taken {
-        Some(taken) => (taken.container, taken.chain),
-        None => (ContainerName::of(&fence), Chain::default()),
-    };
     match open_spool(&context, &job, &attempt, spool).await {
         Ok(spool) => {
+            // An adopted attempt has a supervisor. For a new one this waits until the Engine knows.
+            let supervised = !matches!(state, FoundState::Nothing) || context.supervised().await;
+            let workspace = Workspace::new(&job, &fence, taken.as_deref(), supervised);
             let mut task = Task {
                 image: job.base.image().or(image),
                 other_images: ImageContents::new(),
                 job,
                 attempt,
                 fence,
-                container,
-                chain,
-                // An adopted attempt has a supervisor. For a new one this waits until the Engine knows.
-                supervised: !matches!(state, FoundState::Nothing) || context.supervised().await,
+                workspace,
                 started: matches!(state, FoundState::Result(_)),
-                in_doubt: matches!(state, FoundState::Result(_)),
-                cleaned: None,
-                spare: None,
                 secrets: Vec::new(),
                 values_path: None,
                 wrote_summary: false,
@@ -70,7 +63,8 @@ pub(crate) async fn run<E: Engine>(
         }
         Err(error) => {
             // P10: an adopted attempt may have a container.
-            exclusive::remove(&context, &job, &container).await;
+            let workspace = Workspace::new(&job, &fence, taken.as_deref(), true);
+            exclusive::remove(&context, &job, workspace.container()).await;
             let outcome = Outcome::infra(InfraStage::Prepare, format!("the worker's disk: {error}"));
             let finished = Finished { claim: attempt.claim.clone(), result: AttemptResult::bare(outcome) };
             report(&context, &attempt, finished, None).await;
@@ -112,6 +106,8 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
         },
         FoundState::Command { ran, running } => exec::follow(context, task, running, ran).await,
         FoundState::Result(CommandResult { outcome, exec_ms, usage, outputs }) => {
+            // The last incarnation may have begun its commit.
+            task.workspace.doubt();
             task.outputs = outputs;
             task.set_run_time(Duration::from_millis(exec_ms));
             End { usage, ..End::of(outcome) }
@@ -129,7 +125,7 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
     if hands_out && !is_collected {
         end = Box::pin(outputs::collect(context, task, end)).await;
     }
-    if task.wrote_summary || (task.started && !task.supervised && task.job.spec.extras.summary) {
+    if task.wrote_summary || (task.started && !task.workspace.is_supervised() && task.job.spec.extras.summary) {
         Box::pin(summary::keep(context, task, &end)).await;
     }
     if hands_out {
@@ -146,7 +142,7 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
         {
             tracing::error!(%error, "cannot write the result of a step before its services are removed");
         }
-        services::remove(context, &task.container).await;
+        services::remove(context, task.workspace.container()).await;
     }
     end
 }
@@ -165,7 +161,7 @@ async fn unless_files_lost<E: Engine>(context: &Context<E>, task: &mut Task, end
     if !end.outcome.is_passed() && !end.outcome.is_users_failure() {
         return end;
     }
-    let Some(layer) = context.engine.lost_layer(&task.container).await else { return end };
+    let Some(layer) = context.engine.lost_layer(task.workspace.container()).await else { return end };
     let reason = EngineError::LayerLost { layer }.to_string();
     task.note(&reason).await;
     // The container goes before the retry comes: the Engine keeps its record of the layer until then.

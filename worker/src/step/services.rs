@@ -60,7 +60,8 @@ pub(super) async fn start<E: Engine>(context: &Context<E>, task: &mut Task) -> R
         // Never dropped half-way: the Engine could create a service after its step was removed.
         let started = join_all(services.iter().map(|service| start_one(context, task, service))).await;
         started.into_iter().collect::<Result<(), End>>()?;
-        let waits = try_join_all(services.iter().map(|service| wait_until_ready(context, &task.container, service)));
+        let waits =
+            try_join_all(services.iter().map(|service| wait_until_ready(context, task.workspace.container(), service)));
         unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, waits).await
     };
     let ready = ready.await;
@@ -92,7 +93,7 @@ async fn start_one<E: Engine>(context: &Context<E>, task: &Task, service: &Servi
     let service = Service { image, ..service.clone() };
     let call = || async {
         let _permit = context.call_limits.start.acquire().await;
-        context.engine.start_service(&task.container, &service).await
+        context.engine.start_service(task.workspace.container(), &service).await
     };
     context.retrying("start_service", call).await.map_err(|error| not_started(&service, error))
 }
@@ -139,7 +140,7 @@ async fn wait_until_ready<E: Engine>(
 pub(super) async fn read_all<E: Engine>(context: &Context<E>, task: &Task) -> Vec<Found> {
     let mut found = Vec::new();
     for Service { name, .. } in &task.job.spec.extras.services {
-        let exit = exit_of(context, &task.container, name).await.ok().flatten();
+        let exit = exit_of(context, task.workspace.container(), name).await.ok().flatten();
         found.push(Found { name: name.clone(), exit, log: read_log(context, task, name).await });
     }
     found
@@ -174,7 +175,7 @@ fn describe(ServiceExit { code, oom_killed }: ServiceExit) -> String {
 }
 
 async fn read_log<E: Engine>(context: &Context<E>, task: &Task, name: &str) -> Result<Log, EngineError> {
-    let read = || context.engine.service_log(&task.container, name, LOG_BYTES_MAX);
+    let read = || context.engine.service_log(task.workspace.container(), name, LOG_BYTES_MAX);
     let bytes = context.retrying("service_log", read).await?;
     // A log that was cut may begin with the rest of a secret, which no mask finds.
     let whole_lines = match memchr::memchr(b'\n', &bytes) {

@@ -8,7 +8,7 @@ use longshore_protocol::extras::SUMMARY_BYTES_MAX;
 use longshore_protocol::{BlobHash, InfraStage};
 use tokio::time::timeout;
 
-use super::extras::receive_secrets;
+use super::secrets::receive;
 use super::task::{End, Task, in_time};
 use crate::remote::store::Stored;
 use crate::remote::{Content, RemoteError};
@@ -34,7 +34,7 @@ pub(super) async fn keep<E: Engine>(context: &Context<E>, task: &mut Task, end: 
 
 /// `None` if it is blank.
 async fn store<E: Engine>(context: &Context<E>, task: &Task) -> Result<Option<BlobHash>, String> {
-    let read = || context.engine.read_file(&task.container, StepFile::Summary, SUMMARY_BYTES_MAX);
+    let read = || context.engine.read_file(task.workspace.container(), StepFile::Summary, SUMMARY_BYTES_MAX);
     let file = context.retrying("read_summary", read).await.map_err(|error| error.to_string())?;
     let file = file.ok_or_else(|| format!("it has more than {SUMMARY_BYTES_MAX} bytes; hand it out with `outputs`"))?;
     if file.contains(&0) {

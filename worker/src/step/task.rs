@@ -3,52 +3,36 @@
 use std::time::Duration;
 
 use longshore_engine::clock::since_ms;
-use longshore_engine::{
-    CacheMount, Cleaned, CommandSpec, ContainerName, EngineError, Entrypoint, Provided, Running, Secret, StepFile,
-};
+use longshore_engine::{CacheMount, CommandSpec, EngineError, Entrypoint, Provided, Running, Secret, StepFile};
 use longshore_protocol::event::{Phases, Usage};
 use longshore_protocol::extras::{ImageContents, Outputs};
 use longshore_protocol::job::{Job, Keep};
 use longshore_protocol::outcome::{InfraCause, InfraReason};
 use longshore_protocol::{Fence, ImageHash, InfraStage, Outcome, SnapshotId};
-use longshore_supervisor::mask::Masker;
 use tokio::time::Instant;
 
 use super::command::{self, Paths};
 use crate::disk::records::{CommandResult, ParkedContainer};
 use crate::disk::spool::Position;
-use crate::keep::Chain;
 use crate::metrics::PHASE_SECONDS;
 use crate::output::writer::SpoolWriter;
 use crate::state::handle::AttemptHandle;
-use crate::state::parked::spare::Spare;
 use crate::state::stop::{Stop, StopReason};
 use crate::state::unsettled::ValuesRoom;
+use crate::workspace::Workspace;
 
 /// An attempt that is running.
-#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Task {
     pub(crate) job: Job,
     pub(crate) attempt: AttemptHandle,
     pub(crate) fence: Fence,
-    /// Where its command runs: its own container, or the one that it took from its parent or a sibling (P19).
-    pub(crate) container: ContainerName,
+    pub(crate) workspace: Workspace,
     /// The image that its files come from. `None` while that is not known, and if no worker knows it any more.
     pub(crate) image: Option<ImageHash>,
     /// The images of its services and the bases of its builds, as far as this incarnation has found them.
     pub(crate) other_images: ImageContents,
-    /// The work in that container that no commit holds.
-    pub(crate) chain: Chain,
-    /// Whether a supervisor runs its command.
-    pub(crate) supervised: bool,
     /// Whether its command was started.
     pub(crate) started: bool,
-    /// A commit of the container may still be running without an answer (P19).
-    pub(crate) in_doubt: bool,
-    /// The result of cleaning the container after the command, if that was done.
-    pub(crate) cleaned: Option<Cleaned>,
-    /// Set if the container can be reset for a sibling afterwards.
-    pub(crate) spare: Option<Spare>,
     /// Its secrets, once they have come (P29).
     pub(crate) secrets: Vec<Secret>,
     /// Where its command appends its values, if they are read.
@@ -109,8 +93,6 @@ pub(crate) struct End {
     pub(crate) snapshot: Option<SnapshotId>,
     /// The size of the snapshot's own layer.
     pub(crate) snapshot_bytes: Option<u64>,
-    /// Its container is to be parked.
-    pub(crate) park: bool,
     pub(crate) usage: Option<Usage>,
     /// Whether anything of it may still be running.
     pub(crate) may_still_run: bool,
@@ -119,15 +101,7 @@ pub(crate) struct End {
 impl End {
     /// Nothing runs, and no files are kept.
     pub(crate) fn of(outcome: Outcome) -> Self {
-        Self {
-            outcome,
-            cached: false,
-            snapshot: None,
-            snapshot_bytes: None,
-            park: false,
-            usage: None,
-            may_still_run: false,
-        }
+        Self { outcome, cached: false, snapshot: None, snapshot_bytes: None, usage: None, may_still_run: false }
     }
 
     /// The fleet failed, not the user's command.
@@ -168,9 +142,11 @@ impl Task {
         let caches = spec.extras.shape.caches.iter();
         let caches = caches.map(|cache| CacheMount { path: cache.path.clone(), exclusive: cache.exclusive }).collect();
         // Without a supervisor the file costs two calls to the Engine, and stays in the snapshot.
-        let summary = self.supervised || spec.extras.summary;
-        let paths =
-            Paths { values: self.values_path, summary: summary.then(|| StepFile::Summary.path(self.supervised)) };
+        let summary = self.workspace.is_supervised() || spec.extras.summary;
+        let paths = Paths {
+            values: self.values_path,
+            summary: summary.then(|| StepFile::Summary.path(self.workspace.is_supervised())),
+        };
         CommandSpec {
             provided: Provided {
                 secrets: self.secrets.clone(),
@@ -198,32 +174,7 @@ impl Task {
     /// Records how long its command ran.
     pub(crate) fn set_run_time(&mut self, ran: Duration) {
         self.phases.exec_ms = u64::try_from(ran.as_millis()).unwrap_or(u64::MAX);
-        self.chain.add_run(self.phases.exec_ms);
-    }
-
-    /// Continues in its parent's container.
-    pub(crate) fn take(&mut self, parked: &ParkedContainer) {
-        self.container = parked.container.clone();
-        self.chain = parked.chain;
-    }
-
-    /// Finds its secrets, in every form.
-    pub(crate) fn masker(&self) -> Masker {
-        Masker::new(self.secrets.iter().map(|secret| secret.value.as_str()))
-    }
-
-    /// Hides its secrets in what did not pass its supervisor.
-    pub(crate) fn mask(&self, bytes: &[u8]) -> Vec<u8> {
-        if self.secrets.is_empty() {
-            return bytes.to_vec();
-        }
-        let mut masker = self.masker();
-        [masker.push(bytes), masker.finish()].concat()
-    }
-
-    /// As [`mask`](Self::mask).
-    pub(crate) fn mask_text(&self, text: &str) -> String {
-        String::from_utf8_lossy(&self.mask(text.as_bytes())).into_owned()
+        self.workspace.add_run(self.phases.exec_ms);
     }
 
     /// Writes a line of the worker's own to the step's log. If the disk fails here, finishing the spool fails too.

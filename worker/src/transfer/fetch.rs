@@ -16,7 +16,7 @@ use super::unpack::unpack;
 use crate::remote::registry::Address;
 use crate::remote::{RemoteError, collect};
 use crate::state::context::Context;
-use crate::step::snapshot;
+use crate::workspace::commit;
 
 /// Pieces of up to 1 MiB between the download and the Engine: enough that neither waits for the other's hiccups.
 const PIECES_MAX: usize = 4;
@@ -62,7 +62,7 @@ async fn remove_damaged<E: Engine>(context: &Context<E>) {
     context.host_disk.image_lost.send_replace(());
     for id in context.snapshots.all() {
         if matches!(context.find_image(id.as_str()).await, Ok(None)) {
-            snapshot::remove(context, &id).await;
+            commit::remove_snapshot(context, &id).await;
         }
     }
 }

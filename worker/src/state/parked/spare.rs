@@ -12,12 +12,11 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use longshore_engine::ContainerName;
 use longshore_protocol::SnapshotId;
-use longshore_protocol::extras::Shape;
-use longshore_protocol::job::Network;
 use tokio::sync::Notify;
 
+use crate::chain::Chain;
 use crate::disk::records::AttemptKey;
-use crate::keep::Chain;
+use crate::policy::MadeWith;
 
 /// What steps must have in common to use one container.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,9 +24,7 @@ pub(crate) struct Fork {
     /// The snapshot's name is not enough: a cache key may get other files.
     pub(crate) parent: AttemptKey,
     pub(crate) snapshot: SnapshotId,
-    pub(crate) tenant: String,
-    pub(crate) network: Network,
-    pub(crate) shape: Shape,
+    pub(crate) made_with: MadeWith,
 }
 
 /// A container that can be reset to the files of a fork's parent.

@@ -10,9 +10,9 @@ use longshore_protocol::SnapshotId;
 use longshore_protocol::event::AttemptId;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::{remove, snapshot};
+use super::{commit, container};
 use crate::disk::records::{AttemptKey, Entry, ParkedContainer};
-use crate::keep::Cause;
+use crate::policy::Cause;
 use crate::state::context::Context;
 use crate::state::parked::{ParkedLock, ParkedState};
 
@@ -57,7 +57,7 @@ pub(super) async fn commit_parked<E: Engine>(
         tracing::error!(%error, "cannot record the commit of a parked container, which is not committed");
         return Ok(());
     }
-    match snapshot::commit(context, &parked.container, &id, cause).await {
+    match commit::commit(context, &parked.container, &id, cause).await {
         Ok(committed) => {
             if !committed.in_doubt {
                 context.parked.append(Entry::Committed { claim: claim(), snapshot: id.clone() }).await;
@@ -78,12 +78,19 @@ pub(super) async fn commit_parked<E: Engine>(
 pub(super) async fn unpark<E: Engine>(context: &Context<E>, parked: &ParkedContainer) {
     context.parked.append(Entry::Unparked { claim: parked.claim.clone() }).await;
     context.parked.forget(AttemptKey::of(&parked.claim));
-    remove::remove(context, &parked.container).await;
+    container::remove(context, &parked.container).await;
+}
+
+/// Cleans a parked container for its child. If no child can continue in it, it is committed and removed.
+pub(super) async fn clean_or_evict<E: Engine>(context: &Context<E>, mut state: ParkedLock) {
+    let ParkedState::Parked(parked) = &*state else { return };
+    let Err(because) = commit::clean(context, &parked.container).await else { return };
+    let _ = evict(context, &mut state, Cause::Unfit, Some(because)).await;
 }
 
 /// P19: an earlier incarnation began a commit of the container, which may still be running. So it is committed again
 /// and no child may continue in it.
-pub(crate) async fn evict_in_doubt<E: Engine>(context: &Context<E>, mut state: ParkedLock) {
+pub(super) async fn evict_in_doubt<E: Engine>(context: &Context<E>, mut state: ParkedLock) {
     let because = "a commit of it was running when the worker was restarted".to_owned();
     let _ = evict(context, &mut state, Cause::Evicted, Some(because)).await;
 }
@@ -147,7 +154,7 @@ pub(crate) async fn evict_all<E: Engine>(context: &Context<E>, time: Duration) {
 }
 
 /// Nobody needs an attempt's files any more: removes its parked and spare containers, and its own snapshot.
-pub(crate) async fn release<E: Engine>(context: &Context<E>, claim: &AttemptId) {
+pub(crate) async fn discard_files<E: Engine>(context: &Context<E>, claim: &AttemptId) {
     if let Some(row) = context.parked.get(AttemptKey::of(claim)) {
         let mut state = row.lock().await;
         if let ParkedState::Parked(parked) = std::mem::replace(&mut *state, ParkedState::Gone { because: None }) {
@@ -157,6 +164,6 @@ pub(crate) async fn release<E: Engine>(context: &Context<E>, claim: &AttemptId) 
     context.parked.spares.discard(|fork| fork.parent == AttemptKey::of(claim)).await;
     let own = SnapshotId::ephemeral(&context.fence(claim));
     if context.snapshots.has(&own) {
-        snapshot::remove(context, &own).await;
+        commit::remove_snapshot(context, &own).await;
     }
 }

@@ -4,32 +4,23 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use longshore_engine::Engine;
+use longshore_engine::{ContainerName, Engine};
 use tokio::time::{Instant, sleep};
 
-use super::remove;
-use super::task::{End, Task};
+use super::container;
+use crate::disk::records::AttemptKey;
 use crate::state::context::Context;
 use crate::state::failed::FailedContainer;
 
-/// Whether to keep it. Not with secrets: the command may have copied them into files that nobody asked to keep.
-pub(super) fn is_wanted<E: Engine>(context: &Context<E>, task: &Task, end: &End) -> bool {
-    let has_only_copy = end.outcome.is_users_failure() && !end.may_still_run && end.snapshot.is_none();
-    // Where most siblings fail, they must not lose the reuse of containers.
-    let can_do_without = task.spare.is_none() || !context.failed.is_flooded();
-    let is_allowed = !context.config.failed_for.is_zero() && task.job.spec.extras.secrets.is_empty();
-    is_allowed && has_only_copy && can_do_without && !*context.host_disk.pressure.borrow()
-}
-
 /// Stops the container after its step, without making the step wait.
-pub(super) async fn keep_later<E: Engine>(context: &Arc<Context<E>>, task: Task) {
-    let (mut kept, surplus) = context.failed.add(task.attempt.key, task.container.clone());
-    let (keeping, container) = (Arc::clone(context), task.container);
+pub(super) async fn retire_later<E: Engine>(context: &Arc<Context<E>>, attempt: AttemptKey, container: ContainerName) {
+    let (mut kept, surplus) = context.failed.add(attempt, container.clone());
+    let keeping = Arc::clone(context);
     let cleanup = async move {
         if let Err(error) = keeping.engine.retire(&container).await {
             tracing::warn!(%container, %error, "cannot keep the container of a failed step");
             *kept = None;
-            remove::remove(&keeping, &container).await;
+            container::remove(&keeping, &container).await;
         }
         drop(kept);
         discard(&keeping, surplus).await;
@@ -69,7 +60,7 @@ pub(crate) async fn discard_all<E: Engine>(context: &Context<E>) {
 async fn discard<E: Engine>(context: &Context<E>, containers: impl IntoIterator<Item = FailedContainer>) {
     let one = async |container: FailedContainer| {
         if let Some(name) = container.lock_owned().await.take() {
-            remove::remove(context, &name).await;
+            container::remove(context, &name).await;
         }
     };
     join_all(containers.into_iter().map(one)).await;

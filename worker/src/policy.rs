@@ -1,0 +1,253 @@
+//! The rules for a [workspace](crate::workspace)'s container. Pure.
+//!
+//! | question | answer |
+//! |---|---|
+//! | May a step reuse it? | [`misfit`] |
+//! | Is it committed after its command? | [`commit_cause`] |
+//! | Does it wait for another step then, or is it removed? | [`fate`] |
+//!
+//! A parked container is evicted when more than `--parked-max` wait, after `--parked-for`, when its child does not fit,
+//! and when the worker stops. It is committed first, unless nobody needs its files. A spare one has no files of its own,
+//! and is removed after [`SPARE_FOR`].
+
+use std::time::Duration;
+
+use longshore_protocol::Outcome;
+use longshore_protocol::extras::Shape;
+use longshore_protocol::job::{Job, Keep, Network};
+use serde::{Deserialize, Serialize};
+
+use crate::chain::Chain;
+use crate::costs::Costs;
+
+/// How long a spare container waits. A queued sibling comes within milliseconds, and a later one loses little.
+pub(crate) const SPARE_FOR: Duration = Duration::from_secs(5);
+
+/// What a container is made with for life. Its limits are not among these: they change with each step.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct MadeWith {
+    pub(crate) tenant: String,
+    pub(crate) network: Network,
+    #[serde(default, skip_serializing_if = "Shape::is_empty")]
+    pub(crate) shape: Shape,
+}
+
+impl MadeWith {
+    pub(crate) fn of(job: &Job) -> Self {
+        Self { tenant: job.tenant.clone(), network: job.spec.network, shape: job.spec.extras.shape.clone() }
+    }
+}
+
+/// Why a step cannot run in a container that has its parent's files, for its log.
+pub(crate) fn misfit(container: &MadeWith, job: &Job) -> Option<&'static str> {
+    let MadeWith { tenant, network, shape } = MadeWith::of(job);
+    let misfits = [
+        (container.tenant != tenant, "it belongs to another tenant"),
+        (container.network != network, "it has another network"),
+        (container.shape != shape, "it has other `caches`, `shm`, `tmpfs` or `ulimits`"),
+        (!job.spec.extras.shares_containers(), "it does not know the step's services"),
+        (job.spec.extras.entrypoint, "only an image or a snapshot says what the entrypoint is"),
+    ];
+    misfits.into_iter().find_map(|(is_so, because)| is_so.then_some(because))
+}
+
+/// What is known when a command has ended, and nothing of it runs any more.
+#[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub(crate) struct Facts<'a> {
+    /// What the job asks for.
+    pub(crate) keep: &'a Keep,
+    /// A clean-up step starts from the files even if this step failed.
+    pub(crate) keep_failed: bool,
+    pub(crate) has_secrets: bool,
+    pub(crate) outcome: &'a Outcome,
+    /// A snapshot has the files.
+    pub(crate) is_committed: bool,
+    pub(crate) supervised: bool,
+    /// Another command could run in the container, and this worker parks containers.
+    pub(crate) may_park: bool,
+    /// The container can return to its parent's files, and the worker is not stopping.
+    pub(crate) may_reset: bool,
+    /// This worker keeps the containers of failed steps, and its disk has room.
+    pub(crate) may_retire: bool,
+    /// So many steps fail that their containers stay for less than a minute.
+    pub(crate) is_flooded: bool,
+    pub(crate) chain: Chain,
+    pub(crate) costs: Costs,
+}
+
+/// Whether to commit before `finished` is reported. Promise 6: only files of a step that passed are kept, or those that
+/// `snapshot: always` keeps for people, or that a clean-up step asks for.
+pub(crate) fn commit_cause(facts: &Facts<'_>) -> Option<Cause> {
+    let Facts { keep, keep_failed, outcome, may_park, supervised, chain, costs, .. } = *facts;
+    match keep {
+        Keep::Always if outcome.is_passed() || outcome.is_users_failure() => Some(Cause::Always),
+        _ if keep_failed && outcome.is_users_failure() => Some(Cause::Asked),
+        _ if !outcome.is_passed() => None,
+        Keep::Nothing | Keep::Always => None,
+        Keep::Live if !supervised => Some(Cause::Direct),
+        Keep::Live if !may_park => Some(Cause::Evicted),
+        Keep::Live => chain.is_worth_a_commit(&costs).then_some(Cause::Checkpoint),
+        Keep::Snapshot => Some(Cause::Asked),
+        Keep::Cached { .. } => Some(Cause::Key),
+    }
+}
+
+/// What becomes of a container after its step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fate {
+    /// It waits for a child, with the step's files (P19).
+    Park,
+    /// It waits for a sibling, with the parent's files.
+    Reset,
+    /// It is stopped, and waits for a debug session (P31).
+    Retire,
+    Remove,
+}
+
+/// Decides after the commit, if there was one.
+pub(crate) fn fate(facts: &Facts<'_>) -> Fate {
+    let (passed, failed) = (facts.outcome.is_passed(), facts.outcome.is_users_failure());
+    let serves_a_child = match facts.keep {
+        Keep::Nothing | Keep::Always => false,
+        Keep::Live => true,
+        // The child is likely to commit too, which writes the container's whole layer again.
+        Keep::Snapshot | Keep::Cached { .. } => !facts.chain.is_heavy(&facts.costs),
+    };
+    // Not with secrets: the command may have copied them into files that nobody asked to keep.
+    let serves_debugging = failed && !facts.is_committed && !facts.has_secrets;
+    // Where most siblings fail, they must not lose the reuse of containers.
+    let siblings_need_it = facts.may_reset && facts.is_flooded;
+    if passed && serves_a_child && facts.may_park {
+        Fate::Park
+    } else if serves_debugging && facts.may_retire && !siblings_need_it {
+        Fate::Retire
+    } else if (passed || failed) && facts.may_reset {
+        Fate::Reset
+    } else {
+        Fate::Remove
+    }
+}
+
+/// Whether a step may leave its container to a sibling. It is then never committed, so no commit can be in doubt.
+pub(crate) fn leaves_container_to_sibling(job: &Job) -> bool {
+    job.keep == Keep::Nothing && !job.keep_failed && job.spec.extras.shares_containers()
+}
+
+/// Why a container is committed: the values of the label `cause`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// The job asks for it: several children need the files, or one child may need them twice.
+    Asked,
+    /// The step has a cache key.
+    Key,
+    /// The step has `snapshot: always`.
+    Always,
+    /// Losing the container would repeat too much work.
+    Checkpoint,
+    /// Without a supervisor no child can continue in the container.
+    Direct,
+    /// No container may be parked, or this one not any longer.
+    Evicted,
+    /// It was parked, but the child cannot run in it.
+    Unfit,
+    /// It was parked, and more than one child wants it.
+    Shared,
+    /// The worker stops.
+    Leaving,
+}
+
+impl Cause {
+    /// The label's value.
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            Self::Asked => "asked",
+            Self::Key => "key",
+            Self::Always => "always",
+            Self::Checkpoint => "checkpoint",
+            Self::Direct => "direct",
+            Self::Evicted => "evicted",
+            Self::Unfit => "unfit",
+            Self::Shared => "shared",
+            Self::Leaving => "leaving",
+        }
+    }
+
+    /// Every word that [`word`](Self::word) returns.
+    pub(crate) const WORDS: [&'static str; 9] =
+        ["asked", "key", "always", "checkpoint", "direct", "evicted", "unfit", "shared", "leaving"];
+}
+
+#[cfg(test)]
+mod tests {
+    use longshore_protocol::{InfraStage, SnapshotId};
+
+    use super::*;
+
+    const FAILED: Outcome = Outcome::Failed { exit: 1 };
+
+    fn facts<'a>(keep: &'a Keep, outcome: &'a Outcome) -> Facts<'a> {
+        Facts {
+            keep,
+            keep_failed: false,
+            has_secrets: false,
+            outcome,
+            is_committed: false,
+            supervised: true,
+            may_park: true,
+            may_reset: false,
+            may_retire: false,
+            is_flooded: false,
+            chain: Chain::default(),
+            costs: Costs::default(),
+        }
+    }
+
+    #[test]
+    fn commit_and_fate_follow_what_the_job_asks_to_keep() {
+        use Fate::{Park, Remove};
+        let infra = Outcome::infra(InfraStage::Exec, "x");
+        let decide = |keep: &Keep, outcome: &Outcome, may_park, ran_ms| {
+            let facts = Facts { may_park, chain: Chain { ran_ms, ..Chain::default() }, ..facts(keep, outcome) };
+            (commit_cause(&facts), fate(&facts))
+        };
+        let cached = Keep::Cached { id: SnapshotId("longshore/cache:k".to_owned()) };
+        for (keep, passed_and_parks, parks_nothing) in [
+            (&Keep::Nothing, (None, Remove), (None, Remove)),
+            (&Keep::Live, (None, Park), (Some(Cause::Evicted), Remove)),
+            (&Keep::Snapshot, (Some(Cause::Asked), Park), (Some(Cause::Asked), Remove)),
+            (&cached, (Some(Cause::Key), Park), (Some(Cause::Key), Remove)),
+            (&Keep::Always, (Some(Cause::Always), Remove), (Some(Cause::Always), Remove)),
+        ] {
+            assert_eq!(decide(keep, &Outcome::Passed, true, 5), passed_and_parks, "{keep:?}");
+            assert_eq!(decide(keep, &Outcome::Passed, false, 5), parks_nothing, "{keep:?}");
+            assert_eq!(decide(keep, &infra, true, 600_000), (None, Remove), "{keep:?}");
+            let always = (*keep == Keep::Always).then_some(Cause::Always);
+            assert_eq!(decide(keep, &FAILED, true, 600_000), (always, Remove), "{keep:?}");
+        }
+        assert_eq!(decide(&Keep::Live, &Outcome::Passed, true, 600_000), (Some(Cause::Checkpoint), Park));
+        let direct = Facts { supervised: false, may_park: false, ..facts(&Keep::Live, &Outcome::Passed) };
+        assert_eq!((commit_cause(&direct), fate(&direct)), (Some(Cause::Direct), Remove));
+    }
+
+    #[test]
+    fn a_heavy_container_is_parked_only_in_a_chain_that_does_not_commit() {
+        let mut chain = Chain::default();
+        chain.record_commit(Some(100_000_000), Duration::from_secs(1));
+        let of = |keep| fate(&Facts { chain, ..facts(keep, &Outcome::Passed) });
+        assert_eq!((of(&Keep::Live), of(&Keep::Snapshot)), (Fate::Park, Fate::Remove));
+    }
+
+    #[test]
+    fn a_failed_container_waits_for_debugging_unless_siblings_or_secrets_forbid_it() {
+        let failed = Facts { may_retire: true, ..facts(&Keep::Nothing, &FAILED) };
+        let sibling = Facts { may_reset: true, ..failed };
+        assert_eq!(fate(&Facts { is_flooded: true, ..failed }), Fate::Retire);
+        assert_eq!(fate(&sibling), Fate::Retire);
+        assert_eq!(fate(&Facts { is_flooded: true, ..sibling }), Fate::Reset);
+        assert_eq!(fate(&Facts { has_secrets: true, ..failed }), Fate::Remove);
+        assert_eq!(fate(&Facts { is_committed: true, ..failed }), Fate::Remove);
+        assert_eq!(fate(&Facts { outcome: &Outcome::Passed, ..sibling }), Fate::Reset);
+        assert_eq!(fate(&Facts { outcome: &Outcome::infra(InfraStage::Exec, "x"), ..sibling }), Fate::Remove);
+    }
+}

@@ -1,0 +1,60 @@
+//! A step's secrets on its worker: it receives them before its container is touched, and masks them in what it hands out.
+
+use longshore_engine::Secret;
+use longshore_protocol::InfraStage;
+use longshore_protocol::extras::SecretUse;
+use longshore_supervisor::mask::Masker;
+
+use super::task::{End, Task, in_time, unless_stopped};
+use crate::state::secrets::Secrets;
+
+/// P29: waits for the coordinator's answer, unless the task has it. Heartbeats ask for it meanwhile, so a lost one comes again.
+pub(super) async fn receive(task: &mut Task, stage: InfraStage) -> Result<(), End> {
+    // They are received all at once.
+    let (needs_none, has_them) = (task.job.spec.extras.secrets.is_empty(), !task.secrets.is_empty());
+    if needs_none || has_them {
+        return Ok(());
+    }
+    let mut secrets = task.attempt.secrets.subscribe();
+    let answered = async { secrets.wait_for(|secrets| !secrets.is_wanted()).await.map(|secrets| secrets.clone()) };
+    let mut stop = task.attempt.stop.clone();
+    // After its command, an adopted attempt needs them to hand out anything, also if it is cancelled.
+    let answered = match stage {
+        InfraStage::Snapshot => in_time(&mut stop, answered).await,
+        _ => unless_stopped(&mut stop, stage, answered).await,
+    };
+    let values = match answered? {
+        Ok(Secrets::Answered(answer)) => answer.map_err(End::error)?,
+        // Neither happens while the task runs: it holds a sender, and its attempt has not finished.
+        Ok(Secrets::Unneeded | Secrets::Wanted) | Err(_) => {
+            return Err(End::infra(stage, "the worker no longer waits for the step's secrets"));
+        }
+    };
+    let secret = |SecretUse { name, file }: &SecretUse| {
+        let value = values.get(name).ok_or_else(|| End::error(format!("there is no secret `{name}`")))?;
+        Ok(Secret { name: name.clone(), value: value.0.clone(), file: file.clone() })
+    };
+    task.secrets = task.job.spec.extras.secrets.iter().map(secret).collect::<Result<_, End>>()?;
+    Ok(())
+}
+
+impl Task {
+    /// Finds its secrets, in every form.
+    pub(crate) fn masker(&self) -> Masker {
+        Masker::new(self.secrets.iter().map(|secret| secret.value.as_str()))
+    }
+
+    /// Hides its secrets in what did not pass its supervisor.
+    pub(crate) fn mask(&self, bytes: &[u8]) -> Vec<u8> {
+        if self.secrets.is_empty() {
+            return bytes.to_vec();
+        }
+        let mut masker = self.masker();
+        [masker.push(bytes), masker.finish()].concat()
+    }
+
+    /// As [`mask`](Self::mask).
+    pub(crate) fn mask_text(&self, text: &str) -> String {
+        String::from_utf8_lossy(&self.mask(text.as_bytes())).into_owned()
+    }
+}

@@ -1,0 +1,249 @@
+//! Gives a workspace its container: the parent's parked one (P19), a spare one that a sibling has left
+//! (`docs/decisions/siblings.md`), or a new one.
+//!
+//! Whoever cleans, commits, takes or removes a parked container holds its lock. So a child cannot start during a clean
+//! or a commit.
+
+use std::time::Duration;
+
+use longshore_engine::clock::now_ms;
+use longshore_engine::{CommandSpec, ContainerSpec, Created, Engine, EngineError, ErrorClass};
+use longshore_protocol::job::Job;
+use longshore_protocol::{Fence, SnapshotId};
+use tokio::time::timeout;
+
+use super::evict::{commit_parked, evict, unpark};
+use super::{Workspace, container};
+use crate::disk::records::{AttemptKey, ParkedContainer};
+use crate::metrics::{COMMITS_AVOIDED, PARENTS};
+use crate::output::writer::SpoolWriter;
+use crate::policy::{self, Cause, MadeWith};
+use crate::state::context::Context;
+use crate::state::handle::AttemptHandle;
+use crate::state::parked::ParkedState;
+use crate::state::parked::spare::{Fork, Spare};
+
+/// How long a step waits for a container that is being reset: about what a new one takes.
+const RESET_WAIT: Duration = Duration::from_millis(150);
+
+/// Where a child finds its parent's files.
+pub(crate) enum Inherited {
+    /// In the container that the workspace has now.
+    Container,
+    /// In the snapshot of this fork, which the Engine has. [`create`](Workspace::create) a container from it.
+    Snapshot(Fork),
+    Lost,
+}
+
+impl Workspace {
+    /// Finds the parent's files: its parked container, else a spare container or a snapshot, under any name that it may
+    /// have. `log` is told why a parked container does not fit.
+    pub(crate) async fn inherit<E: Engine>(
+        &mut self,
+        context: &Context<E>,
+        (child, job): (&AttemptHandle, &Job),
+        (parent, snapshot): (&Fence, Option<SnapshotId>),
+        log: &mut SpoolWriter,
+    ) -> Result<Inherited, TakeError> {
+        let key = AttemptKey::new(parent.execution, parent.attempt);
+        let fork_of = |snapshot| Fork { parent: key, snapshot, made_with: MadeWith::of(job) };
+        let found = |what: &'static str, inherited| {
+            metrics::counter!(PARENTS, "found" => what).increment(1);
+            Ok(inherited)
+        };
+        let committed = match take_parked(context, child, job, key).await? {
+            Taken::Container(parked) => {
+                self.continue_in(&parked);
+                if let Some(id) = parked.committed {
+                    self.set_baseline(context, job, fork_of(id)).await;
+                }
+                return found("parked", Inherited::Container);
+            }
+            Taken::Snapshot(id) => Some(id),
+            Taken::Nothing { because: None } => None,
+            Taken::Nothing { because: Some(because) } => {
+                // If the disk fails here, finishing the spool fails too.
+                let _ = log
+                    .note(&format!("the step cannot use its parent's container and gets a new one: {because}"))
+                    .await;
+                None
+            }
+        };
+        // The worker may have committed the parent's container after the parent finished.
+        for id in committed.into_iter().chain(snapshot).chain([SnapshotId::ephemeral(parent)]) {
+            let fork = fork_of(id.clone());
+            if self.take_spare(context, child, job, &fork).await? {
+                return found("spare", Inherited::Container);
+            }
+            if context.retrying("snapshot_exists", || context.engine.snapshot_exists(&id)).await? {
+                return found("snapshot", Inherited::Snapshot(fork));
+            }
+            context.snapshots.remove(&id);
+        }
+        found("lost", Inherited::Lost)
+    }
+
+    /// Creates its container from an image or a snapshot that the Engine has. `command` is the first that it will run.
+    pub(crate) async fn create<E: Engine>(
+        &self,
+        context: &Context<E>,
+        job: &Job,
+        image: String,
+        command: CommandSpec,
+    ) -> Result<Created, EngineError> {
+        let (name, MadeWith { tenant, network, shape }) = (self.container.clone(), self.made_with.clone());
+        let hosts = job.spec.extras.services.iter().map(|service| service.name.clone()).collect();
+        let spec = ContainerSpec { name, image, command, resources: job.spec.resources, network, tenant, shape, hosts };
+        container::create(context, &spec).await
+    }
+
+    /// Lets it return to the parent's files for a sibling. Call while it has exactly those: before sources are injected.
+    pub(crate) async fn set_baseline<E: Engine>(&mut self, context: &Context<E>, job: &Job, fork: Fork) {
+        if !self.may_serve_sibling(context, job) {
+            return;
+        }
+        match context.engine.set_baseline(&self.container).await {
+            Ok(true) => self.baseline = Some(Spare { fork, container: self.container.clone(), chain: self.chain }),
+            Ok(false) => {}
+            Err(error) => tracing::info!(container = %self.container, %error, "cannot note a container's files"),
+        }
+    }
+
+    /// `false` if the fork has no spare container.
+    async fn take_spare<E: Engine>(
+        &mut self,
+        context: &Context<E>,
+        child: &AttemptHandle,
+        job: &Job,
+        fork: &Fork,
+    ) -> std::io::Result<bool> {
+        if policy::misfit(&fork.made_with, job).is_some() {
+            return Ok(false);
+        }
+        let Ok(Some(spare)) = timeout(RESET_WAIT, context.parked.spares.take(fork)).await else { return Ok(false) };
+        let fit = async {
+            // A restart of the Engine ends all spare containers. Each would cost the step one of its attempts.
+            context.engine.ping(&spare.container).await?;
+            context.engine.set_limits(&spare.container, &job.spec.resources).await
+        };
+        if let Err(error) = fit.await {
+            tracing::info!(container = %spare.container, %error, "cannot use a spare container");
+            container::remove(context, &spare.container).await;
+            return Ok(false);
+        }
+        // P19: recorded like a parked container, so a restart adopts it in the same way.
+        let taken = ParkedContainer {
+            // Not the parent's: the entry ends the record of that claim's parked container.
+            claim: child.claim.clone(),
+            container: spare.container.clone(),
+            made_with: fork.made_with.clone(),
+            chain: spare.chain,
+            committed: Some(fork.snapshot.clone()),
+            committing: false,
+            since_ms: now_ms(),
+        };
+        // First, so that the attempt's end removes the container after an error.
+        self.continue_in(&taken);
+        context.attempts.take_container(&child.claim, &taken).await?;
+        self.baseline = self.may_serve_sibling(context, job).then_some(spare);
+        Ok(true)
+    }
+
+    fn continue_in(&mut self, taken: &ParkedContainer) {
+        self.container = taken.container.clone();
+        self.chain = taken.chain;
+    }
+
+    fn may_serve_sibling<E: Engine>(&self, context: &Context<E>, job: &Job) -> bool {
+        self.supervised && policy::leaves_container_to_sibling(job) && context.config.spares_max() > 0
+    }
+}
+
+/// What a child gets of its parent's parked container.
+enum Taken {
+    /// The container. Its record is on disk.
+    Container(Box<ParkedContainer>),
+    /// The child cannot continue in the container, but this snapshot has the same files.
+    Snapshot(SnapshotId),
+    /// The parent has no parked container.
+    Nothing {
+        /// Why, if there is a reason for the child's log.
+        because: Option<String>,
+    },
+}
+
+impl Taken {
+    fn without_container(evicted: Result<SnapshotId, Option<String>>) -> Self {
+        match evicted {
+            Ok(id) => Self::Snapshot(id),
+            Err(because) => Self::Nothing { because },
+        }
+    }
+}
+
+/// Why a child gets nothing now, though another try may succeed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TakeError {
+    #[error("the worker's disk: {0}")]
+    Disk(#[from] std::io::Error),
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+}
+
+/// P19: gives a child its parent's parked container if the child can run in it, else the parent's files if possible.
+/// Waits until nobody else works with the container.
+async fn take_parked<E: Engine>(
+    context: &Context<E>,
+    child: &AttemptHandle,
+    job: &Job,
+    parent: AttemptKey,
+) -> Result<Taken, TakeError> {
+    let Some(row) = context.parked.get(parent) else { return Ok(Taken::Nothing { because: None }) };
+    let mut state = row.lock().await;
+    let parked = match &mut *state {
+        ParkedState::Parked(parked) => parked,
+        ParkedState::Gone { because } => return Ok(Taken::Nothing { because: because.clone() }),
+    };
+    if let Some(because) = misfit(context, job, parked).await? {
+        return Ok(Taken::without_container(evict(context, &mut state, Cause::Unfit, Some(because)).await));
+    }
+    if parked.committed.is_none() && context.attempts.waiting_for(parent) > 1 {
+        // The coordinator expected one child, but the worker has two, because it sent one of them again for example.
+        // The second child needs a snapshot.
+        if let Err(because) = commit_parked(context, parked, Cause::Shared).await {
+            return Ok(Taken::without_container(evict(context, &mut state, Cause::Shared, Some(because)).await));
+        }
+    }
+    let avoided_commit = parked.committed.is_none();
+    let parked = parked.clone();
+    // From here on the container no longer stands for the parent's files, even if the next step fails.
+    *state = ParkedState::Gone { because: None };
+    context.parked.forget(parent);
+    if let Err(error) = context.attempts.take_container(&child.claim, &parked).await {
+        // It belongs to nobody now but counts as in use, so the sweep would leave it.
+        tracing::error!(container = %parked.container, %error, "removes a parked container: cannot record who takes it");
+        unpark(context, &parked).await;
+        return Err(error.into());
+    }
+    if avoided_commit {
+        metrics::counter!(COMMITS_AVOIDED).increment(1);
+    }
+    Ok(Taken::Container(parked))
+}
+
+/// Why a step cannot run in a parked container. Changes the container's limits to those of the step.
+async fn misfit<E: Engine>(
+    context: &Context<E>,
+    job: &Job,
+    parked: &ParkedContainer,
+) -> Result<Option<String>, TakeError> {
+    if let Some(because) = policy::misfit(&parked.made_with, job) {
+        return Ok(Some(because.to_owned()));
+    }
+    match context.retrying("fit", || context.engine.set_limits(&parked.container, &job.spec.resources)).await {
+        Ok(()) => Ok(None),
+        // The Engine failed, not the container, which stays parked for the next try.
+        Err(error) if error.class() == ErrorClass::Retry => Err(error.into()),
+        Err(error) => Ok(Some(error.to_string())),
+    }
+}

@@ -1,0 +1,102 @@
+//! Turns the files of a container into a snapshot, and removes snapshots.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use longshore_engine::{Cleaned, ContainerName, Engine, EngineError};
+use longshore_protocol::SnapshotId;
+use tokio::time::Instant;
+
+use super::{Condition, Workspace};
+use crate::metrics::COMMITS;
+use crate::policy::Cause;
+use crate::state::context::Context;
+
+/// A successful commit.
+pub(crate) struct Committed {
+    pub(crate) bytes: Option<u64>,
+    /// Without earlier tries and the wait in line.
+    pub(super) took: Duration,
+    /// For the step's log.
+    pub(crate) note: Option<String>,
+    /// An earlier try got no answer and may still be running: nobody may continue in the container.
+    pub(super) in_doubt: bool,
+}
+
+impl Workspace {
+    /// Cleans and commits it. P16: call when the command's output and result are on disk, because the supervisor forgets
+    /// them.
+    pub(crate) async fn commit<E: Engine>(
+        &mut self,
+        context: &Context<E>,
+        id: &SnapshotId,
+        cause: Cause,
+    ) -> Result<Committed, EngineError> {
+        if self.supervised {
+            self.clean(context).await;
+        }
+        let committed = commit(context, &self.container, id, cause).await?;
+        self.chain.record_commit(committed.bytes, committed.took);
+        if committed.in_doubt {
+            self.doubt();
+        }
+        Ok(committed)
+    }
+
+    /// An Engine's commit ignores sockets: if a step replaced a file by a socket, the old file would be in the snapshot.
+    /// A cleaned container has neither, parked or restored.
+    async fn clean<E: Engine>(&mut self, context: &Context<E>) {
+        match clean(context, &self.container).await {
+            Ok(()) if self.condition == Condition::Used => self.condition = Condition::Clean,
+            Ok(()) => {}
+            Err(_) => self.condition = Condition::Spent,
+        }
+    }
+}
+
+/// Cleans a container for a child. The error says why none can continue in it.
+pub(super) async fn clean<E: Engine>(context: &Context<E>, container: &ContainerName) -> Result<(), String> {
+    let because = match context.engine.clean(container).await {
+        Ok(Cleaned::Ready) => return Ok(()),
+        Ok(Cleaned::Unfit { because }) => because,
+        Err(error) => {
+            context.note_engine_error(&error);
+            error.to_string()
+        }
+    };
+    tracing::info!(%container, because, "no child can continue in a container");
+    Err(because)
+}
+
+/// Commits a container in which no command runs (promise 6).
+pub(super) async fn commit<E: Engine>(
+    context: &Context<E>,
+    container: &ContainerName,
+    id: &SnapshotId,
+    cause: Cause,
+) -> Result<Committed, EngineError> {
+    let tries = AtomicU32::new(0);
+    let call = || async {
+        tries.fetch_add(1, Ordering::Relaxed);
+        let _permit = context.call_limits.commit.acquire().await;
+        let began = Instant::now();
+        context.engine.commit(container, id).await.map(|committed| (committed, began.elapsed()))
+    };
+    let (committed, took) = context.retrying("commit", call).await?;
+    crate::metrics::committed(took, committed.bytes);
+    context.costs().add_commit(took);
+    metrics::counter!(COMMITS, "cause" => cause.word()).increment(1);
+    tracing::debug!(snapshot = %id, bytes = committed.bytes, cause = cause.word(), "committed");
+    context.snapshots.add(id);
+    let in_doubt = tries.load(Ordering::Relaxed) > 1;
+    Ok(Committed { bytes: committed.bytes, took, note: committed.note, in_doubt })
+}
+
+/// Removes a snapshot that nobody needs, and its spare containers. If that fails, it stays in the heartbeats.
+pub(crate) async fn remove_snapshot<E: Engine>(context: &Context<E>, id: &SnapshotId) {
+    context.parked.spares.discard(|fork| fork.snapshot == *id).await;
+    match context.retrying("remove_snapshot", || context.engine.remove_snapshot(id)).await {
+        Ok(()) => context.snapshots.remove(id),
+        Err(error) => tracing::warn!(snapshot = %id, %error, "cannot remove a snapshot"),
+    }
+}

@@ -1,0 +1,53 @@
+//! Creates and removes containers, and keeps the list of those in use, which the sweep leaves alone.
+
+use std::sync::Arc;
+
+use longshore_engine::{ContainerName, ContainerSpec, Created, Engine, EngineError};
+use tokio::time::Instant;
+
+use crate::metrics::PHASE_SECONDS;
+use crate::state::context::Context;
+
+/// Never dropped half-way: the Engine could create the container after it was removed.
+pub(crate) async fn create<E: Engine>(context: &Context<E>, spec: &ContainerSpec) -> Result<Created, EngineError> {
+    context.containers.add(&spec.name);
+    let call = || async {
+        let _permit = context.call_limits.start.acquire().await;
+        let began = Instant::now();
+        match context.engine.create(spec).await {
+            // An earlier try created it without an answer, or an incarnation that is gone did. Only this attempt has a
+            // record with this name, so nothing in the container counts.
+            Err(EngineError::Exists { .. }) => {
+                context.engine.destroy(&spec.name).await?;
+                context.engine.create(spec).await
+            }
+            answer => answer.inspect(|_| context.costs().add_create(began.elapsed())),
+        }
+    };
+    context.retrying("create", call).await
+}
+
+/// Removes a container. `false` if that failed: then the sweep tries again later.
+pub(crate) async fn remove<E: Engine>(context: &Context<E>, container: &ContainerName) -> bool {
+    context.containers.remove(container);
+    let began = Instant::now();
+    match context.retrying("remove_container", || context.engine.destroy(container)).await {
+        Ok(()) | Err(EngineError::Gone { .. }) => {
+            metrics::histogram!(PHASE_SECONDS, "phase" => "remove").record(began.elapsed());
+            true
+        }
+        Err(error) => {
+            tracing::warn!(%container, %error, "cannot remove a container yet");
+            false
+        }
+    }
+}
+
+/// Removes a container after its step, without making the step wait.
+pub(super) async fn remove_later<E: Engine>(context: &Arc<Context<E>>, container: ContainerName) {
+    let removing = Arc::clone(context);
+    let cleanup = async move {
+        remove(&removing, &container).await;
+    };
+    context.cleanups.start(cleanup).await;
+}

@@ -1,0 +1,127 @@
+//! A workspace is a container with its files and its history. A step acquires one, runs in it and releases it.
+//!
+//! ```text
+//!   image or snapshot ── create ──┐                  ┌─ Park ───▶ parked ── evict: commit ──┐
+//!   parked ─── a child takes it ──┼─▶ in use ─▶ fate ┼─ Reset ──▶ spare ─── idle ───────────┤
+//!   spare ── a sibling takes it ──┘      │        ▲  ├─ Retire ─▶ retired ─ expired ────────┼─▶ removed
+//!                                        └ commit ┘  └─ Remove ─────────────────────────────┘
+//! ```
+//!
+//! [`policy`] decides, and these act: [`acquire`], [`commit`], [`release`]; [`evict`] and [`retired`] end the wait;
+//! [`adopt`] takes over parked containers after a restart. [`container`] creates and removes any container.
+
+mod acquire;
+pub(crate) mod adopt;
+pub(crate) mod commit;
+pub(crate) mod container;
+pub(crate) mod evict;
+mod release;
+pub(crate) mod retired;
+
+use longshore_engine::{ContainerName, Engine};
+use longshore_protocol::job::Job;
+use longshore_protocol::{Fence, Outcome};
+
+pub(crate) use self::acquire::Inherited;
+use crate::chain::Chain;
+use crate::disk::records::ParkedContainer;
+use crate::policy::{self, Cause, Facts, Fate, MadeWith};
+use crate::state::context::Context;
+use crate::state::parked::spare::Spare;
+
+/// The workspace of one attempt, from before its container exists until it is released.
+#[derive(Debug)]
+pub(crate) struct Workspace {
+    /// Named after the attempt that it was created for: this one, its parent or a sibling (P19).
+    container: ContainerName,
+    made_with: MadeWith,
+    supervised: bool,
+    condition: Condition,
+    /// The work in it that no commit holds.
+    chain: Chain,
+    /// Set if it can return to its parent's files for a sibling.
+    baseline: Option<Spare>,
+}
+
+/// Whether another command could follow the step's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Condition {
+    /// After a cleaning.
+    Used,
+    /// At once.
+    Clean,
+    /// Never: cleaning has failed, or a commit may still be running without an answer (P19). It can still be committed.
+    Spent,
+}
+
+impl Workspace {
+    /// `taken` is the container that the attempt had taken before the worker's restart.
+    pub(crate) fn new(job: &Job, fence: &Fence, taken: Option<&ParkedContainer>, supervised: bool) -> Self {
+        Self {
+            container: taken.map_or_else(|| ContainerName::of(fence), |taken| taken.container.clone()),
+            made_with: MadeWith::of(job),
+            supervised,
+            condition: Condition::Used,
+            chain: taken.map(|taken| taken.chain).unwrap_or_default(),
+            baseline: None,
+        }
+    }
+
+    /// Where the command runs.
+    pub(crate) fn container(&self) -> &ContainerName {
+        &self.container
+    }
+
+    /// Whether a supervisor runs the command.
+    pub(crate) fn is_supervised(&self) -> bool {
+        self.supervised
+    }
+
+    /// Counts a command that ran in it.
+    pub(crate) fn add_run(&mut self, ms: u64) {
+        self.chain.add_run(ms);
+    }
+
+    /// A commit may still be running without an answer, so no other command may run in it.
+    pub(crate) fn doubt(&mut self) {
+        self.condition = Condition::Spent;
+    }
+
+    /// Why it must be committed now that nothing runs in it, if it must.
+    pub(crate) fn commit_cause<E: Engine>(&self, context: &Context<E>, job: &Job, outcome: &Outcome) -> Option<Cause> {
+        policy::commit_cause(&self.facts(context, job, outcome))
+    }
+
+    /// What becomes of it now that nothing runs in it.
+    pub(crate) fn fate<E: Engine>(
+        &self,
+        context: &Context<E>,
+        job: &Job,
+        outcome: &Outcome,
+        is_committed: bool,
+    ) -> Fate {
+        // A step that was cached, or could not be prepared, has no container.
+        if !context.containers.has(&self.container) {
+            return Fate::Remove;
+        }
+        policy::fate(&Facts { is_committed, ..self.facts(context, job, outcome) })
+    }
+
+    fn facts<'a, E: Engine>(&self, context: &Context<E>, job: &'a Job, outcome: &'a Outcome) -> Facts<'a> {
+        let is_reusable = self.supervised && self.condition != Condition::Spent && job.spec.extras.shares_containers();
+        Facts {
+            keep: &job.keep,
+            keep_failed: job.keep_failed,
+            has_secrets: !job.spec.extras.secrets.is_empty(),
+            outcome,
+            is_committed: false,
+            supervised: self.supervised,
+            may_park: is_reusable && context.config.parked_max() > 0,
+            may_reset: self.baseline.is_some() && !context.shutdown.stopping.is_cancelled(),
+            may_retire: !context.config.failed_for.is_zero() && !*context.host_disk.pressure.borrow(),
+            is_flooded: context.failed.is_flooded(),
+            chain: self.chain,
+            costs: *context.costs(),
+        }
+    }
+}
