@@ -4,7 +4,8 @@
 use std::collections::HashSet;
 
 use longshore_coordinator::store::StoreError;
-use longshore_engine::{Engine, EngineError};
+use longshore_engine::EngineError;
+use longshore_engine::prelude::*;
 use longshore_protocol::{EngineId, ExecutionId, RunId, SnapshotId, WorkerId};
 use longshore_worker_docker::DockerEngine;
 

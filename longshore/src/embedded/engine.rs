@@ -1,6 +1,7 @@
 //! Finds the Docker Engine beside which steps run.
 
-use longshore_engine::{Engine, EngineError, EngineInfo};
+use longshore_engine::prelude::*;
+use longshore_engine::{EngineError, EngineInfo};
 use longshore_worker_docker::DockerEngine;
 
 use crate::failure::Failure;

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use longshore_coordinator::retention::KeptRun;
 use longshore_coordinator::store::StoreError;
 use longshore_core::view::RunSummary;
-use longshore_engine::{Keeps as _, Kept};
+use longshore_engine::Kept;
+use longshore_engine::prelude::*;
 use longshore_protocol::RunId;
 
 use super::engine::{engine_failure, find_engine};

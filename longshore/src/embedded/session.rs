@@ -3,7 +3,7 @@
 use longshore_coordinator::PastRun;
 use longshore_core::CoreConfig;
 use longshore_core::view::RunView;
-use longshore_engine::Engine;
+use longshore_engine::prelude::*;
 use longshore_pipeline::{Pipeline, SnapshotRule};
 use longshore_protocol::{EngineId, ExecutionId, RunId};
 

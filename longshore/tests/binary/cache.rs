@@ -1,6 +1,6 @@
 //! The cache and the cleanup of `longshore run`, with a real Docker Engine.
 
-use longshore_engine::Engine;
+use longshore_engine::prelude::*;
 use longshore_protocol::SnapshotId;
 
 use crate::harness::{BUSYBOX, Sandbox, exit_code, finish, objects, on_engine, run_id, stderr, stdout};

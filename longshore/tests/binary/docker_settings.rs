@@ -79,7 +79,7 @@ fn steps_get_dockers_proxies_and_snapshots_do_not() {
     let image = Sandbox::ask_engine(&format!("/images/{}/json", kept[0]));
     assert!(image.contains("\"Env\":") && !image.to_ascii_lowercase().contains("proxy"), "{image}");
     crate::harness::on_engine(async |engine| {
-        use longshore_engine::Engine as _;
+        use longshore_engine::prelude::*;
         engine.remove_snapshot(&longshore_protocol::SnapshotId(kept[0].clone())).await.unwrap();
     });
 }

@@ -5,7 +5,7 @@ use std::io::{BufRead as _, Write as _};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use longshore_engine::Engine;
+use longshore_engine::prelude::*;
 use longshore_protocol::{RunId, SnapshotId};
 use longshore_test_kit::services;
 use rustix::process::Signal;

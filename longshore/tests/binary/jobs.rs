@@ -3,7 +3,8 @@
 use std::fs;
 use std::process::Command;
 
-use longshore_engine::{Keeps as _, Kept};
+use longshore_engine::Kept;
+use longshore_engine::prelude::*;
 use longshore_protocol::RunId;
 use rustix::process::Signal;
 

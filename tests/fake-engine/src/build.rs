@@ -1,19 +1,63 @@
-//! The trait [`Keeps`]. A Dockerfile has one stage, and `FROM`, `ARG`, `RUN`, `COPY` of a file, and `ENTRYPOINT` and `CMD`
+//! The trait [`Reusables`]. A Dockerfile has one stage, and `FROM`, `ARG`, `RUN`, `COPY` of a file, and `ENTRYPOINT` and `CMD`
 //! as JSON.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use longshore_engine::{Engine as _, EngineError, Keeps, Kept};
+use longshore_engine::layers::Layered;
+use longshore_engine::{EngineError, Entrypoint, Images, Kept, Reusables};
 use longshore_protocol::extras::Build;
-use tokio::io::{AsyncRead, AsyncReadExt as _};
+use serde_json::{Map, json};
+use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::mpsc;
 
-use crate::engine::FakeEngine;
+use crate::FakeEngine;
 use crate::files::{Files, Node, lock};
 use crate::image::Image;
+use crate::layers::diff_ids;
+use crate::state::State;
 
-impl Keeps for FakeEngine {
+impl Images for FakeEngine {
+    async fn ensure_image(&self, reference: &str) -> Result<longshore_engine::Image, EngineError> {
+        let mut state = self.enter("ensure_image").await?;
+        let no_image =
+            |reason: &str| EngineError::NoImage { reference: reference.to_owned(), reason: reason.to_owned() };
+        if reference.starts_with("sha256:") {
+            let here = state.images.contains_key(reference);
+            return here.then(|| state.described(reference)).ok_or_else(|| no_image("no image of this id is here"));
+        }
+        let tagged = reference.rfind('/').map_or(reference, |slash| &reference[slash..]).contains(':');
+        let key = if tagged { reference.to_owned() } else { format!("{reference}:latest") };
+        if let Some((id, _)) = state.tags.get(&key) {
+            return Ok(state.described(id));
+        }
+        let repository = key.rsplit_once(':').map_or("", |(repository, _)| repository);
+        if repository.ends_with("missing") || repository.starts_with("longshore/") {
+            return Err(no_image("manifest unknown"));
+        }
+        state.pulls += 1;
+        let image = Image::base(&key, State::root_files(), Vec::new());
+        let id = state.add_image(key, image);
+        Ok(state.described(&id))
+    }
+
+    async fn entrypoint(&self, image: &str) -> Result<Entrypoint, EngineError> {
+        let state = self.enter("entrypoint").await?;
+        let no_image = || EngineError::NoImage { reference: image.to_owned(), reason: "it is not here".to_owned() };
+        Ok(state.images[state.id_of(image).ok_or_else(no_image)?].entrypoint())
+    }
+
+    async fn find_image(&self, reference: &str) -> Result<Option<Layered>, EngineError> {
+        let state = self.enter("find_image").await?;
+        Ok(state.id_of(reference).map(|id| {
+            let image = &state.images[id];
+            let layers = diff_ids(&image.layers);
+            let volumes: Map<_, _> = image.volumes.iter().map(|path| (path.clone(), json!({}))).collect();
+            let config = json!({"config": {"Volumes": volumes}, "rootfs": {"type": "layers", "diff_ids": layers}});
+            Layered { image: state.described(id), layers, config: config.to_string().into() }
+        }))
+    }
+
     async fn build_image(
         &self,
         reference: &str,
@@ -36,7 +80,9 @@ impl Keeps for FakeEngine {
         let state = self.lock();
         Ok(state.described(state.id_of(reference).ok_or_else(|| failed("it was removed meanwhile"))?))
     }
+}
 
+impl Reusables for FakeEngine {
     async fn kept(&self) -> Result<Vec<Kept>, EngineError> {
         let state = self.enter("kept").await?;
         Ok(state.caches.keys().cloned().chain(state.tags.keys().filter_map(|tag| Kept::parse(tag))).collect())

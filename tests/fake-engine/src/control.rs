@@ -60,7 +60,7 @@ impl FakeEngine {
         self.lock().faults.errors.entry(operation).or_default().push_back(error);
     }
 
-    /// The next [`clean`](longshore_engine::Engine::clean) makes the container unfit.
+    /// The next [`clean`](longshore_engine::Reuse::clean) makes the container unfit.
     pub fn unfit_next(&self, because: impl Into<String>) {
         self.lock().faults.unfit.push_back(because.into());
     }

@@ -4,23 +4,22 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use longshore_engine::BootTime;
+use longshore_engine::layers::DiskUsage;
 use longshore_engine::{
-    Adopted, Cleaned, CommandSpec, Committed, ContainerName, ContainerSpec, Created, Engine, EngineError, EngineInfo,
-    Entrypoint, ExecMode, Extract, Extracted, Kept, Running, SnapshotChange, SnapshotWatch, StepFile, WorkerSetup,
+    Adopted, BootTime, Cleaned, CommandSpec, Commands, ContainerName, ContainerSpec, Containers, Created, EngineError,
+    EngineInfo, ExecMode, Extract, Extracted, Host, Kept, Reuse, Running, StepFile, WorkerSetup,
 };
 use longshore_protocol::job::Resources;
 use longshore_protocol::output::Offsets;
-use longshore_protocol::{EngineId, SnapshotId, WorkerId};
+use longshore_protocol::{EngineId, WorkerId};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::runtime::Handle;
 
 use crate::container::{Container, Phase};
 use crate::files::lock;
-use crate::image::Image;
 use crate::process::Process;
 use crate::run::Run;
-use crate::state::{OnDuty, State, conflict, gone};
+use crate::state::{Disk, OnDuty, State, conflict, gone};
 
 /// More than a step of a test asks for, unless the test is about that.
 const CPUS: u32 = 64;
@@ -85,7 +84,7 @@ impl FakeEngine {
     }
 }
 
-impl Engine for FakeEngine {
+impl Host for FakeEngine {
     async fn info(&self) -> Result<EngineInfo, EngineError> {
         let state = self.enter("info").await?;
         Ok(EngineInfo {
@@ -137,35 +136,15 @@ impl Engine for FakeEngine {
             || state.tags.keys().any(|tag| tag.starts_with(&snapshots)))
     }
 
-    async fn ensure_image(&self, reference: &str) -> Result<longshore_engine::Image, EngineError> {
-        let mut state = self.enter("ensure_image").await?;
-        let no_image =
-            |reason: &str| EngineError::NoImage { reference: reference.to_owned(), reason: reason.to_owned() };
-        if reference.starts_with("sha256:") {
-            let here = state.images.contains_key(reference);
-            return here.then(|| state.described(reference)).ok_or_else(|| no_image("no image of this id is here"));
-        }
-        let tagged = reference.rfind('/').map_or(reference, |slash| &reference[slash..]).contains(':');
-        let key = if tagged { reference.to_owned() } else { format!("{reference}:latest") };
-        if let Some((id, _)) = state.tags.get(&key) {
-            return Ok(state.described(id));
-        }
-        let repository = key.rsplit_once(':').map_or("", |(repository, _)| repository);
-        if repository.ends_with("missing") || repository.starts_with("longshore/") {
-            return Err(no_image("manifest unknown"));
-        }
-        state.pulls += 1;
-        let image = Image::base(&key, State::root_files(), Vec::new());
-        let id = state.add_image(key, image);
-        Ok(state.described(&id))
+    async fn disk_usage(&self) -> Result<Option<DiskUsage>, EngineError> {
+        let state = self.enter("disk_usage").await?;
+        let Disk { total, used, per_snapshot } = state.disk;
+        let used = total.min(used + per_snapshot * state.used.len() as u64);
+        Ok(Some(DiskUsage { used, available: total - used }))
     }
+}
 
-    async fn entrypoint(&self, image: &str) -> Result<Entrypoint, EngineError> {
-        let state = self.enter("entrypoint").await?;
-        let no_image = || EngineError::NoImage { reference: image.to_owned(), reason: "it is not here".to_owned() };
-        Ok(state.images[state.id_of(image).ok_or_else(no_image)?].entrypoint())
-    }
-
+impl Containers for FakeEngine {
     async fn create(&self, spec: &ContainerSpec) -> Result<Created, EngineError> {
         let mut state = self.enter("create").await?;
         if spec.command.argv.is_empty() {
@@ -208,6 +187,44 @@ impl Engine for FakeEngine {
         Ok(lock(&files).inject(target, &bytes)?)
     }
 
+    async fn adopt(&self, name: &ContainerName, have: Offsets) -> Result<Adopted, EngineError> {
+        let mut state = self.enter("adopt").await?;
+        let fault = state.faults.next_error("exit");
+        let incarnation = state.incarnation(&name.owner());
+        let container = state.supervised(name, "adopt")?;
+        let adopted = match &container.phase {
+            Phase::Idle => Adopted::Idle,
+            Phase::Command(run) if run.reaches_back_to(have) => {
+                let (attempt, ran) = (run.attempt.clone(), run.ran());
+                Adopted::Command { attempt, ran, running: run.link(have, fault) }
+            }
+            Phase::Command(_) => {
+                return Err(conflict("adopt", format!("the output of {name} is not here from {have:?} on")));
+            }
+            Phase::Unfit => return Err(conflict("adopt", format!("{name} is not fit for another command"))),
+            Phase::Dead => return Err(gone(name)),
+        };
+        container.incarnation = incarnation;
+        container.baseline = None;
+        Ok(adopted)
+    }
+
+    async fn destroy(&self, container: &ContainerName) -> Result<(), EngineError> {
+        drop(self.enter("destroy").await?);
+        if let Some(run) = self.running(container) {
+            run.kill.cancel();
+            run.over().await;
+        }
+        self.lock().containers.remove(container);
+        Ok(())
+    }
+
+    async fn containers(&self) -> Result<Vec<ContainerName>, EngineError> {
+        Ok(self.enter("containers").await?.containers.keys().cloned().collect())
+    }
+}
+
+impl Commands for FakeEngine {
     async fn start(&self, name: &ContainerName, command: &CommandSpec) -> Result<Running, EngineError> {
         let mut state = self.enter("start").await?;
         let fault = state.faults.next_error("exit");
@@ -280,7 +297,9 @@ impl Engine for FakeEngine {
         let bytes = self.enter("read_file").await?.container(name)?.read(file);
         Ok((bytes.len() <= bytes_max).then_some(bytes))
     }
+}
 
+impl Reuse for FakeEngine {
     async fn clean(&self, name: &ContainerName) -> Result<Cleaned, EngineError> {
         let mut state = self.enter("clean").await?;
         let fault = state.faults.unfit.pop_front();
@@ -323,78 +342,8 @@ impl Engine for FakeEngine {
         Ok(())
     }
 
-    async fn adopt(&self, name: &ContainerName, have: Offsets) -> Result<Adopted, EngineError> {
-        let mut state = self.enter("adopt").await?;
-        let fault = state.faults.next_error("exit");
-        let incarnation = state.incarnation(&name.owner());
-        let container = state.supervised(name, "adopt")?;
-        let adopted = match &container.phase {
-            Phase::Idle => Adopted::Idle,
-            Phase::Command(run) if run.reaches_back_to(have) => {
-                let (attempt, ran) = (run.attempt.clone(), run.ran());
-                Adopted::Command { attempt, ran, running: run.link(have, fault) }
-            }
-            Phase::Command(_) => {
-                return Err(conflict("adopt", format!("the output of {name} is not here from {have:?} on")));
-            }
-            Phase::Unfit => return Err(conflict("adopt", format!("{name} is not fit for another command"))),
-            Phase::Dead => return Err(gone(name)),
-        };
-        container.incarnation = incarnation;
-        container.baseline = None;
-        Ok(adopted)
-    }
-
-    async fn commit(&self, name: &ContainerName, snapshot: &SnapshotId) -> Result<Committed, EngineError> {
-        let mut state = self.enter("commit").await?;
-        let container = state.container(name)?;
-        if container.running().is_some() {
-            let reason = format!("{name} still runs");
-            return Err(EngineError::Refused { operation: "commit", status: 400, reason });
-        }
-        let files = container.handed_on();
-        let reserved = files.reserved_names();
-        if !reserved.is_empty() {
-            return Err(EngineError::ReservedNames { files: reserved.join(", ") });
-        }
-        let bytes = files.bytes_beyond(&container.base.files);
-        let image = container.base.child(files);
-        state.add_image(snapshot.as_str().to_owned(), image);
-        Ok(Committed { bytes: Some(bytes), note: None })
-    }
-
-    async fn snapshot_exists(&self, snapshot: &SnapshotId) -> Result<bool, EngineError> {
-        Ok(self.enter("snapshot_exists").await?.tags.contains_key(snapshot.as_str()))
-    }
-
-    async fn snapshots(&self) -> Result<Vec<SnapshotId>, EngineError> {
-        Ok(self.enter("snapshots").await?.snapshots())
-    }
-
-    async fn watch_snapshots(&self) -> Result<SnapshotWatch, EngineError> {
-        Ok(self.enter("watch_snapshots").await?.watch())
-    }
-
-    async fn remove_snapshot(&self, snapshot: &SnapshotId) -> Result<(), EngineError> {
-        let mut state = self.enter("remove_snapshot").await?;
-        if let Some((id, _)) = state.tags.remove(snapshot.as_str()) {
-            state.images.remove(&id); // its containers hold their own
-            state.notify(&SnapshotChange::Removed(snapshot.clone()));
-        }
-        Ok(())
-    }
-
-    async fn destroy(&self, container: &ContainerName) -> Result<(), EngineError> {
-        drop(self.enter("destroy").await?);
-        if let Some(run) = self.running(container) {
-            run.kill.cancel();
-            run.over().await;
-        }
-        self.lock().containers.remove(container);
-        Ok(())
-    }
-
-    async fn containers(&self) -> Result<Vec<ContainerName>, EngineError> {
-        Ok(self.enter("containers").await?.containers.keys().cloned().collect())
+    /// A fake container has its own copy of all files.
+    async fn lost_layer(&self, _: &ContainerName) -> Option<String> {
+        None
     }
 }

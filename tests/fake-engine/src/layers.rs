@@ -5,29 +5,73 @@ use std::path::Path;
 
 use bytes::Bytes;
 use longshore_engine::layers::{
-    Digest, DiskUsage, LayerPiece, LayerReader, Layered, Layers, Load, Present, RegistryAccess, Route, SnapshotInfo,
+    Digest, LayerPiece, LayerReader, Layered, Load, Present, RegistryAccess, Route, SnapshotInfo,
 };
-use longshore_engine::{ContainerName, EngineError};
+use longshore_engine::{Committed, ContainerName, EngineError, Layers, SnapshotChange, SnapshotWatch, Snapshots};
 use longshore_protocol::SnapshotId;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 use tokio::sync::mpsc;
 
 use crate::FakeEngine;
 use crate::image::Image;
-use crate::state::{Disk, State};
+use crate::state::State;
 
-impl Layers for FakeEngine {
-    async fn find_image(&self, reference: &str) -> Result<Option<Layered>, EngineError> {
-        let state = self.enter("find_image").await?;
-        Ok(state.id_of(reference).map(|id| {
-            let image = &state.images[id];
-            let layers = diff_ids(&image.layers);
-            let volumes: Map<_, _> = image.volumes.iter().map(|path| (path.clone(), json!({}))).collect();
-            let config = json!({"config": {"Volumes": volumes}, "rootfs": {"type": "layers", "diff_ids": layers}});
-            Layered { image: state.described(id), layers, config: config.to_string().into() }
-        }))
+impl Snapshots for FakeEngine {
+    async fn commit(&self, name: &ContainerName, snapshot: &SnapshotId) -> Result<Committed, EngineError> {
+        let mut state = self.enter("commit").await?;
+        let container = state.container(name)?;
+        if container.running().is_some() {
+            let reason = format!("{name} still runs");
+            return Err(EngineError::Refused { operation: "commit", status: 400, reason });
+        }
+        let files = container.handed_on();
+        let reserved = files.reserved_names();
+        if !reserved.is_empty() {
+            return Err(EngineError::ReservedNames { files: reserved.join(", ") });
+        }
+        let bytes = files.bytes_beyond(&container.base.files);
+        let image = container.base.child(files);
+        state.add_image(snapshot.as_str().to_owned(), image);
+        Ok(Committed { bytes: Some(bytes), note: None })
     }
 
+    async fn snapshot_exists(&self, snapshot: &SnapshotId) -> Result<bool, EngineError> {
+        Ok(self.enter("snapshot_exists").await?.tags.contains_key(snapshot.as_str()))
+    }
+
+    async fn snapshots(&self) -> Result<Vec<SnapshotId>, EngineError> {
+        Ok(self.enter("snapshots").await?.snapshots())
+    }
+
+    async fn watch_snapshots(&self) -> Result<SnapshotWatch, EngineError> {
+        Ok(self.enter("watch_snapshots").await?.watch())
+    }
+
+    async fn touch_snapshot(&self, snapshot: &SnapshotId) -> Result<(), EngineError> {
+        self.enter("touch_snapshot").await?.touch(snapshot.as_str());
+        Ok(())
+    }
+
+    async fn describe_snapshots(&self) -> Result<Vec<SnapshotInfo>, EngineError> {
+        let state = self.enter("describe_snapshots").await?;
+        let mut used: Vec<_> = state.used.iter().collect();
+        used.sort_by_key(|(_, (order, _))| *order);
+        let described =
+            used.into_iter().map(|(name, &(_, used_at_ms))| SnapshotInfo { id: SnapshotId(name.clone()), used_at_ms });
+        Ok(described.collect())
+    }
+
+    async fn remove_snapshot(&self, snapshot: &SnapshotId) -> Result<(), EngineError> {
+        let mut state = self.enter("remove_snapshot").await?;
+        if let Some((id, _)) = state.tags.remove(snapshot.as_str()) {
+            state.images.remove(&id); // its containers hold their own
+            state.notify(&SnapshotChange::Removed(snapshot.clone()));
+        }
+        Ok(())
+    }
+}
+
+impl Layers for FakeEngine {
     async fn read_layers(&self, image: &Layered, _: Route, _: &Path) -> Result<Vec<LayerReader>, EngineError> {
         let mut state = self.enter("read_layers").await?;
         let gone = || EngineError::Refused { operation: "save", status: 404, reason: "no such image".to_owned() };
@@ -67,39 +111,13 @@ impl Layers for FakeEngine {
         Ok(())
     }
 
-    /// A fake container has its own copy of all files.
-    async fn lost_layer(&self, _: &ContainerName) -> Option<String> {
-        None
-    }
-
-    async fn touch_snapshot(&self, snapshot: &SnapshotId) -> Result<(), EngineError> {
-        self.enter("touch_snapshot").await?.touch(snapshot.as_str());
-        Ok(())
-    }
-
-    async fn describe_snapshots(&self) -> Result<Vec<SnapshotInfo>, EngineError> {
-        let state = self.enter("describe_snapshots").await?;
-        let mut used: Vec<_> = state.used.iter().collect();
-        used.sort_by_key(|(_, (order, _))| *order);
-        let described =
-            used.into_iter().map(|(name, &(_, used_at_ms))| SnapshotInfo { id: SnapshotId(name.clone()), used_at_ms });
-        Ok(described.collect())
-    }
-
-    async fn disk_usage(&self) -> Result<Option<DiskUsage>, EngineError> {
-        let state = self.enter("disk_usage").await?;
-        let Disk { total, used, per_snapshot } = state.disk;
-        let used = total.min(used + per_snapshot * state.used.len() as u64);
-        Ok(Some(DiskUsage { used, available: total - used }))
-    }
-
     async fn registry_access(&self, _: &str) -> RegistryAccess {
         let login = self.enter("registry_access").await.ok().and_then(|state| state.login.clone());
         RegistryAccess { login, authorities: Vec::new() }
     }
 }
 
-fn diff_ids(layers: &[Bytes]) -> Vec<Digest> {
+pub(crate) fn diff_ids(layers: &[Bytes]) -> Vec<Digest> {
     layers.iter().map(|layer| Digest::of(layer)).collect()
 }
 

@@ -30,7 +30,7 @@ pub(crate) struct State {
     pub(crate) caches: BTreeMap<Kept, Vec<(String, Node)>>,
     /// The workers that have left a mark.
     pub(crate) marks: BTreeSet<WorkerId>,
-    /// The last call of [`Engine::begin`](longshore_engine::Engine::begin) of each worker.
+    /// The last call of [`Host::begin`](longshore_engine::Host::begin) of each worker.
     pub(crate) duties: BTreeMap<WorkerId, OnDuty>,
     /// How commands run. `None` until a worker has begun.
     pub(crate) way: watch::Sender<Option<ExecMode>>,

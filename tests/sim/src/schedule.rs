@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use longshore_engine::Engine as _;
+use longshore_engine::prelude::*;
 use longshore_protocol::ExecutionId;
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;

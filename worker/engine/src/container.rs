@@ -5,12 +5,49 @@ use std::time::Duration;
 
 use longshore_protocol::extras::Shape;
 use longshore_protocol::job::{Network, Resources};
+use longshore_protocol::output::Offsets;
 use longshore_protocol::{Fence, WorkerId};
 use longshore_supervisor::wire::{CacheMount, SUMMARY_PATH, Secret, VALUES_PATH};
+use tokio::io::AsyncRead;
 
 use super::error::EngineError;
 use super::running::Running;
 use crate::clock::BootTime;
+
+/// The containers of steps, from their creation to their removal.
+pub trait Containers {
+    /// Creates a container, ready to start a command. After an error there is no container of that name, except with
+    /// [`EngineError::Exists`]: then there was one already, so the fence was used twice. An image that has lost a layer is
+    /// [`EngineError::NoImage`].
+    fn create(&self, spec: &ContainerSpec) -> impl Future<Output = Result<Created, EngineError>> + Send;
+
+    /// Unpacks a tar (uncompressed) in a container in which no command runs, in constant memory. `target` is absolute.
+    /// Missing directories are made; they and the files belong to `user` (`None`: the image's). The files stay below the
+    /// target, except that links of the container to directories are followed. After an error some files may be there.
+    fn inject(
+        &self,
+        container: &ContainerName,
+        user: Option<&str>,
+        target: &str,
+        tar: impl AsyncRead + Send + Unpin + 'static,
+    ) -> impl Future<Output = Result<(), EngineError>> + Send;
+
+    /// Supervised, P10: takes over a container of an earlier incarnation of the worker. `have` is how much of the output
+    /// is on the worker's disk; the rest is sent (again). After an error the container is of no use.
+    /// [`EngineError::Gone`]: it does not exist, or does not run any more.
+    fn adopt(
+        &self,
+        container: &ContainerName,
+        have: Offsets,
+    ) -> impl Future<Output = Result<Adopted, EngineError>> + Send;
+
+    /// Removes a container with its services and its anonymous volumes, running or not. `Ok` also if it is not here.
+    fn destroy(&self, container: &ContainerName) -> impl Future<Output = Result<(), EngineError>> + Send;
+
+    /// All containers that were created for attempts, of every worker; [`ContainerName::owner`] says whose they are.
+    /// What [`begin`](crate::Host::begin) keeps for a worker is not among them. One of which only services are left is.
+    fn containers(&self) -> impl Future<Output = Result<Vec<ContainerName>, EngineError>> + Send;
+}
 
 /// A fence as a container's name: `longshore.<owner>.<execution>.<attempt>`. The name carries the identity, because an
 /// image that is committed from the container would inherit its labels.
@@ -162,7 +199,7 @@ impl Provided {
     }
 }
 
-/// Until when an exclusive command may run unless that is [extended](super::Engine::extend), whatever happens to the
+/// Until when an exclusive command may run unless that is [extended](super::Commands::extend), whatever happens to the
 /// worker. After [`term_at`](Self::term_at) it does not start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CommandLease {
@@ -184,18 +221,6 @@ impl CommandLease {
 pub struct Created {
     /// The VOLUMEs that its image declares. Files in them are never handed to another step.
     pub volumes: Vec<String>,
-}
-
-/// The state of a container after [`Engine::clean`](super::Engine::clean).
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Cleaned {
-    /// Another command may run in it.
-    Ready,
-    /// It may still be committed, but no other command may run in it.
-    Unfit {
-        /// For people.
-        because: String,
-    },
 }
 
 /// What an adopted container was doing.

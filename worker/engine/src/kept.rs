@@ -1,30 +1,14 @@
 //! What an Engine keeps between runs beside snapshots: cache directories, and images that were built.
 
-use std::collections::BTreeMap;
 use std::future::Future;
 
 use longshore_protocol::BlobHash;
 use longshore_protocol::extras::Build;
-use tokio::io::AsyncRead;
-use tokio::sync::mpsc;
 
-use super::{EngineError, Image};
+use super::EngineError;
 
-/// Builds images, and lists and removes them and the caches. A cache is made with the first container that has it.
-pub trait Keeps {
-    /// Builds an image from a tar (uncompressed) of its directory, unless it is here and may be cached. Calls for one
-    /// reference run one after the other. `progress` gets lines without their ends, and may be closed. Dropping the
-    /// future ends the build. [`EngineError::BuildFailed`] and [`EngineError::NoImage`] are for the step's author.
-    /// `parents` has the references of the builds that it begins with, by the names in its Dockerfile.
-    fn build_image(
-        &self,
-        reference: &str,
-        build: &Build,
-        parents: &BTreeMap<String, String>,
-        context: impl AsyncRead + Send + Unpin + 'static,
-        progress: mpsc::Sender<String>,
-    ) -> impl Future<Output = Result<Image, EngineError>> + Send;
-
+/// Lists and removes caches and built images. A cache is made with the first container that has it.
+pub trait Reusables {
     /// All caches and built images, of every worker. An Engine does not know when they were used.
     fn kept(&self) -> impl Future<Output = Result<Vec<Kept>, EngineError>> + Send;
 

@@ -7,7 +7,7 @@ use longshore_protocol::extras::{Probe, Service};
 use super::{ContainerName, EngineError};
 
 /// Supervised: the services of a step's container, each known by its name. They are in that container's network, and
-/// [`destroy`](super::Engine::destroy) removes them with it, also those of a worker that has died.
+/// [`destroy`](super::Containers::destroy) removes them with it, also those of a worker that has died.
 pub trait Services {
     /// Starts a service from `service.image`, which must be here. `Ok` also if it was started before. The caller decides
     /// whether it may be privileged. [`EngineError::CannotStart`]: its command or its settings are wrong.

@@ -13,7 +13,7 @@ use super::{CommandSpec, ContainerName, EngineError};
 
 /// Containers that are kept for a later look, and interactive commands.
 pub trait Shells {
-    /// As [`destroy`](super::Engine::destroy), but the container's files stay. Afterwards it may only be committed or
+    /// As [`destroy`](super::Containers::destroy), but the container's files stay. Afterwards it may only be committed or
     /// destroyed; after an error only destroyed.
     fn retire(&self, container: &ContainerName) -> impl Future<Output = Result<(), EngineError>> + Send;
 

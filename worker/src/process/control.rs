@@ -20,7 +20,6 @@ use crate::metrics::FENCED;
 use crate::state::context::Context;
 use crate::state::lease::Lease;
 use crate::state::stop::StopReason;
-use crate::step::evict;
 use crate::transfer::{Order, Orders};
 use crate::workspace::{commit, evict};
 

@@ -31,7 +31,7 @@ use crate::report::{events, heartbeat};
 use crate::state::context::{Context, WorkerIdentity};
 use crate::state::reporter::EventQueue;
 use crate::state::stop::StopReason;
-use crate::step::{claim, evict};
+use crate::step::claim;
 use crate::transfer::Orders;
 use crate::workspace::{evict, retired};
 use crate::{debug, metrics};

@@ -14,7 +14,7 @@ use longshore_protocol::extras::{OutputFiles, Outputs, VALUES_BYTES_MAX, VALUES_
 use longshore_protocol::{InfraStage, Outcome};
 use tokio::time::{Instant, sleep};
 
-use super::secrets::receive;
+use super::secrets;
 use super::services::{self, Log};
 use super::task::{End, Task, in_time};
 use crate::files::archive::Archive;
@@ -135,7 +135,7 @@ async fn collect_all<E: Engine>(context: &Context<E>, task: &mut Task) -> Result
 
 /// Waits for the secrets: after adoption they are not here yet, and without them nothing can be checked or masked.
 async fn missing_secret(task: &mut Task) -> Result<Option<Problem>, End> {
-    match receive_secrets(task, InfraStage::Snapshot).await {
+    match secrets::receive(task, InfraStage::Snapshot).await {
         Ok(()) => Ok(None),
         Err(End { outcome: Outcome::Error { reason }, .. }) => Ok(Some(Problem::Own(reason))),
         Err(stopped) => Err(stopped),

@@ -8,7 +8,7 @@ use longshore_protocol::extras::SUMMARY_BYTES_MAX;
 use longshore_protocol::{BlobHash, InfraStage};
 use tokio::time::timeout;
 
-use super::secrets::receive;
+use super::secrets;
 use super::task::{End, Task, in_time};
 use crate::remote::store::Stored;
 use crate::remote::{Content, RemoteError};
@@ -22,7 +22,7 @@ const UPLOAD_RETRIES: usize = 6;
 /// Adds the summary to [`Task::outputs`], or says in the log why not. Call before the container is cleaned.
 pub(super) async fn keep<E: Engine>(context: &Context<E>, task: &mut Task, end: &End) {
     // After adoption the secrets are not here yet, and without them nothing can be masked.
-    if !task.hands_out(end) || receive_secrets(task, InfraStage::Snapshot).await.is_err() {
+    if !task.hands_out(end) || secrets::receive(task, InfraStage::Snapshot).await.is_err() {
         return;
     }
     match in_time(&mut task.attempt.stop.clone(), store(context, task)).await {

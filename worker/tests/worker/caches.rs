@@ -1,13 +1,14 @@
 //! Cache directories: who shares a container with them, who waits for them, and when they are removed.
 
-use longshore_engine::{EngineError, Keeps as _, Kept};
+use longshore_engine::prelude::*;
+use longshore_engine::{EngineError, Kept};
 use longshore_protocol::Outcome;
 use longshore_protocol::job::{Job, Keep};
 use longshore_protocol::process::wall_ms;
 use serde_json::json;
 
 use crate::adoption::log_of;
-use crate::extras::{assert_error, with};
+use crate::features::{assert_error, with};
 use crate::fleet::{Fleet, PATIENCE};
 
 fn cached(job: Job, key: &str) -> Job {

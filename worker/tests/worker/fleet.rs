@@ -380,12 +380,12 @@ impl Fleet {
     }
 
     pub(crate) async fn containers(&self) -> Vec<String> {
-        use longshore_engine::Engine as _;
+        use longshore_engine::prelude::*;
         self.engine.containers().await.unwrap().iter().map(ToString::to_string).collect()
     }
 
     pub(crate) async fn snapshots(&self) -> Vec<SnapshotId> {
-        use longshore_engine::Engine as _;
+        use longshore_engine::prelude::*;
         self.engine.snapshots().await.unwrap()
     }
 

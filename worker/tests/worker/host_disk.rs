@@ -1,6 +1,6 @@
 //! The Engine's disk stays between its marks (P27).
 
-use longshore_engine::layers::Layers as _;
+use longshore_engine::prelude::*;
 use longshore_protocol::SnapshotId;
 use longshore_protocol::control::Control;
 use longshore_protocol::event::Event;

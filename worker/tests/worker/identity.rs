@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use longshore_engine::{CommandSpec, ContainerName, ContainerSpec, Engine as _};
+use longshore_engine::prelude::*;
+use longshore_engine::{CommandSpec, ContainerName, ContainerSpec};
 use longshore_fake_engine::FakeEngine;
 use longshore_protocol::control::Control;
 use longshore_protocol::event::{Event, Phase};

@@ -6,7 +6,7 @@ use longshore_protocol::{BlobHash, Outcome};
 use serde_json::json;
 
 use crate::adoption::log_of;
-use crate::extras::{assert_error, with};
+use crate::features::{assert_error, with};
 use crate::fleet::Fleet;
 
 /// Uploads a directory with this Dockerfile.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use longshore_engine::Engine as _;
+use longshore_engine::prelude::*;
 use longshore_protocol::control::Control;
 use longshore_protocol::event::Event;
 use longshore_protocol::job::{Base, Job, Keep};

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used)] // a panic is how a test fails
 
-mod extras;
+mod features;
 mod fleet;
 mod host;
 mod process;

@@ -17,7 +17,7 @@ use serde_json::json;
 use tokio::sync::mpsc;
 
 use crate::adoption::{adopts, log_of};
-use crate::extras::{assert_error, files_of, texts, unpack, with};
+use crate::features::{assert_error, files_of, texts, unpack, with};
 use crate::fleet::{Fleet, cache_key, claim, fence};
 use crate::process::Process;
 use crate::server::{Fault, Server};

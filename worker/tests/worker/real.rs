@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use longshore_engine::Engine as _;
+use longshore_engine::prelude::*;
 use longshore_protocol::broker::amqp::AmqpBroker;
 use longshore_protocol::broker::{Broker as _, Consumer, Outgoing};
 use longshore_protocol::control::{Control, ControlMessage};

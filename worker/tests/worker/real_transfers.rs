@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use std::process::Command;
 use std::time::Duration;
 
-use longshore_engine::Engine as _;
-use longshore_engine::layers::Layers as _;
+use longshore_engine::prelude::*;
 use longshore_protocol::SnapshotId;
 use longshore_protocol::transfer::{Location, Transfer, TransferEnd, TransferFault};
 use longshore_test_kit::services;

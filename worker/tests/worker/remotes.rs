@@ -1,8 +1,8 @@
 //! Transfers and sources over HTTP, with a registry or a coordinator that fails.
 
 use axum::http::Method;
-use longshore_engine::Engine as _;
 use longshore_engine::layers::Login;
+use longshore_engine::prelude::*;
 use longshore_protocol::BlobHash;
 use longshore_protocol::control::Control;
 use longshore_protocol::job::Source;

@@ -11,7 +11,7 @@ use longshore_worker::Config;
 use serde_json::json;
 
 use crate::adoption::log_of;
-use crate::extras::{assert_error, with};
+use crate::features::{assert_error, with};
 use crate::fleet::{Fleet, claim};
 use crate::process::Process;
 

@@ -1,6 +1,7 @@
 //! The containers beside a step.
 
-use longshore_engine::{EngineError, Services as _};
+use longshore_engine::EngineError;
+use longshore_engine::prelude::*;
 use longshore_protocol::Outcome;
 use longshore_protocol::control::Control;
 use longshore_protocol::event::Phase;
@@ -10,7 +11,7 @@ use longshore_worker::Config;
 use serde_json::{Value, json};
 
 use crate::adoption::{adopts, log_of, the_container};
-use crate::extras::{assert_error, texts, with};
+use crate::features::{assert_error, texts, with};
 use crate::fleet::{Fleet, claim};
 use crate::secrets::{VALUE, give};
 

@@ -9,6 +9,7 @@ use crate::journal::{Entry, Millis};
 use crate::state::{Run, Stage};
 
 /// How long an attempt waited until a journal entry, in ms.
+#[expect(missing_docs, reason = "the names of the fields say it")]
 pub enum Waited<'a> {
     /// From ready to dispatched.
     Dispatched(Millis),

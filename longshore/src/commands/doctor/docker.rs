@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use longshore_engine::{Engine, EngineError, EngineInfo, ExecMode, WorkerSetup};
+use longshore_engine::prelude::*;
+use longshore_engine::{EngineError, EngineInfo, ExecMode, WorkerSetup};
 use longshore_protocol::RunId;
 use longshore_worker_docker::{DockerEngine, sees_layers};
 

@@ -8,7 +8,8 @@ use std::io::{BufRead, BufReader, Read};
 use std::path::PathBuf;
 use std::process::{Child, ChildStdout, Command, ExitStatus, Output, Stdio};
 
-use longshore_engine::{ContainerName, Engine};
+use longshore_engine::ContainerName;
+use longshore_engine::prelude::*;
 use longshore_test_kit::services;
 use longshore_worker_docker::DockerEngine;
 use rustix::process::{Pid, Signal, kill_process};

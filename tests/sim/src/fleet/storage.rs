@@ -1,6 +1,6 @@
 //! Injects faults of snapshots, images, blobs and disks.
 
-use longshore_engine::Engine as _;
+use longshore_engine::prelude::*;
 use longshore_protocol::SnapshotId;
 
 use super::faults::engine_error;

@@ -10,7 +10,8 @@ use bollard::query_parameters::{
     ListImagesOptionsBuilder, UploadToContainerOptionsBuilder,
 };
 use futures_util::TryStreamExt;
-use longshore_engine::{ContainerName, Engine};
+use longshore_engine::ContainerName;
+use longshore_engine::prelude::*;
 use longshore_protocol::{Attempt, ExecutionId, Fence, RunId, SnapshotId, WorkerId};
 use longshore_test_kit::services;
 use longshore_worker_docker::DockerEngine;

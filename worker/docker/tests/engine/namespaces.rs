@@ -6,9 +6,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bollard::query_parameters::{EventsOptionsBuilder, KillContainerOptions, ListContainersOptionsBuilder};
 use bollard::{API_DEFAULT_VERSION, Docker};
 use futures_util::{Stream, StreamExt, future};
-use longshore_engine::{
-    CommandSpec, ContainerName, ContainerSpec, Engine, ExecMode, ExitStatus, Provided, WorkerSetup,
-};
+use longshore_engine::prelude::*;
+use longshore_engine::{CommandSpec, ContainerName, ContainerSpec, ExecMode, ExitStatus, Provided, WorkerSetup};
 use longshore_protocol::extras::Shape;
 use longshore_protocol::job::{Network, Resources};
 use longshore_protocol::output::Offsets;

@@ -14,9 +14,10 @@ use bollard::query_parameters::{
 };
 use bollard::{API_DEFAULT_VERSION, Docker};
 use futures_util::TryStreamExt;
+use longshore_engine::prelude::*;
 use longshore_engine::{
-    Adopted, Cleaned, CommandSpec, ContainerName, ContainerSpec, Engine, EngineError, ExecMode, Exit, ExitStatus,
-    Provided, Running, WorkerSetup,
+    Adopted, Cleaned, CommandSpec, ContainerName, ContainerSpec, EngineError, ExecMode, Exit, ExitStatus, Provided,
+    Running, WorkerSetup,
 };
 use longshore_protocol::extras::Shape;
 use longshore_protocol::job::{Network, Resources};

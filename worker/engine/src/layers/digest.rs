@@ -18,12 +18,14 @@ impl Digest {
         Self::finish(Sha256::new_with_prefix(bytes))
     }
 
+    /// The digest of what `hasher` has read.
     pub fn finish(hasher: Sha256) -> Self {
         let hash = hasher.finalize();
         let digits = hash.iter().flat_map(|byte| [byte >> 4, byte & 15]);
         Self(PREFIX.chars().chain(digits.filter_map(|digit| char::from_digit(digit.into(), 16))).collect())
     }
 
+    /// Without the name of the algorithm.
     pub fn hex(&self) -> &str {
         &self.0[PREFIX.len()..]
     }

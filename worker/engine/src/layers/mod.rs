@@ -10,14 +10,11 @@ use longshore_protocol::SnapshotId;
 use tokio::sync::mpsc;
 
 pub use self::digest::Digest;
-use super::{ContainerName, EngineError, Image};
+use super::{EngineError, Image};
 
-/// Reads and loads images layer by layer, in constant memory. Every method may run at the same time as any other, and
-/// may be dropped half-way. `scratch` is a directory for temporary files, of which none stays behind.
+/// Reads and loads images layer by layer, in constant memory. Every method may be dropped half-way. `scratch` is a
+/// directory for temporary files, of which none stays behind.
 pub trait Layers {
-    /// Describes an image or a snapshot, if it is here. Pulls nothing.
-    fn find_image(&self, reference: &str) -> impl Future<Output = Result<Option<Layered>, EngineError>> + Send;
-
     /// One reader for each layer of an image, lowest first. The caller compares what it reads with the diff id: the
     /// files may have been damaged or removed.
     fn read_layers(
@@ -43,20 +40,6 @@ pub trait Layers {
         load: Load<'_>,
         pieces: mpsc::Receiver<LayerPiece>,
     ) -> impl Future<Output = Result<(), EngineError>> + Send;
-
-    /// Says which layer of a container was deleted behind the Engine's back: its commands run on without those files.
-    /// `None` also if this process cannot see the layers. Does not call the Engine.
-    fn lost_layer(&self, container: &ContainerName) -> impl Future<Output = Option<String>> + Send;
-
-    /// Notes on the Engine that a snapshot is used now. `Ok` also if it is not here. Docker's containerd store
-    /// ignores it.
-    fn touch_snapshot(&self, snapshot: &SnapshotId) -> impl Future<Output = Result<(), EngineError>> + Send;
-
-    /// All snapshots, least recently used first. Costs a call to the Engine for each.
-    fn describe_snapshots(&self) -> impl Future<Output = Result<Vec<SnapshotInfo>, EngineError>> + Send;
-
-    /// How full the disk with the Engine's images is; `None` if this process cannot see it.
-    fn disk_usage(&self) -> impl Future<Output = Result<Option<DiskUsage>, EngineError>> + Send;
 
     /// What the Engine's own tools would use to reach the registry at `host[:port]`. Read anew at each call.
     fn registry_access(&self, host: &str) -> impl Future<Output = RegistryAccess> + Send;

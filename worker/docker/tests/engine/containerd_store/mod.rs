@@ -5,7 +5,8 @@ mod store;
 
 use std::time::Duration;
 
-use longshore_engine::{Engine, SnapshotChange};
+use longshore_engine::SnapshotChange;
+use longshore_engine::prelude::*;
 use longshore_protocol::SnapshotId;
 use tokio::time::timeout;
 

@@ -10,7 +10,8 @@ use bollard::query_parameters::{
     RemoveImageOptions, TagImageOptionsBuilder, UploadToContainerOptionsBuilder,
 };
 use futures_util::{StreamExt, TryStreamExt, future};
-use longshore_engine::{Cleaned, Engine, EngineError, ErrorClass};
+use longshore_engine::prelude::*;
+use longshore_engine::{Cleaned, EngineError, ErrorClass};
 use longshore_protocol::job::{Network, Resources};
 use longshore_test_kit::services;
 use longshore_test_kit::wait::poll;

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use bollard::query_parameters::{KillContainerOptionsBuilder, TopOptionsBuilder, WaitContainerOptions};
 use futures_util::StreamExt;
-use longshore_engine::{Cleaned, ContainerName, Engine, EngineError, ErrorClass, ExitStatus};
+use longshore_engine::prelude::*;
+use longshore_engine::{Cleaned, ContainerName, EngineError, ErrorClass, ExitStatus};
 use longshore_protocol::output::Offsets;
 use longshore_worker_docker::DockerEngine;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

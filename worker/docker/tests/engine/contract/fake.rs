@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use longshore_engine::{Cleaned, Engine, EngineError, ErrorClass, ExecMode, ExitStatus};
+use longshore_engine::prelude::*;
+use longshore_engine::{Cleaned, EngineError, ErrorClass, ExecMode, ExitStatus};
 use longshore_fake_engine::FakeEngine;
 use longshore_protocol::output::Offsets;
 

@@ -1,7 +1,7 @@
 //! What every Engine must do. Docker (a real daemon) and the fake run the same suite, with and without supervisors.
 //!
 //! `commands`, `snapshots`, `inject`, `outputs` and `kept` hold in both cases; `between`, `adoption`, `secrets` and `beside`
-//! need supervisors. `docker`, `docker_extras` and `docker_faults` need a real Engine, `fake` the fake.
+//! need supervisors. `docker`, `docker_features` and `docker_faults` need a real Engine, `fake` the fake.
 
 mod adoption;
 mod bench;
@@ -9,8 +9,8 @@ mod beside;
 mod between;
 mod commands;
 mod docker;
-mod docker_extras;
 mod docker_faults;
+mod docker_features;
 mod docker_kit;
 mod fake;
 mod inject;

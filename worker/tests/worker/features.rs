@@ -1,4 +1,4 @@
-//! Helpers for the tests of steps with extras.
+//! Helpers for the tests of outputs, secrets, services and caches.
 
 use std::collections::BTreeMap;
 use std::io::read_to_string;

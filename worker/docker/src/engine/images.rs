@@ -1,43 +1,45 @@
-//! The traits [`Services`] and [`Keeps`].
+//! [`Images`] and [`Reusables`] of a Docker Engine.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use bollard::query_parameters::{ListVolumesOptionsBuilder, RemoveImageOptions, RemoveVolumeOptions};
-use longshore_engine::{ContainerName, EngineError, Image, Keeps, Kept, Probed, ServiceExit, Services};
-use longshore_protocol::extras::{Build, Probe, Service};
+use longshore_engine::layers::Layered;
+use longshore_engine::{EngineError, Entrypoint, Image, Images, Kept, Reusables};
+use longshore_protocol::extras::Build;
 use tokio::io::AsyncRead;
 use tokio::sync::mpsc;
 
-use super::api::QUESTION;
-use super::{DockerEngine, snapshots};
+use crate::api::QUESTION;
+use crate::api::errors::lacks_layer;
+use crate::{DockerEngine, snapshots};
 
 /// A slow `rm -r` of many small files on the Engine's disk.
 const REMOVE: Duration = Duration::from_mins(10);
 
-impl Services for DockerEngine {
-    async fn start_service(&self, step: &ContainerName, service: &Service) -> Result<(), EngineError> {
-        Box::pin(self.parts.services.start(step, service)).await
+impl Images for DockerEngine {
+    async fn ensure_image(&self, reference: &str) -> Result<Image, EngineError> {
+        self.parts.images.ensure(reference).await
     }
 
-    async fn probe_service(&self, step: &ContainerName, service: &str, probe: &Probe) -> Result<Probed, EngineError> {
-        Box::pin(self.parts.services.probe(step, service, probe)).await
+    async fn entrypoint(&self, image: &str) -> Result<Entrypoint, EngineError> {
+        let no_image = || EngineError::NoImage { reference: image.to_owned(), reason: "it is not here".to_owned() };
+        let config = self.parts.api.inspect_image(image).await?.ok_or_else(no_image)?.config.unwrap_or_default();
+        Ok(Entrypoint {
+            program: config.entrypoint.unwrap_or_default(),
+            default_arguments: config.cmd.unwrap_or_default(),
+        })
     }
 
-    async fn service_exit(&self, step: &ContainerName, service: &str) -> Result<Option<ServiceExit>, EngineError> {
-        self.parts.services.exit(step, service).await
+    async fn find_image(&self, reference: &str) -> Result<Option<Layered>, EngineError> {
+        // An image that lost a layer can be neither pushed nor run.
+        match self.parts.images.find(reference).await {
+            Err(error) if lacks_layer(&error) => Ok(None),
+            Ok(Some(image)) => Ok(self.parts.storage.lost(&image.layers).await?.is_none().then_some(image)),
+            found => found,
+        }
     }
 
-    async fn service_log(&self, step: &ContainerName, service: &str, bytes_max: usize) -> Result<Vec<u8>, EngineError> {
-        self.parts.services.log(step, service, bytes_max).await
-    }
-
-    async fn remove_services(&self, step: &ContainerName) -> Result<(), EngineError> {
-        self.parts.services.remove(step).await
-    }
-}
-
-impl Keeps for DockerEngine {
     async fn build_image(
         &self,
         reference: &str,
@@ -49,7 +51,9 @@ impl Keeps for DockerEngine {
         let scratch = self.parts.supervisors.duty().map_or_else(std::env::temp_dir, |duty| duty.dir.clone());
         Box::pin(self.parts.builds.build(reference, build, parents, context, scratch, &progress)).await
     }
+}
 
+impl Reusables for DockerEngine {
     async fn kept(&self) -> Result<Vec<Kept>, EngineError> {
         let api = &self.parts.api;
         let options = ListVolumesOptionsBuilder::new().filters(&HashMap::from([("name", vec![Kept::CACHE_PREFIX])]));

@@ -5,7 +5,8 @@ use std::io::Cursor;
 use std::time::Duration;
 
 use bollard::query_parameters::{RemoveContainerOptionsBuilder, RemoveImageOptions};
-use longshore_engine::{Cleaned, ContainerSpec, Engine as _, EngineError, Keeps as _, Kept, Probed, Services as _};
+use longshore_engine::prelude::*;
+use longshore_engine::{Cleaned, ContainerSpec, EngineError, Kept, Probed};
 use longshore_protocol::extras::{Build, Probe};
 use longshore_protocol::job::Network;
 use longshore_protocol::output::Offsets;

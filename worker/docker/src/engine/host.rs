@@ -1,0 +1,51 @@
+//! [`Host`] of a Docker Engine.
+
+use longshore_engine::layers::DiskUsage;
+use longshore_engine::{EngineError, EngineInfo, ExecMode, Host, WorkerSetup};
+use longshore_protocol::{EngineId, WorkerId};
+
+use crate::api::QUESTION;
+use crate::{DockerEngine, setup, traces};
+
+impl Host for DockerEngine {
+    async fn info(&self) -> Result<EngineInfo, EngineError> {
+        let client = self.parts.api.client();
+        let info = self.parts.api.limited("info", QUESTION, client.info()).await?;
+        self.parts.storage.note(&info);
+        let version = client.client_version();
+        Ok(EngineInfo {
+            id: EngineId::from(info.id.unwrap_or_default()),
+            version: info.server_version.unwrap_or_default(),
+            api_version: format!("{}.{}", version.major_version, version.minor_version),
+            storage_driver: info.driver.unwrap_or_default(),
+            data_root: info.docker_root_dir.unwrap_or_default(),
+            cpus: info.ncpu.and_then(|cpus| u32::try_from(cpus).ok()).filter(|cpus| *cpus > 0),
+        })
+    }
+
+    async fn begin(&self, duty: WorkerSetup) -> Result<(), EngineError> {
+        setup::begin(&self.parts, duty).await;
+        Ok(())
+    }
+
+    async fn exec_mode(&self) -> Result<ExecMode, EngineError> {
+        Ok(self.parts.supervisors.exec_mode().await)
+    }
+
+    async fn end(&self) {
+        self.parts.ipv6.end().await;
+        tokio::join!(self.parts.namespaces.end(), self.parts.snapshots.end());
+    }
+
+    async fn mark(&self, worker: &WorkerId) -> Result<(), EngineError> {
+        traces::mark(&self.parts.api, worker).await
+    }
+
+    async fn holds(&self, worker: &WorkerId) -> Result<bool, EngineError> {
+        traces::holds(&self.parts.api, worker).await
+    }
+
+    async fn disk_usage(&self) -> Result<Option<DiskUsage>, EngineError> {
+        self.parts.storage.disk_usage().await
+    }
+}

@@ -1,0 +1,6 @@
+//! Implements the parts of [`Engine`](longshore_engine::Engine). Each method hands its call to the module that does the work.
+
+mod containers;
+mod host;
+mod images;
+mod snapshots;

@@ -1,0 +1,69 @@
+//! [`Snapshots`] and [`Layers`] of a Docker Engine.
+
+use std::path::Path;
+
+use longshore_engine::layers::{
+    Digest, LayerPiece, LayerReader, Layered, Load, Present, RegistryAccess, Route, SnapshotInfo,
+};
+use longshore_engine::{Committed, ContainerName, EngineError, Layers, SnapshotWatch, Snapshots};
+use longshore_protocol::SnapshotId;
+use tokio::sync::mpsc;
+
+use crate::api::errors::lacks_layer;
+use crate::{DockerEngine, layers, snapshots};
+
+impl Snapshots for DockerEngine {
+    async fn commit(&self, container: &ContainerName, snapshot: &SnapshotId) -> Result<Committed, EngineError> {
+        self.parts.snapshots.commit(&self.parts.supervisors, container, snapshot).await
+    }
+
+    async fn snapshot_exists(&self, snapshot: &SnapshotId) -> Result<bool, EngineError> {
+        match self.parts.api.inspect_image(snapshot.as_str()).await {
+            Err(error) if lacks_layer(&error) => Ok(true),
+            found => Ok(found?.is_some()),
+        }
+    }
+
+    async fn snapshots(&self) -> Result<Vec<SnapshotId>, EngineError> {
+        snapshots::list(&self.parts.api).await
+    }
+
+    async fn watch_snapshots(&self) -> Result<SnapshotWatch, EngineError> {
+        snapshots::watch(&self.parts.api).await
+    }
+
+    async fn touch_snapshot(&self, snapshot: &SnapshotId) -> Result<(), EngineError> {
+        self.parts.snapshots.touch(snapshot).await
+    }
+
+    async fn describe_snapshots(&self) -> Result<Vec<SnapshotInfo>, EngineError> {
+        self.parts.snapshots.describe().await
+    }
+
+    async fn remove_snapshot(&self, snapshot: &SnapshotId) -> Result<(), EngineError> {
+        self.parts.snapshots.remove(snapshot).await
+    }
+}
+
+impl Layers for DockerEngine {
+    async fn read_layers(
+        &self,
+        image: &Layered,
+        route: Route,
+        scratch: &Path,
+    ) -> Result<Vec<LayerReader>, EngineError> {
+        self.parts.storage.read(image, route, scratch).await
+    }
+
+    async fn layers_present(&self, layers: &[Digest], hints: &[String], route: Route) -> Result<Present, EngineError> {
+        self.parts.storage.present(&self.parts.images, layers, hints, route).await
+    }
+
+    async fn load(&self, load: Load<'_>, pieces: mpsc::Receiver<LayerPiece>) -> Result<(), EngineError> {
+        layers::load(&self.parts.api, &self.parts.snapshots, &self.parts.next_load, load, pieces).await
+    }
+
+    async fn registry_access(&self, host: &str) -> RegistryAccess {
+        self.parts.images.registry_access(host).await
+    }
+}

@@ -1,0 +1,36 @@
+//! Pulls and builds images.
+
+use std::collections::BTreeMap;
+
+use longshore_protocol::extras::Build;
+use tokio::io::AsyncRead;
+use tokio::sync::mpsc;
+
+use crate::layers::Layered;
+use crate::{EngineError, Entrypoint, Image};
+
+/// The images that steps start from: pulled or built.
+pub trait Images {
+    /// Pulls an image unless it is here. Concurrent calls for one reference share one pull, of one tag. An image that
+    /// workers [build](Self::build_image) is never pulled: [`EngineError::NoImage`].
+    fn ensure_image(&self, reference: &str) -> impl Future<Output = Result<Image, EngineError>> + Send;
+
+    /// What an image that is here runs by itself. A snapshot has that of its image.
+    fn entrypoint(&self, image: &str) -> impl Future<Output = Result<Entrypoint, EngineError>> + Send;
+
+    /// Describes an image or a snapshot, if it is here. Pulls nothing.
+    fn find_image(&self, reference: &str) -> impl Future<Output = Result<Option<Layered>, EngineError>> + Send;
+
+    /// Builds an image from a tar (uncompressed) of its directory, unless it is here and may be cached. Calls for one
+    /// reference run one after the other. `progress` gets lines without their ends, and may be closed. Dropping the
+    /// future ends the build. [`EngineError::BuildFailed`] and [`EngineError::NoImage`] are for the step's author.
+    /// `parents` has the references of the builds that it begins with, by the names in its Dockerfile.
+    fn build_image(
+        &self,
+        reference: &str,
+        build: &Build,
+        parents: &BTreeMap<String, String>,
+        context: impl AsyncRead + Send + Unpin + 'static,
+        progress: mpsc::Sender<String>,
+    ) -> impl Future<Output = Result<Image, EngineError>> + Send;
+}
