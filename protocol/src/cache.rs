@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::extras::Extras;
+use crate::features::Extras;
 use crate::hashes::BlobHash;
 pub use crate::hashes::RecipeHash;
 use crate::ids::PoolName;

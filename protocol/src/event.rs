@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::ids::AttemptId;
 
-use crate::extras::{ImageContents, Outputs};
+use crate::features::{ImageContents, Outputs};
 use crate::hashes::ImageHash;
 use crate::ids::{EngineId, Incarnation, PoolName, RunId, WorkerId};
 use crate::outcome::Outcome;
@@ -82,7 +82,7 @@ pub struct Hello {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub transfers: bool,
     /// The key to which this incarnation's secrets are sealed (P29). A worker that has one also runs steps with
-    /// [`Extras`](crate::extras::Extras) (P28). Workers of 0.1.0 have none.
+    /// [`Extras`](crate::features::Extras) (P28). Workers of 0.1.0 have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<PublicKey>,
     /// The attempts that it adopted from its last incarnation, and those that had ended but were not settled.
@@ -138,7 +138,7 @@ pub struct AttemptResult {
     /// The image that its files started from. Older workers send `None`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<ImageHash>,
-    /// What its [other images](crate::extras::Extras::other_images) were on its Engine. Older workers send none.
+    /// What its [other images](crate::features::Extras::other_images) were on its Engine. Older workers send none.
     #[serde(default, skip_serializing_if = "ImageContents::is_empty")]
     pub other_images: ImageContents,
     /// The files and values that it handed out, if any.

@@ -4,7 +4,7 @@ use indexmap::IndexMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::extras::Extras;
+use crate::features::Extras;
 use crate::hashes::{BlobHash, ImageHash};
 use crate::ids::{Attempt, Epoch, ExecutionId, PoolName, RunId, Shard, StepName};
 pub use crate::resources::Resources;

@@ -11,7 +11,7 @@
 //! The modules in layers, each of which imports only those above it:
 //!
 //! 1. [`ids`], [`hashes`], [`snapshot`]: the names of runs, attempts, workers, images and snapshots. [`outcome`]: how
-//!    an attempt ended. [`extras`]: what a step has beside its command. [`secret`]: how secrets are sealed.
+//!    an attempt ended. [`features`]: what a step has beside its command. [`secret`]: how secrets are sealed.
 //!    [`dockerfile`]: the images that a build starts from.
 //! 2. The messages: [`job`], [`output`], [`event`], [`heartbeat`], [`control`], [`transfer`]. Beside them [`cache`],
 //!    the keys of cached snapshots, and [`lease`], how much of a lease an exclusive step may use (P18). [`debug`] is what a debug
@@ -32,7 +32,7 @@ pub mod debug;
 pub mod dockerfile;
 pub mod encoding;
 pub mod event;
-pub mod extras;
+pub mod features;
 pub mod hashes;
 pub mod heartbeat;
 pub mod http;

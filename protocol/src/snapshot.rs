@@ -5,7 +5,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::extras::Build;
+use crate::features::Build;
 use crate::hashes::{ImageHash, RecipeHash};
 use crate::ids::Fence;
 

@@ -75,7 +75,7 @@ impl Topology {
         self.queue("jobs", format!("{shard}.pool.{pool}"), kind)
     }
 
-    /// The same for runs with [`Extras`](crate::extras::Extras). Workers of 0.1.0 do not read it (P28).
+    /// The same for runs with [`Extras`](crate::features::Extras). Workers of 0.1.0 do not read it (P28).
     pub fn pool2_jobs(&self, shard: Shard, pool: &PoolName) -> Queue {
         let kind = QueueKind::Quorum { delivery_limit: Some(JOB_DELIVERY_LIMIT) };
         self.queue("jobs", format!("{shard}.pool2.{pool}"), kind)

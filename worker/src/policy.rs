@@ -13,7 +13,7 @@
 use std::time::Duration;
 
 use longshore_protocol::Outcome;
-use longshore_protocol::extras::Shape;
+use longshore_protocol::features::Shape;
 use longshore_protocol::job::{Job, Keep, Network};
 use serde::{Deserialize, Serialize};
 

@@ -12,7 +12,7 @@
 //! * [`submission`] what templates know beyond the file, [`expression`] their syntax, [`operators`] what those
 //!   make of texts, [`matrix`] a step's instances;
 //! * [`deferred`] what depends on other steps, and [`scope`] how the core evaluates it, within a [`budget`];
-//! * [`limits`], [`extra_limits`] and [`labels`] the limits of every value, [`units`] durations and sizes;
+//! * [`limits`], [`feature_limits`] and [`labels`] the limits of every value, [`units`] durations and sizes;
 //! * [`normalize`] one spelling for each name, [`select`] the steps that a typed name selects;
 //! * [`diagnostic`] errors with their place in the file and a hint, and [`warnings`]; [`show`] what `longshore plan` prints.
 
@@ -22,7 +22,7 @@ mod budget;
 mod deferred;
 mod diagnostic;
 mod expression;
-mod extra_limits;
+mod feature_limits;
 mod file;
 mod labels;
 mod limits;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use longshore_protocol::extras::Build;
+use longshore_protocol::features::Build;
 use longshore_protocol::job::StepSpec;
 use longshore_protocol::{BlobHash, StepName};
 use schemars::JsonSchema;

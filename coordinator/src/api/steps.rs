@@ -13,7 +13,7 @@ use axum::{Extension, Json};
 use longshore_core::view::StepView;
 use longshore_core::why::Why;
 use longshore_pipeline::{find_name, select_names};
-use longshore_protocol::extras::SUMMARY_BYTES_MAX;
+use longshore_protocol::features::SUMMARY_BYTES_MAX;
 use longshore_protocol::{RunId, StepName};
 
 use super::auth::Caller;

@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
 use longshore_core::view::RunSummary;
 use longshore_pipeline::{Pipeline, validate};
-use longshore_protocol::extras::Build;
+use longshore_protocol::features::Build;
 use longshore_protocol::{BlobHash, RunId};
 
 use super::auth::Caller;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use longshore_pipeline::Pipeline;
 use longshore_protocol::dockerfile::Dockerfile;
-use longshore_protocol::extras::Build;
+use longshore_protocol::features::Build;
 
 use super::error::SourceError;
 

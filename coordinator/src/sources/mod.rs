@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 use longshore_pipeline::{Pipeline, PlannedStep};
 use longshore_protocol::BlobHash;
 use longshore_protocol::dockerfile::Dockerfile;
-use longshore_protocol::extras::Build;
+use longshore_protocol::features::Build;
 
 pub(crate) use self::archive::{Archive, Uploaded};
 pub use self::cache_files::hash as hash_files;

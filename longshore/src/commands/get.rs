@@ -4,7 +4,7 @@ use std::path::{Component, Path, PathBuf};
 
 use longshore_core::view::{RunView, StepView};
 use longshore_pipeline::{find_name, instance_dir, select_names};
-use longshore_protocol::extras::OutputFiles;
+use longshore_protocol::features::OutputFiles;
 use serde_json::json;
 
 use super::step_name::no_such_step;

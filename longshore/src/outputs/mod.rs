@@ -7,7 +7,7 @@ use std::io::{self, Seek as _};
 use std::path::PathBuf;
 
 use futures_util::TryStreamExt as _;
-use longshore_protocol::extras::OutputFiles;
+use longshore_protocol::features::OutputFiles;
 use longshore_protocol::{BlobHash, RunId, StepName};
 use tokio::io::{AsyncWriteExt as _, BufWriter};
 

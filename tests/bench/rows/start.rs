@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use longshore_engine::prelude::*;
 use longshore_engine::{CommandSpec, ContainerName, ContainerSpec, ExecMode, Provided, WorkerSetup};
-use longshore_protocol::extras::Shape;
+use longshore_protocol::features::Shape;
 use longshore_protocol::job::{Network, Resources};
 use longshore_protocol::{Attempt, ExecutionId, Fence, RunId, WorkerId};
 use longshore_worker_docker::DockerEngine;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use longshore_engine::layers::Layered;
 use longshore_engine::{EngineError, Entrypoint, Images, Kept, Reusables};
-use longshore_protocol::extras::Build;
+use longshore_protocol::features::Build;
 use serde_json::{Map, json};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::mpsc;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use longshore_engine::{CommandSpec, ContainerName, EngineError, ExitStatus, Probed, Provided, ServiceExit, Services};
-use longshore_protocol::extras::{Probe, Service};
+use longshore_protocol::features::{Probe, Service};
 
 use crate::engine::FakeEngine;
 use crate::files::Files;

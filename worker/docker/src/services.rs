@@ -13,7 +13,7 @@ use bollard::query_parameters::LogsOptionsBuilder;
 use futures_util::future::try_join_all;
 use futures_util::{Stream, TryStreamExt as _};
 use longshore_engine::{ContainerName, EngineError, Probed, ServiceExit};
-use longshore_protocol::extras::{Probe, Service};
+use longshore_protocol::features::{Probe, Service};
 
 use super::api::{Api, ProxyEnvironment, QUESTION, errors};
 use super::containers::{self, names_of};

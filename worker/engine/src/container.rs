@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use longshore_protocol::extras::Shape;
+use longshore_protocol::features::Shape;
 use longshore_protocol::job::{Network, Resources};
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{Fence, WorkerId};

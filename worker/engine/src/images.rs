@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use longshore_protocol::extras::Build;
+use longshore_protocol::features::Build;
 use tokio::io::AsyncRead;
 use tokio::sync::mpsc;
 

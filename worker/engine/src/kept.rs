@@ -3,7 +3,7 @@
 use std::future::Future;
 
 use longshore_protocol::BlobHash;
-use longshore_protocol::extras::Build;
+use longshore_protocol::features::Build;
 
 use super::EngineError;
 

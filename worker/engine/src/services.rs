@@ -2,7 +2,7 @@
 
 use std::future::Future;
 
-use longshore_protocol::extras::{Probe, Service};
+use longshore_protocol::features::{Probe, Service};
 
 use super::{ContainerName, EngineError};
 

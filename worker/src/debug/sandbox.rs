@@ -5,7 +5,7 @@ use std::io::Cursor;
 
 use longshore_engine::{Cleaned, CommandSpec, ContainerName, ContainerSpec, Engine, EngineError, Entrypoint};
 use longshore_protocol::debug::{Lineage, PastStep};
-use longshore_protocol::extras::Shape;
+use longshore_protocol::features::Shape;
 use longshore_protocol::{Attempt, ExecutionId, Fence, SnapshotId, WorkerId};
 
 use crate::state::context::Context;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use longshore_engine::ContainerName;
 use longshore_protocol::event::{AttemptId, AttemptRecord, Finished, Phase, Usage};
-use longshore_protocol::extras::Outputs;
+use longshore_protocol::features::Outputs;
 use longshore_protocol::job::Job;
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::{Attempt, ExecutionId, ImageHash, Outcome, SnapshotId};
@@ -284,7 +284,7 @@ mod container_name {
 #[cfg(test)]
 pub(crate) mod tests {
     use longshore_protocol::event::AttemptResult;
-    use longshore_protocol::extras::Shape;
+    use longshore_protocol::features::Shape;
     use longshore_protocol::job::Network;
     use longshore_protocol::job::{Base, Command, Keep, Resources, StepSpec};
     use longshore_protocol::output::Offsets;
@@ -328,7 +328,7 @@ pub(crate) mod tests {
             resources: Resources::default(),
             network: Network::None,
             pool: longshore_protocol::PoolName::default(),
-            extras: longshore_protocol::extras::Extras::default(),
+            extras: longshore_protocol::features::Extras::default(),
         };
         let job = Job {
             run,

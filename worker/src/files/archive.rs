@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use longshore_protocol::BlobHash;
-use longshore_protocol::extras::SERVICE_LOGS_DIR;
+use longshore_protocol::features::SERVICE_LOGS_DIR;
 use longshore_protocol::process::blocking;
 use tar::{Builder, Header};
 use tokio::io::{AsyncRead, AsyncReadExt as _};

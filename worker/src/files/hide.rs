@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use longshore_protocol::extras::CacheDir;
+use longshore_protocol::features::CacheDir;
 use tokio::io::{AsyncBufRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use super::entries::{BLOCK, Entry, next_entry};

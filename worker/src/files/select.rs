@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Component, Path, PathBuf};
 
-use longshore_protocol::extras::SERVICE_LOGS_DIR;
+use longshore_protocol::features::SERVICE_LOGS_DIR;
 use tar::{Builder, Header};
 use tokio::io::{AsyncBufRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use longshore_engine::{Engine, EngineError, Image, Kept};
 use longshore_protocol::dockerfile::on_this_platform;
-use longshore_protocol::extras::{Build, ImageContents};
+use longshore_protocol::features::{Build, ImageContents};
 use longshore_protocol::job::Source;
 use longshore_protocol::{InfraStage, SnapshotId};
 use tokio::sync::mpsc;

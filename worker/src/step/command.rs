@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use indexmap::IndexMap;
-use longshore_protocol::extras::{SUMMARY_VARIABLE, VALUES_VARIABLE};
+use longshore_protocol::features::{SUMMARY_VARIABLE, VALUES_VARIABLE};
 use longshore_protocol::job::StepSpec;
 use longshore_protocol::{Attempt, Fence, RunId, StepName};
 

@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use longshore_engine::clock::now_ms;
 use longshore_engine::scratch::CHUNK_BYTES;
 use longshore_engine::{ContainerName, Engine, EngineError};
-use longshore_protocol::extras::Input;
+use longshore_protocol::features::Input;
 use longshore_protocol::job::{Source, StepSpec};
 use tokio::io::{BufReader, duplex};
 

@@ -10,7 +10,7 @@ use futures_util::FutureExt as _;
 use longshore_engine::clock::since_ms;
 use longshore_engine::scratch::CHUNK_BYTES;
 use longshore_engine::{Engine, EngineError, Extract, Extracted, StepFile};
-use longshore_protocol::extras::{OutputFiles, Outputs, VALUES_BYTES_MAX, VALUES_VARIABLE};
+use longshore_protocol::features::{OutputFiles, Outputs, VALUES_BYTES_MAX, VALUES_VARIABLE};
 use longshore_protocol::{InfraStage, Outcome};
 use tokio::time::{Instant, sleep};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use longshore_engine::{Engine, EngineError, Entrypoint};
 use longshore_protocol::event::{AttemptResult, Finished, Phases};
-use longshore_protocol::extras::ImageContents;
+use longshore_protocol::features::ImageContents;
 use longshore_protocol::job::Job;
 use longshore_protocol::{InfraStage, Outcome};
 use tokio::sync::OwnedSemaphorePermit;

@@ -2,7 +2,7 @@
 
 use longshore_engine::Secret;
 use longshore_protocol::InfraStage;
-use longshore_protocol::extras::SecretUse;
+use longshore_protocol::features::SecretUse;
 use longshore_supervisor::mask::Masker;
 
 use super::task::{End, Task, in_time, unless_stopped};

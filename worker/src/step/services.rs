@@ -6,7 +6,7 @@ use futures_util::future::{join_all, try_join_all};
 use longshore_engine::clock::since_ms;
 use longshore_engine::{ContainerName, Engine, EngineError, Probed, ServiceExit};
 use longshore_protocol::InfraStage;
-use longshore_protocol::extras::Service;
+use longshore_protocol::features::Service;
 use tokio::time::{Instant, sleep};
 
 use super::task::{End, Task, unless_stopped};

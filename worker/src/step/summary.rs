@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use backon::{ExponentialBuilder, Retryable as _};
 use longshore_engine::{Engine, StepFile};
-use longshore_protocol::extras::SUMMARY_BYTES_MAX;
+use longshore_protocol::features::SUMMARY_BYTES_MAX;
 use longshore_protocol::{BlobHash, InfraStage};
 use tokio::time::timeout;
 

@@ -2,7 +2,7 @@
 
 use longshore_engine::{Engine, ExecMode, StepFile};
 use longshore_protocol::InfraStage;
-use longshore_protocol::extras::Extras;
+use longshore_protocol::features::Extras;
 
 use super::secrets;
 use super::task::{End, Task};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use longshore_engine::clock::since_ms;
 use longshore_engine::{CacheMount, CommandSpec, EngineError, Entrypoint, Provided, Running, Secret, StepFile};
 use longshore_protocol::event::{Phases, Usage};
-use longshore_protocol::extras::{ImageContents, Outputs};
+use longshore_protocol::features::{ImageContents, Outputs};
 use longshore_protocol::job::{Job, Keep};
 use longshore_protocol::outcome::{InfraCause, InfraReason};
 use longshore_protocol::{Fence, ImageHash, InfraStage, Outcome, SnapshotId};

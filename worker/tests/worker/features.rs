@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::read_to_string;
 
 use longshore_protocol::event::Finished;
-use longshore_protocol::extras::OutputFiles;
+use longshore_protocol::features::OutputFiles;
 use longshore_protocol::job::Job;
 use longshore_protocol::{BlobHash, Outcome};
 

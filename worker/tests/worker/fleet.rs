@@ -10,7 +10,7 @@ use longshore_protocol::broker::memory::MemoryBroker;
 use longshore_protocol::broker::{Broker as _, Consumer, Delivery, Outgoing};
 use longshore_protocol::control::{Control, ControlMessage};
 use longshore_protocol::event::{AttemptId, AttemptRecord, Event, EventMessage, Finished, Hello};
-use longshore_protocol::extras::Extras;
+use longshore_protocol::features::Extras;
 use longshore_protocol::heartbeat::{Heartbeat, HeartbeatMessage};
 use longshore_protocol::job::{Base, Command, Job, Keep, Network, Resources, StepSpec};
 use longshore_protocol::output::{Offsets, OutputMessage, Stream};

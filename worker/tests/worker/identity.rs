@@ -154,7 +154,7 @@ async fn the_sweep_leaves_containers_of_other_workers() {
     fleet.engine.ensure_image("base").await.unwrap();
     for name in &names {
         let spec = ContainerSpec {
-            shape: longshore_protocol::extras::Shape::default(),
+            shape: longshore_protocol::features::Shape::default(),
             hosts: Vec::new(),
             name: name.clone(),
             image: "base:latest".to_owned(),

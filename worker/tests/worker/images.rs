@@ -1,6 +1,6 @@
 //! Images that the worker builds, and their entrypoints.
 
-use longshore_protocol::extras::Build;
+use longshore_protocol::features::Build;
 use longshore_protocol::job::{Base, Command, Job, Keep};
 use longshore_protocol::{BlobHash, Outcome};
 use serde_json::json;

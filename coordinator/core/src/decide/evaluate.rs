@@ -4,7 +4,7 @@ use longshore_pipeline::{
     ComputedMatrix, Deferred, PlannedInput, STEPS_MAX, Scope, StepResult, TEXT_BYTES_MAX, When, instance_target,
 };
 use longshore_protocol::event::AttemptResult;
-use longshore_protocol::extras::Input;
+use longshore_protocol::features::Input;
 use longshore_protocol::{Outcome, RunId, StepName};
 
 use super::{Core, Decision};

@@ -2,7 +2,7 @@
 
 use indexmap::IndexMap;
 use longshore_protocol::StepName;
-use longshore_protocol::extras::Input;
+use longshore_protocol::features::Input;
 use longshore_protocol::job::Command;
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use longshore_protocol::extras::Input;
+use longshore_protocol::features::Input;
 use longshore_protocol::{BlobHash, ExecutionId, RunId};
 use serde::Serialize;
 

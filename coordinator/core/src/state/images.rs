@@ -1,7 +1,7 @@
 //! What the names of a run's images stand for (P24).
 
 use longshore_protocol::event::AttemptResult;
-use longshore_protocol::extras::{Build, ImageContents};
+use longshore_protocol::features::{Build, ImageContents};
 use longshore_protocol::{ImageHash, RunId};
 
 use super::check::{Checked, ensure};

@@ -1,6 +1,6 @@
 //! What the end of a step means to the steps that wait for it.
 
-use longshore_protocol::extras::Outputs;
+use longshore_protocol::features::Outputs;
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::{ExecutionId, Outcome, StepName};
 

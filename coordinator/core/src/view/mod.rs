@@ -9,7 +9,7 @@ mod waiting;
 use std::collections::BTreeMap;
 
 use longshore_protocol::event::{Phases, Usage};
-use longshore_protocol::extras::Outputs;
+use longshore_protocol::features::Outputs;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{Attempt, EngineId, ExecutionId, Outcome, PoolName, RunId, SnapshotId, StepName, WorkerId};
 use schemars::JsonSchema;

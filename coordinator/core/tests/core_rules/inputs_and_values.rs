@@ -3,7 +3,7 @@
 use longshore_core::Decision;
 use longshore_core::journal::RunOutcome;
 use longshore_protocol::Outcome;
-use longshore_protocol::extras::Outputs;
+use longshore_protocol::features::Outputs;
 
 use crate::harness::{FAILED, NOTHING, ReadDecision, TestCore, claim_of, image, names, outputs};
 

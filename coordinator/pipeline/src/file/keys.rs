@@ -13,7 +13,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::extra_keys::{
+use super::nested_keys::{
     RawCacheDir, RawImage, RawInput, RawMatrix, RawParameter, RawResources, RawRunGroup, RawSecret, RawService,
 };
 use super::scalars::{DurationText, Either, Scalar, SizeText};

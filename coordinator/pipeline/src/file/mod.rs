@@ -2,10 +2,10 @@
 //!
 //! 1. [`tree`] parses YAML or JSON into nodes that know their place in the file; [`not_yaml`] has hints if that fails;
 //! 2. [`shape`] checks the tree against the schema: [`unknown`] keys, missing keys, wrong kinds of values;
-//! 3. [`keys`], [`extra_keys`] and [`scalars`] have a type for each value. They define the schema, so it cannot differ from what is read.
+//! 3. [`keys`], [`nested_keys`] and [`scalars`] have a type for each value. They define the schema, so it cannot differ from what is read.
 
-pub(super) mod extra_keys;
 pub(super) mod keys;
+pub(super) mod nested_keys;
 mod not_yaml;
 pub(super) mod scalars;
 mod shape;

@@ -1,15 +1,15 @@
 //! Resolves an `image`: a name to pull, a build, or the name of a build in this file.
 
-use longshore_protocol::extras::Build;
+use longshore_protocol::features::Build;
 
 use super::resolver::{NamedBuilds, Resolver};
 use crate::diagnostic::{Diagnostic, Diagnostics};
-use crate::file::extra_keys::{RawBuild, RawImage, RawService};
 use crate::file::keys::RawPipeline;
+use crate::file::nested_keys::{RawBuild, RawImage, RawService};
 use crate::file::scalars::Either;
 use crate::file::tree::Node;
 use crate::matrix::Values;
-use crate::{extra_limits, limits};
+use crate::{feature_limits, limits};
 
 pub(super) fn named_builds<'a>(raw: &'a RawPipeline, root: &'a Node, diagnostics: &mut Diagnostics) -> NamedBuilds<'a> {
     let steps = raw.steps.iter().zip(root.get("steps").map(Node::items).unwrap_or_default());
@@ -71,7 +71,7 @@ impl Resolver<'_> {
         let args = self.variables(&raw.args, node.get("args"), values)?.into_iter().collect();
         let file = file?.unwrap_or_else(|| "Dockerfile".to_owned());
         let build = Build { path: path?, file, args, target: target?, name: raw.name.clone(), ..Build::default() };
-        self.check(extra_limits::build(&build), Some(node))?;
+        self.check(feature_limits::build(&build), Some(node))?;
         Some((format!("build {}", build.path), Some(Box::new(build))))
     }
 }

@@ -4,7 +4,7 @@
 //! 1. [`parameters`] takes the submitter's values, with which [`template`] renders `${{ … }}`, or finds it [`deferrable`];
 //! 2. [`matrix`] reads a step's matrix, and [`expand`] joins it with its parent's by [`pairing`];
 //! 3. [`links`] finds the steps that each one waits for by their [`names`], which also orders all steps;
-//! 4. [`step`] resolves each instance with a [`resolver`]: [`images`], [`spec`] (what runs), [`resources`], [`extras`],
+//! 4. [`step`] resolves each instance with a [`resolver`]: [`images`], [`spec`] (what runs), [`resources`], [`features`],
 //!    [`services`], [`results`] of other steps and its [`condition`], [`waiting`] (and retries), [`cache`].
 
 mod cache;
@@ -12,7 +12,7 @@ mod condition;
 mod deferrable;
 mod errors;
 mod expand;
-mod extras;
+mod features;
 mod images;
 mod links;
 mod matrix;

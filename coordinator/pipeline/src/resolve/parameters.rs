@@ -6,8 +6,8 @@ use serde_json::Value as Json;
 
 use super::matrix::check_name;
 use crate::diagnostic::{Diagnostic, Diagnostics};
-use crate::file::extra_keys::{ParameterKind, RawParameter};
 use crate::file::keys::RawPipeline;
+use crate::file::nested_keys::{ParameterKind, RawParameter};
 use crate::file::tree::Node;
 use crate::submission::Submission;
 

@@ -7,9 +7,9 @@ use super::names::Names;
 use super::template::{Matrix, TemplateError, Templates};
 use crate::deferred::{Deferred, Template};
 use crate::diagnostic::{Diagnostic, Diagnostics};
-use crate::extra_limits;
-use crate::file::extra_keys::RawBuild;
+use crate::feature_limits;
 use crate::file::keys::RawPipeline;
+use crate::file::nested_keys::RawBuild;
 use crate::file::tree::Node;
 use crate::limits::Check;
 use crate::matrix::Values;
@@ -45,7 +45,7 @@ impl<'a> Resolver<'a> {
     /// The entries of the list under a key, unless there are too many.
     pub(super) fn list<'n>(&mut self, key: &str, place: Option<&'n Node>) -> Option<&'n [Node]> {
         let items = place.map(Node::items).unwrap_or_default();
-        self.check(extra_limits::count(key, items.len()), place).map(|()| items)
+        self.check(feature_limits::count(key, items.len()), place).map(|()| items)
     }
 
     /// Renders and checks a value that may be missing.

@@ -1,15 +1,15 @@
 //! Resolves the `resources` of a step or a service.
 
-use longshore_protocol::extras::Shape;
+use longshore_protocol::features::Shape;
 use longshore_protocol::job::Resources;
 
 use super::resolver::Resolver;
 use crate::diagnostic::Diagnostic;
-use crate::file::extra_keys::RawResources;
+use crate::file::nested_keys::RawResources;
 use crate::file::scalars::SizeText;
 use crate::file::tree::Node;
 use crate::limits::{self, Check};
-use crate::{extra_limits, units};
+use crate::{feature_limits, units};
 
 impl Resolver<'_> {
     /// Each layer overrides those before it, key by key.
@@ -18,7 +18,7 @@ impl Resolver<'_> {
         for &(raw, node) in layers {
             let place = |key| node.and_then(|node| node.get(key));
             let memory = self.size(raw.memory.as_ref(), place("memory"), limits::memory);
-            let shm = self.size(raw.shm.as_ref(), place("shm"), extra_limits::memory_dir);
+            let shm = self.size(raw.shm.as_ref(), place("shm"), feature_limits::memory_dir);
             let cpus = self.check(raw.cpus.map_or(Ok(()), limits::cpus), place("cpus"));
             valid &= memory.and(shm).and(cpus).is_some();
             resources.memory_bytes = memory.flatten().or(resources.memory_bytes);
@@ -26,17 +26,17 @@ impl Resolver<'_> {
             shape.shm_bytes = shm.flatten().or(shape.shm_bytes);
             for (path, size) in &raw.tmpfs {
                 let entry = place("tmpfs")?.entry(path)?;
-                if let Err(message) = extra_limits::mount_point("the tmpfs", path) {
+                if let Err(message) = feature_limits::mount_point("the tmpfs", path) {
                     self.diagnostics.add(Diagnostic::new(message).at(entry.key_span.clone(), "invalid path"));
                     valid = false;
                 }
-                let size = self.size(Some(size), Some(&entry.node), extra_limits::memory_dir).flatten();
+                let size = self.size(Some(size), Some(&entry.node), feature_limits::memory_dir).flatten();
                 valid &= size.map(|size| shape.tmpfs.insert(path.clone(), size)).is_some();
             }
             for (name, limit) in &raw.ulimits {
                 // What is no number gets the message of a wrong one.
                 let limit = if limit.0 == "unlimited" { -1 } else { limit.0.parse().unwrap_or(i64::MIN) };
-                valid &= self.check(extra_limits::ulimit(name, limit), place("ulimits")?.get(name)).is_some();
+                valid &= self.check(feature_limits::ulimit(name, limit), place("ulimits")?.get(name)).is_some();
                 shape.ulimits.insert(name.clone(), limit);
             }
         }

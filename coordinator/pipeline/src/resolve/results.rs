@@ -14,7 +14,7 @@ use crate::file::keys::RawStep;
 use crate::file::tree::Node;
 use crate::matrix::{Values, instance_name, instance_target};
 use crate::model::{PlannedInput, When};
-use crate::{extra_limits, limits};
+use crate::{feature_limits, limits};
 
 impl Resolver<'_> {
     /// The instances that a link means. With `own` values that choose one, only that.
@@ -65,7 +65,7 @@ impl Resolver<'_> {
         let (mut inputs, mut valid) = (Vec::new(), true);
         let places = self.list("inputs", node.get("inputs"))?;
         for ((input, link), place) in step.inputs.iter().zip(&links.inputs).zip(places) {
-            let path = self.optional(input.path.as_ref(), place.get("path"), values, extra_limits::input_path);
+            let path = self.optional(input.path.as_ref(), place.get("path"), values, feature_limits::input_path);
             let check = |target: &str| limits::absolute("the target", target);
             let target = self.checked(&input.target, place.get("target"), values, check);
             let link = link.as_ref().filter(|link| self.hands_out_files(link));

@@ -1,15 +1,15 @@
 //! Resolves a step's `services`.
 
 use indexmap::IndexMap;
-use longshore_protocol::extras::{Probe, Service};
+use longshore_protocol::features::{Probe, Service};
 
 use super::resolver::{Resolver, all};
-use crate::file::extra_keys::{RawReady, RawService};
 use crate::file::keys::RawStep;
+use crate::file::nested_keys::{RawReady, RawService};
 use crate::file::scalars::{Either, Scalar};
 use crate::file::tree::Node;
 use crate::matrix::Values;
-use crate::{extra_limits, limits};
+use crate::{feature_limits, limits};
 
 /// Databases take seconds, and a JVM on a busy host a minute.
 const READY_DEFAULT_MS: u64 = 120_000;
@@ -20,11 +20,11 @@ impl Resolver<'_> {
         let list = self.own_or_default(node, "services");
         let places = self.list("services", list)?;
         let services = all(written.zip(places).map(|(service, place)| self.service(service, place, values)))?;
-        self.check(extra_limits::services(&services), list).map(|()| services)
+        self.check(feature_limits::services(&services), list).map(|()| services)
     }
 
     fn service(&mut self, raw: &RawService, node: &Node, values: &Values) -> Option<Service> {
-        let named = self.check(extra_limits::service_name(&raw.name), node.get("name"));
+        let named = self.check(feature_limits::service_name(&raw.name), node.get("name"));
         let image = self.image(&raw.image, node.get("image"), values);
         let command = self.words(&raw.command, node.get("command"), values);
         let env = self.variables(&raw.env, node.get("env"), values);
@@ -61,7 +61,7 @@ impl Resolver<'_> {
             (None, None, Some(url)) => http(service, &self.render(url, node.get("http"), values)?),
             _ => Err("`ready` needs one of `command`, `port` and `http`".to_owned()),
         };
-        self.check(probe.and_then(|probe| extra_limits::probe(&probe).map(|()| probe)), Some(node))
+        self.check(probe.and_then(|probe| feature_limits::probe(&probe).map(|()| probe)), Some(node))
     }
 
     fn words(&mut self, words: &[Scalar], place: Option<&Node>, values: &Values) -> Option<Vec<String>> {

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use longshore_protocol::StepName;
-use longshore_protocol::extras::{Build, SUMMARY_VARIABLE, VALUES_VARIABLE};
+use longshore_protocol::features::{Build, SUMMARY_VARIABLE, VALUES_VARIABLE};
 
 use super::links::Links;
 use super::names::{Link, Target};

@@ -9,7 +9,7 @@ use std::io::{self, BufWriter, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use longshore_protocol::dockerfile::Dockerfile;
-use longshore_protocol::extras::Build;
+use longshore_protocol::features::Build;
 use tar::{Archive, Builder, EntryType, Header};
 
 /// The directory of the second names.

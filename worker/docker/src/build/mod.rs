@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use longshore_engine::{EngineError, ErrorClass, Image};
 use longshore_protocol::dockerfile;
-use longshore_protocol::extras::Build;
+use longshore_protocol::features::Build;
 use longshore_protocol::process::blocking;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::mpsc;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bollard::models::{ChangeType, HostConfig, Mount, MountType, MountVolumeOptions, ResourcesUlimits};
 use longshore_engine::{ContainerName, EngineError, Kept};
-use longshore_protocol::extras::Shape;
+use longshore_protocol::features::Shape;
 
 use crate::api::Api;
 

@@ -6,7 +6,7 @@ use longshore_engine::{
     Adopted, BootTime, Cleaned, CommandSpec, Commands, ContainerName, ContainerSpec, Containers, Created, EngineError,
     Extract, Extracted, Probed, Reuse, Running, ServiceExit, Services, StepFile,
 };
-use longshore_protocol::extras::{Probe, Service};
+use longshore_protocol::features::{Probe, Service};
 use longshore_protocol::job::Resources;
 use longshore_protocol::output::Offsets;
 use tokio::io::{AsyncRead, AsyncWrite};

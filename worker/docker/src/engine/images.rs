@@ -6,7 +6,7 @@ use std::time::Duration;
 use bollard::query_parameters::{ListVolumesOptionsBuilder, RemoveImageOptions, RemoveVolumeOptions};
 use longshore_engine::layers::Layered;
 use longshore_engine::{EngineError, Entrypoint, Image, Images, Kept, Reusables};
-use longshore_protocol::extras::Build;
+use longshore_protocol::features::Build;
 use tokio::io::AsyncRead;
 use tokio::sync::mpsc;
 

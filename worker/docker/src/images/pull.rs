@@ -11,7 +11,7 @@ use futures_util::stream::StreamExt;
 use longshore_engine::call_limits::CallLimit;
 use longshore_engine::layers::{Layered, RegistryAccess};
 use longshore_engine::{EngineError, Image};
-use longshore_protocol::extras::Build;
+use longshore_protocol::features::Build;
 use longshore_protocol::process::blocking;
 
 use super::reference::{Reference, is_image_id};

@@ -8,7 +8,7 @@ use bollard::{API_DEFAULT_VERSION, Docker};
 use futures_util::{Stream, StreamExt, future};
 use longshore_engine::prelude::*;
 use longshore_engine::{CommandSpec, ContainerName, ContainerSpec, ExecMode, ExitStatus, Provided, WorkerSetup};
-use longshore_protocol::extras::Shape;
+use longshore_protocol::features::Shape;
 use longshore_protocol::job::{Network, Resources};
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{Attempt, ExecutionId, Fence, RunId, SnapshotId, WorkerId};

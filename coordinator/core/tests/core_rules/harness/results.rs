@@ -3,7 +3,7 @@
 use longshore_core::Decision;
 use longshore_pipeline::parse;
 use longshore_protocol::event::{AttemptId, AttemptResult, Event, Finished};
-use longshore_protocol::extras::{OutputFiles, Outputs};
+use longshore_protocol::features::{OutputFiles, Outputs};
 use longshore_protocol::job::{Job, Keep};
 use longshore_protocol::{BlobHash, Fence, Outcome, RunId, SnapshotId};
 

@@ -2,7 +2,7 @@
 
 use longshore_pipeline::{CacheRule, Concurrency, Parent, Pipeline, PlannedStep, Retry, SnapshotRule, When};
 use longshore_protocol::PoolName;
-use longshore_protocol::extras::Extras;
+use longshore_protocol::features::Extras;
 use longshore_protocol::job::{Command, Network, Resources, StepSpec};
 
 pub(crate) fn pipeline(steps: Vec<PlannedStep>) -> Pipeline {

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use longshore_engine::BootTime;
 use longshore_engine::EngineError;
-use longshore_protocol::extras::SUMMARY_VARIABLE;
+use longshore_protocol::features::SUMMARY_VARIABLE;
 use longshore_protocol::output::Offsets;
 use longshore_supervisor::extraction::Extract;
 use longshore_supervisor::wire::{self, ToSupervisor};

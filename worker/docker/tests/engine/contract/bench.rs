@@ -10,7 +10,7 @@ use longshore_engine::{
     Adopted, CommandSpec, ContainerName, ContainerSpec, Created, Engine, EngineError, Exit, ExitStatus, Provided,
     Running, WorkerSetup,
 };
-use longshore_protocol::extras::Shape;
+use longshore_protocol::features::Shape;
 use longshore_protocol::job::{Network, Resources};
 use longshore_protocol::output::{Offsets, Stream};
 use longshore_protocol::{Attempt, ExecutionId, Fence, RunId, SnapshotId, WorkerId};

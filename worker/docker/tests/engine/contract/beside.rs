@@ -1,7 +1,7 @@
 //! The services beside a step.
 
 use longshore_engine::{ContainerName, ContainerSpec, Engine, EngineError, Probed, ServiceExit};
-use longshore_protocol::extras::{Probe, Service, Shape};
+use longshore_protocol::features::{Probe, Service, Shape};
 use longshore_protocol::job::Resources;
 
 use crate::contract::bench::{Bench, IMAGE, PATIENCE, create, read};

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bollard::query_parameters::{RemoveContainerOptionsBuilder, RemoveImageOptions};
 use longshore_engine::prelude::*;
 use longshore_engine::{Cleaned, ContainerSpec, EngineError, Kept, Probed};
-use longshore_protocol::extras::{Build, Probe};
+use longshore_protocol::features::{Build, Probe};
 use longshore_protocol::job::Network;
 use longshore_protocol::output::Offsets;
 use longshore_test_kit::services;

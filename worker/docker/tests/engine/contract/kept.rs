@@ -5,7 +5,7 @@ use std::io::Cursor;
 use std::time::Duration;
 
 use longshore_engine::{CacheMount, Cleaned, ContainerSpec, Engine, EngineError, Image, Kept};
-use longshore_protocol::extras::{Build, CacheDir};
+use longshore_protocol::features::{Build, CacheDir};
 use tokio::sync::mpsc;
 
 use crate::contract::bench::{Bench, IMAGE, read, tar_of};

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::path::Path;
 
-use longshore_protocol::extras::{Build, CacheDir, Extras, Probe, SecretUse, Service, Shape};
+use longshore_protocol::features::{Build, CacheDir, Extras, Probe, SecretUse, Service, Shape};
 use longshore_protocol::secret::check_secret_name;
 use longshore_supervisor::extraction::Pattern;
 

@@ -1,10 +1,10 @@
 //! The keys for what a step has beside its command: `outputs`, `secrets` and `caches`. A step's list replaces that of
 //! `defaults`.
 
-use longshore_protocol::extras::{CacheDir, Extras, SecretUse, Shape};
+use longshore_protocol::features::{CacheDir, Extras, SecretUse, Shape};
 
 use super::resolver::{Resolver, all};
-use crate::extra_limits;
+use crate::feature_limits;
 use crate::file::keys::RawStep;
 use crate::file::scalars::Either;
 use crate::file::tree::Node;
@@ -17,9 +17,9 @@ impl Resolver<'_> {
         let secrets = self.secrets(step, node, values);
         let services = self.services(step, node, values);
         let shape = Shape { caches: self.caches(step, node, values)?, ..shape };
-        self.check(extra_limits::shape(&shape), self.own_or_default(node, "caches"))?;
+        self.check(feature_limits::shape(&shape), self.own_or_default(node, "caches"))?;
         let secrets = secrets?;
-        let outside = extra_limits::secrets_outside_caches(&secrets, &shape.caches);
+        let outside = feature_limits::secrets_outside_caches(&secrets, &shape.caches);
         self.check(outside, self.own_or_default(node, "secrets"))?;
         let entrypoint = step.entrypoint.unwrap_or_default();
         Some(Extras { outputs: outputs?, secrets, services: services?, entrypoint, shape, ..Extras::default() })
@@ -27,7 +27,7 @@ impl Resolver<'_> {
 
     fn outputs(&mut self, step: &RawStep, node: &Node, values: &Values) -> Option<Vec<String>> {
         let written = step.outputs.iter().zip(self.list("outputs", node.get("outputs"))?);
-        all(written.map(|(pattern, place)| self.checked(pattern, Some(place), values, extra_limits::written_output)))
+        all(written.map(|(pattern, place)| self.checked(pattern, Some(place), values, feature_limits::written_output)))
     }
 
     fn secrets(&mut self, step: &RawStep, node: &Node, values: &Values) -> Option<Vec<SecretUse>> {
@@ -40,7 +40,7 @@ impl Resolver<'_> {
             };
             let name = self.render(name, place.get("name").or(Some(place)), values)?;
             let secret = SecretUse { name, file: self.optional(file, place.get("file"), values, |_| Ok(()))? };
-            self.check(extra_limits::secret(&secret), Some(place)).map(|()| secret)
+            self.check(feature_limits::secret(&secret), Some(place)).map(|()| secret)
         }))
     }
 
@@ -52,7 +52,7 @@ impl Resolver<'_> {
             let key = self.optional(cache.key.as_ref(), place.get("key"), values, |_| Ok(()))?;
             let key = key.unwrap_or_else(|| path.clone());
             let cache = CacheDir { path, key, exclusive: cache.exclusive.unwrap_or_default() };
-            self.check(extra_limits::cache(&cache), Some(place)).map(|()| cache)
+            self.check(feature_limits::cache(&cache), Some(place)).map(|()| cache)
         }))
     }
 }

@@ -1,0 +1,91 @@
+//! What a step has beside its command, one module for each feature. A job carries them in its field `extras`.
+//!
+//! Workers of 0.1.0 know none of this and would ignore it, so they never get such a job (P28).
+
+mod builds;
+mod caches;
+mod outputs;
+mod secrets;
+mod services;
+mod shape;
+mod values;
+
+use std::ops::Not;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+pub use self::builds::{Build, ImageContents};
+pub use self::caches::CacheDir;
+pub use self::outputs::{Input, OutputFiles, Outputs, SERVICE_LOGS_DIR};
+pub use self::secrets::SecretUse;
+pub use self::services::{Probe, Service};
+pub use self::shape::Shape;
+pub use self::values::{SUMMARY_BYTES_MAX, SUMMARY_VARIABLE, VALUES_BYTES_MAX, VALUES_VARIABLE};
+
+/// What a step has beside its command.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Extras {
+    /// Patterns of the files that it hands out, relative to its working directory or absolute.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub outputs: Vec<String>,
+    /// Whether its values are read.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub values: bool,
+    /// Whether its command names [`SUMMARY_VARIABLE`]. With a supervisor every step may write a summary.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub summary: bool,
+    /// Outputs of other steps, put into its container after the sources. The coordinator fills this.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub inputs: Vec<Input>,
+    /// Where its parent had a cache or a tmpfs, and it has none. The coordinator fills this.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unmounted: Vec<String>,
+    /// The names of its secrets. The values come in [`Control::Secrets`](crate::control::Control::Secrets).
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub secrets: Vec<SecretUse>,
+    /// Containers that run beside it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub services: Vec<Service>,
+    /// How its image is built, if it is not pulled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub build: Option<Box<Build>>,
+    /// Whether the command is passed to the image's entrypoint. An empty command is then the image's own.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub entrypoint: bool,
+    /// What its container is created with.
+    #[serde(skip_serializing_if = "Shape::is_empty")]
+    pub shape: Shape,
+}
+
+impl Extras {
+    /// Whether a worker of 0.1.0 can run the step.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// The images that the step and its services build.
+    pub fn builds(&self) -> impl Iterator<Item = &Build> {
+        self.build.iter().chain(self.services.iter().flat_map(|service| &service.build)).map(|build| &**build)
+    }
+
+    /// The names of the images that decide its result beside the one that it starts from: those of its services, and
+    /// the bases of its builds.
+    pub fn other_images(&self) -> impl Iterator<Item = &String> {
+        let pulled = self.services.iter().filter(|service| service.build.is_none()).map(|service| &service.image);
+        pulled.chain(self.builds().flat_map(|build| &build.bases))
+    }
+
+    /// As [`builds`](Self::builds).
+    pub fn builds_mut(&mut self) -> impl Iterator<Item = &mut Build> {
+        let of_services = self.services.iter_mut().flat_map(|service| &mut service.build);
+        self.build.iter_mut().chain(of_services).map(|build| &mut **build)
+    }
+
+    /// Whether the step can run in a container that was made for another one, and the reverse. Services have their
+    /// names in the container's `/etc/hosts`.
+    pub fn shares_containers(&self) -> bool {
+        self.services.is_empty()
+    }
+}

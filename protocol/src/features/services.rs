@@ -1,0 +1,59 @@
+//! Containers beside a step.
+
+use std::ops::Not;
+
+use indexmap::IndexMap;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{Build, Shape};
+use crate::resources::Resources;
+
+/// A container beside a step. It shares the step's network, in which its name is `127.0.0.1`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Service {
+    /// A host name.
+    pub name: String,
+    /// As the user wrote it, or the [name](Build::reference) of `build`.
+    pub image: String,
+    /// How its image is built, if it is not pulled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub build: Option<Box<Build>>,
+    /// Replaces the image's command, not its entrypoint. Empty: the image's.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub command: Vec<String>,
+    /// Added to the image's environment.
+    #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
+    pub env: IndexMap<String, String>,
+    /// What must answer before the step's command starts. `None`: nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub probe: Option<Probe>,
+    /// How long that may take, ms.
+    pub ready_timeout_ms: u64,
+    /// Its limits.
+    #[serde(default)]
+    pub resources: Resources,
+    /// Its other settings. It has no caches.
+    #[serde(default, skip_serializing_if = "Shape::is_empty")]
+    pub shape: Shape,
+    /// Whether it has all rights on its host. Only workers that allow it start such a service.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub privileged: bool,
+}
+
+/// How a service shows that it is ready.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Probe {
+    /// This program exits with 0 in the service's container.
+    Command(Vec<String>),
+    /// This TCP port accepts a connection.
+    Port(u16),
+    /// A `GET` is answered with a status below 400.
+    Http {
+        /// The TCP port.
+        port: u16,
+        /// From the first `/` on.
+        path: String,
+    },
+}

@@ -1,0 +1,38 @@
+//! What a container is created with.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::CacheDir;
+
+/// The settings of a container that cannot be changed once it exists. Only steps with equal ones share a container.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Shape {
+    /// Directories that stay on the host between runs.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub caches: Vec<CacheDir>,
+    /// The size of `/dev/shm`. `None`: the Engine's, 64 MiB.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shm_bytes: Option<u64>,
+    /// Directories in memory, each with its size in bytes.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub tmpfs: BTreeMap<String, u64>,
+    /// Limits by their names in `setrlimit(2)`, such as `nofile`: soft and hard alike, -1 for none.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub ulimits: BTreeMap<String, i64>,
+}
+
+impl Shape {
+    /// Where it has its caches and its directories in memory.
+    pub fn mount_points(&self) -> impl Iterator<Item = &String> {
+        self.caches.iter().map(|cache| &cache.path).chain(self.tmpfs.keys())
+    }
+
+    /// Whether the container is a plain one.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}

@@ -1,0 +1,13 @@
+//! The files to which a command appends its values and its summary.
+
+/// Most bytes of a step's values. They travel in `finished`, and stay in the coordinator's memory with their run.
+pub const VALUES_BYTES_MAX: usize = 128 * 1024;
+
+/// The variable with the path of the file to which a command appends its values.
+pub const VALUES_VARIABLE: &str = "LONGSHORE_OUTPUT";
+
+/// Most bytes of a step's summary: some dozens of screens.
+pub const SUMMARY_BYTES_MAX: usize = 256 * 1024;
+
+/// The variable with the path of the file to which a command appends its summary.
+pub const SUMMARY_VARIABLE: &str = "LONGSHORE_SUMMARY";
