@@ -3,13 +3,14 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use indexmap::IndexMap;
 use longshore_protocol::StepName;
 use longshore_protocol::job::{Command, StepSpec};
 use minijinja::value::Serde;
 use minijinja::{Environment, ErrorKind, UndefinedBehavior, Value, filters, tests};
+use parking_lot::Mutex;
 
 use super::budget::{Budget, PER_ITEM};
 use super::deferred::{Axis, ComputedMatrix, Deferred, Part, Template};
@@ -62,7 +63,7 @@ fn listed_once(budget: Arc<Budget>) -> impl Fn(Value) -> Result<Value, minijinja
     let last = Mutex::new((Value::from(""), Value::from("")));
     move |value| {
         let Some(text) = value.as_str().filter(|text| text.trim_start().starts_with('[')) else { return Ok(value) };
-        let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = last.lock();
         if last.0 != value {
             let paid = budget.spend(text.len() * PER_ITEM);
             paid.map_err(|why| minijinja::Error::new(ErrorKind::InvalidOperation, why))?;

@@ -1,11 +1,12 @@
 //! The followers of one log share their reads of the store, so a crowd costs it no more than one does.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use longshore_protocol::process::watch;
 use longshore_protocol::{Attempt, ExecutionId, RunId};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::driver::feed::Partial;
@@ -93,7 +94,7 @@ impl<T> Audience<T> {
         after: Position,
         woken: Instant,
     ) -> Result<watch::Receiver<Shared<T>>, watch::Sender<Shared<T>>> {
-        let mut reads = self.reads.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reads = self.reads.lock();
         if let Some(read) = reads.iter().find(|read| read.after == after && (read.began > woken || read.has_lines())) {
             return Ok(read.page.clone());
         }
@@ -130,7 +131,7 @@ impl<T> Default for Audiences<T> {
 
 impl<T> Audiences<T> {
     pub(super) fn join(&self, logs: &Selection, with_partials: bool) -> Arc<Audience<T>> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         all.retain(|_, audience| audience.strong_count() > 0);
         let known = all.entry((logs.run, logs.execution, logs.attempt, with_partials)).or_default();
         let audience = known.upgrade().unwrap_or_else(Audience::new);

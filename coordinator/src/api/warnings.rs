@@ -2,13 +2,14 @@
 //!
 //! Each warning is a `Warning` header, as Kubernetes sends them. The answers that people read most have them as a field too.
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use axum::Json;
 use axum::extract::{FromRequest, Query, Request, State};
 use axum::http::header::{HeaderValue, WARNING};
 use axum::middleware::Next;
 use axum::response::Response;
+use parking_lot::Mutex;
 use schemars::SchemaGenerator;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
@@ -45,18 +46,14 @@ struct Skipping<T>(T, Warnings);
 
 impl Warnings {
     pub(super) fn add(&self, warning: String) {
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         if all.len() < WARNINGS_MAX && !all.contains(&warning) {
             all.push(warning);
         }
     }
 
     pub(super) fn all(&self) -> Vec<String> {
-        self.lock().clone()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().clone()
     }
 }
 

@@ -1,12 +1,12 @@
 //! Wakes the API's streams when something of their run was saved, and shows unfinished lines, which are not stored.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::{LineData, Segment};
 use longshore_protocol::process::watch;
 use longshore_protocol::{Attempt, ExecutionId, RunId, StepName};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::logs::event::PartialLine;
 use crate::store::log_rows::Selection;
@@ -100,5 +100,5 @@ fn key(claim: &AttemptId) -> LogKey {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }

@@ -1,7 +1,7 @@
 //! The trait [`Engine`], on a [`State`].
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use longshore_engine::layers::DiskUsage;
@@ -12,6 +12,7 @@ use longshore_engine::{
 use longshore_protocol::job::Resources;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{EngineId, WorkerId};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::runtime::Handle;
 
@@ -48,7 +49,7 @@ impl FakeEngine {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Counts a call, and applies the faults that a test has asked for.

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use longshore_supervisor::injection::{Entry, InjectError, Kind, Refusal, Walk, WalkError, check_target, each_entry};
 use longshore_supervisor::wire::Contents;
+use parking_lot::{Mutex, MutexGuard};
 
 /// What is at a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub(crate) enum Node {
 pub(crate) struct Files(BTreeMap<String, Node>);
 
 pub(crate) fn lock(files: &Mutex<Files>) -> MutexGuard<'_, Files> {
-    files.lock().unwrap_or_else(PoisonError::into_inner)
+    files.lock()
 }
 
 impl Files {

@@ -5,8 +5,8 @@
 //! lost.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use longshore_engine::{CommandLease, EngineError, Exit, OUTPUT_PIECES_MAX, Piece
 use longshore_protocol::output::{LINE_BYTES_MAX, Offsets, Stream};
 use longshore_protocol::process::{wall_ms, watch};
 use longshore_supervisor::mask::Masker;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -124,7 +125,7 @@ impl Run {
 
     /// `None` if the command has no secrets.
     fn mask(&self, stream: Stream, mask: impl FnOnce(&mut Masker) -> Vec<u8>) -> Option<Bytes> {
-        let mut maskers = self.maskers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut maskers = self.maskers.lock();
         Some(mask(&mut maskers.as_mut()?[usize::from(stream == Stream::Stderr)]).into())
     }
 

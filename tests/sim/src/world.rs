@@ -1,10 +1,11 @@
 //! What all simulated parts of one schedule share: random numbers, noise, the trace, and the violations found so far.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use longshore_protocol::process::simulated::Process;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::live_checks::{LiveChecks, Violation};
@@ -153,7 +154,7 @@ pub fn digest(bytes: &[u8]) -> u64 {
 }
 
 pub fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 /// Runs work of the broker or the database, for which the process only waits. It does not count as the process's time.

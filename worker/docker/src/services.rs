@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bollard::exec::StartExecResults;
@@ -14,6 +14,7 @@ use futures_util::future::try_join_all;
 use futures_util::{Stream, TryStreamExt as _};
 use longshore_engine::{ContainerName, EngineError, Probed, ServiceExit};
 use longshore_protocol::features::{Probe, Service};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::api::{Api, ProxyEnvironment, QUESTION, errors};
 use super::containers::{self, names_of};
@@ -154,7 +155,7 @@ impl ServiceContainers {
     }
 
     fn without(&self) -> MutexGuard<'_, HashSet<ContainerName>> {
-        self.without.lock().unwrap_or_else(PoisonError::into_inner)
+        self.without.lock()
     }
 }
 

@@ -4,9 +4,10 @@
 //! line. While a step waits, stored output is freed sooner, so that the line moves.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use longshore_protocol::process::watch;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 /// The unit in which space is counted: one piece of output, as it is read.
@@ -74,7 +75,7 @@ fn units_for(bytes: u64) -> u32 {
 impl Share {
     /// Reserves space for this many bytes in total, if there is enough and nobody waits for it.
     pub(crate) fn try_reserve(&self, bytes: u64) -> bool {
-        let mut units = self.lock();
+        let mut units = self.units.lock();
         let more = units_for(bytes).saturating_sub(*units);
         let Ok(permits) = self.of.free.try_acquire_many(more) else { return false };
         permits.forget();
@@ -91,17 +92,17 @@ impl Share {
             // itself can help.
             return std::future::pending().await;
         }
-        let more = wanted.saturating_sub(*self.lock());
+        let more = wanted.saturating_sub(*self.units.lock());
         // The semaphore is never closed. If the step holds less by now, the next `shrink` returns the surplus.
         if let Ok(permits) = self.of.free.acquire_many(more).await {
             permits.forget();
-            *self.lock() += more;
+            *self.units.lock() += more;
         }
     }
 
     /// Returns what the step does not need to hold this many bytes.
     pub(crate) fn shrink(&self, bytes: u64) {
-        let mut units = self.lock();
+        let mut units = self.units.lock();
         let surplus = units.saturating_sub(units_for(bytes));
         *units -= surplus;
         self.of.free.add_permits(surplus as usize);
@@ -116,15 +117,11 @@ impl Share {
     pub(crate) fn waiting(&self) -> watch::Receiver<u32> {
         self.of.waiting()
     }
-
-    fn lock(&self) -> MutexGuard<'_, u32> {
-        self.units.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for Share {
     fn drop(&mut self) {
-        let units = *self.lock();
+        let units = *self.units.lock();
         self.of.free.add_permits(units as usize);
     }
 }

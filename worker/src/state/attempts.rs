@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use longshore_engine::BootTime;
 use longshore_protocol::ImageHash;
@@ -14,6 +14,7 @@ use longshore_protocol::job::{Base, Job};
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::process::{blocking, watch};
+use parking_lot::{Mutex, MutexGuard};
 use tokio_util::sync::CancellationToken;
 
 use super::handle::{AttemptHandle, SpoolProgress};
@@ -370,7 +371,7 @@ impl Attempts {
 
     fn lock(&self) -> MutexGuard<'_, Table> {
         // Every change is one assignment, so a panic elsewhere leaves nothing half done.
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock()
     }
 }
 

@@ -1,9 +1,9 @@
 //! Which of the containers that bear this worker's name are in use. The sweep removes the others.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use longshore_engine::ContainerName;
+use parking_lot::Mutex;
 
 /// The names of the containers in use.
 #[derive(Default)]
@@ -14,18 +14,14 @@ pub(crate) struct ContainersInUse(
 
 impl ContainersInUse {
     pub(crate) fn add(&self, container: &ContainerName) {
-        self.lock().insert(container.clone());
+        self.0.lock().insert(container.clone());
     }
 
     pub(crate) fn remove(&self, container: &ContainerName) {
-        self.lock().remove(container);
+        self.0.lock().remove(container);
     }
 
     pub(crate) fn has(&self, container: &ContainerName) -> bool {
-        self.lock().contains(container)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<ContainerName>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().contains(container)
     }
 }

@@ -1,6 +1,6 @@
 //! [`Context`]: everything that the tasks of a worker share.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use longshore_engine::call_limits::CallLimits;
 use longshore_engine::{Engine, EngineError, EngineInfo, ExecMode};
@@ -9,6 +9,7 @@ use longshore_protocol::event::AttemptId;
 use longshore_protocol::process::{Tasks, watch};
 use longshore_protocol::topology::Topology;
 use longshore_protocol::{EngineId, Fence, Incarnation, WorkerId};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -182,7 +183,7 @@ impl<E: Engine> Context<E> {
 
     /// What the Engine's calls have taken. Do not hold it over an `await`.
     pub(crate) fn costs(&self) -> MutexGuard<'_, Costs> {
-        self.costs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.costs.lock()
     }
 
     /// Call for every error of the Engine: while it does not answer, no jobs are claimed.
@@ -201,13 +202,13 @@ impl<E: Engine> Context<E> {
     /// Stops the worker because of an error. The first error is the one that [`take_failure`](Self::take_failure)
     /// returns.
     pub(crate) fn fail(&self, error: WorkerError) {
-        self.failure.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(error);
+        self.failure.lock().get_or_insert(error);
         self.shutdown.stopping.cancel();
         self.shutdown.hurry.cancel();
     }
 
     /// The error that stopped the worker, if there was one.
     pub(crate) fn take_failure(&self) -> Option<WorkerError> {
-        self.failure.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.failure.lock().take()
     }
 }

@@ -2,11 +2,12 @@
 //! [`disk_watch`](crate::process::disk_watch) keeps it up to date.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use longshore_protocol::SnapshotId;
 use longshore_protocol::heartbeat::{EVICTABLE_MAX, SNAPSHOTS_MAX};
 use longshore_protocol::process::{wall_ms, watch};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use longshore_engine::layers::SnapshotInfo;
@@ -148,7 +149,7 @@ impl HostDisk {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

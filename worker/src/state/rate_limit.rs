@@ -1,8 +1,8 @@
 //! Limits how fast the output of all steps together is sent, so that no step delays the lines of another.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 /// For all attempts of a worker together. At this rate output takes half of one processor on the reference machine,
@@ -35,7 +35,7 @@ impl RateLimit {
     }
 
     fn reserve(&self, bytes: u64) -> Instant {
-        let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut next = self.next.lock();
         let start = Instant::now().max(*next);
         *next = start + Duration::from_micros(bytes.saturating_mul(1_000_000) / BYTES_PER_SEC);
         start

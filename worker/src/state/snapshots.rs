@@ -1,10 +1,9 @@
 //! The snapshots on the Engine, as far as the worker knows: heartbeats never wait for the Engine.
 //! [`snapshot_watch`](crate::process::snapshot_watch) keeps the list up to date.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use longshore_protocol::SnapshotId;
 use longshore_protocol::heartbeat::SNAPSHOTS_MAX;
+use parking_lot::Mutex;
 
 use longshore_engine::SnapshotChange;
 
@@ -34,14 +33,14 @@ impl State {
 impl Snapshots {
     /// A listing begins.
     pub(crate) fn begin_listing(&self) {
-        self.lock().during_listing = Some(Vec::new());
+        self.0.lock().during_listing = Some(Vec::new());
     }
 
     /// A listing ended with these snapshots, newest first. `None`: it failed, and the old list stays. Changes during
     /// the listing are applied again: if a new snapshot were missing from one heartbeat, the coordinator would count it
     /// as lost.
     pub(crate) fn end_listing(&self, found: Option<Vec<SnapshotId>>) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let changes = state.during_listing.take();
         if let Some(mut found) = found {
             found.truncate(SNAPSHOTS_MAX);
@@ -62,7 +61,7 @@ impl Snapshots {
 
     /// The Engine reported a change.
     pub(crate) fn apply(&self, change: SnapshotChange) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         if let Some(changes) = &mut state.during_listing {
             changes.push(change.clone());
         }
@@ -71,21 +70,17 @@ impl Snapshots {
 
     /// Whether the Engine has a snapshot.
     pub(crate) fn has(&self, snapshot: &SnapshotId) -> bool {
-        self.lock().known.contains(snapshot)
+        self.0.lock().known.contains(snapshot)
     }
 
     /// The snapshots [under](SnapshotId::is_under) a name.
     pub(crate) fn under(&self, name: &SnapshotId) -> Vec<SnapshotId> {
-        self.lock().known.iter().filter(|known| known.is_under(name)).cloned().collect()
+        self.0.lock().known.iter().filter(|known| known.is_under(name)).cloned().collect()
     }
 
     /// All snapshots, newest first.
     pub(crate) fn all(&self) -> Vec<SnapshotId> {
-        self.lock().known.clone()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().known.clone()
     }
 }
 

@@ -1,6 +1,6 @@
 //! Runs each order in a task of its own, and answers it with an event.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use longshore_engine::Engine;
 use longshore_engine::clock::since_ms;
@@ -9,6 +9,7 @@ use longshore_protocol::event::Event;
 use longshore_protocol::process::Tasks;
 use longshore_protocol::transfer::{Fetch, Push, Transfer, TransferEnd, TransferFault};
 use longshore_protocol::{ImageHash, RunId, SnapshotId};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -129,7 +130,7 @@ impl<E: Engine> Orders<E> {
     }
 
     fn unanswered(&self) -> MutexGuard<'_, Vec<Order>> {
-        self.unanswered.lock().unwrap_or_else(PoisonError::into_inner)
+        self.unanswered.lock()
     }
 }
 

@@ -7,11 +7,12 @@
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use longshore_protocol::BlobHash;
 use minijinja::value::{Rest, Serde, ValueKind};
 use minijinja::{Environment, ErrorKind, UndefinedBehavior, Value};
+use parking_lot::Mutex;
 use serde_json::Value as Json;
 
 use super::deferrable::check_deferred;
@@ -249,7 +250,7 @@ fn hash(
     patterns: &[String],
 ) -> Result<String, String> {
     let (checkout, mut all) = (checkout.ok_or(NO_DIRECTORY)?, String::new());
-    let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut known = known.lock();
     for pattern in patterns {
         if !known.contains_key(pattern) {
             known.insert(pattern.clone(), checkout.hash(pattern).map_err(|reason| format!("{pattern}: {reason}"))?);

@@ -1,11 +1,11 @@
 //! Declares queues, their exchanges and bindings.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 use lapin::options::{ExchangeDeclareOptions, QueueBindOptions, QueueDeclareOptions};
 use lapin::types::{FieldTable, LongString};
 use lapin::{Channel, ExchangeKind};
+use parking_lot::Mutex;
 
 use super::address;
 use super::session::{PRECONDITION_FAILED, Session, lost, reply_code};
@@ -71,7 +71,7 @@ impl Declared {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Queue>> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queues.lock()
     }
 }
 

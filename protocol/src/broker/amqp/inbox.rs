@@ -1,8 +1,8 @@
 //! The buffer between a subscription and the caller of [`Consumer::next`](crate::broker::Consumer::next).
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::broker::Delivery;
@@ -26,7 +26,7 @@ impl Inbox {
     pub(super) async fn next(&self) -> Option<Delivery> {
         loop {
             {
-                let mut state = self.lock();
+                let mut state = self.state.lock();
                 if let Some(delivery) = state.deliveries.pop_front() {
                     return Some(delivery);
                 }
@@ -40,20 +40,16 @@ impl Inbox {
     }
 
     pub(super) fn put(&self, delivery: Delivery) {
-        self.lock().deliveries.push_back(delivery);
+        self.state.lock().deliveries.push_back(delivery);
         self.changed.notify_one();
     }
 
     pub(super) fn take_all(&self) -> VecDeque<Delivery> {
-        std::mem::take(&mut self.lock().deliveries)
+        std::mem::take(&mut self.state.lock().deliveries)
     }
 
     pub(super) fn close(&self) {
-        self.lock().closed = true;
+        self.state.lock().closed = true;
         self.changed.notify_one();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

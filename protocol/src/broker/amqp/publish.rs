@@ -1,12 +1,11 @@
 //! Publishes batches of messages and waits until they are confirmed and not returned (P2).
 
-use std::sync::{Mutex, PoisonError};
-
 use futures_util::future::{join_all, maybe_done};
 use futures_util::poll;
 use lapin::options::{BasicPublishOptions, ConfirmSelectOptions};
 use lapin::types::{AMQPValue, FieldTable, LongString, ShortString};
 use lapin::{BasicProperties, Channel, Confirmation, PublisherConfirm};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::address;
@@ -78,7 +77,7 @@ impl Publisher {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Vec<(u64, Channel)>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+        self.idle.lock()
     }
 }
 

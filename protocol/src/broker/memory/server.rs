@@ -1,9 +1,10 @@
 //! All queues and consumers behind one lock, which is never held across an await.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -84,14 +85,14 @@ impl Server {
     }
 
     pub(super) fn connect(&self) -> u64 {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let number = state.next_number();
         state.connections.insert(number);
         number
     }
 
     pub(super) fn is_open(&self, connection: u64) -> bool {
-        self.lock().connections.contains(&connection)
+        self.state.lock().connections.contains(&connection)
     }
 
     pub(super) fn declare(&self, connection: u64, queue: &Queue) -> Result<(), BrokerError> {
@@ -145,7 +146,7 @@ impl Server {
     pub(super) async fn next(&self, id: ConsumerId) -> Option<Taken> {
         loop {
             let changed = {
-                let mut state = self.lock();
+                let mut state = self.state.lock();
                 let consumer = state.consumers.get_mut(&id)?;
                 if let Some(tag) = consumer.inbox.pop_front() {
                     let entry = &consumer.unacked[&tag];
@@ -163,7 +164,7 @@ impl Server {
     }
 
     pub(super) fn ack(&self, id: ConsumerId, tag: u64) -> Result<(), BrokerError> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let Some((queue, entry)) = state.settle(id, tag)? else { return Ok(()) };
         if let Some(queue) = state.queues.get_mut(&queue) {
             queue.remove(&entry);
@@ -174,7 +175,7 @@ impl Server {
     }
 
     pub(super) fn give_back(&self, id: ConsumerId, tag: u64) -> Result<(), BrokerError> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let Some((queue, entry)) = state.settle(id, tag)? else { return Ok(()) };
         state.take_back(&queue, [entry]);
         self.room.notify_waiters();
@@ -215,7 +216,7 @@ impl Server {
 
     /// Stops deliveries to a consumer. Those that `next` has not returned go back to the queue.
     pub(super) fn cancel(&self, id: ConsumerId) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let Some(consumer) = state.consumers.get_mut(&id) else { return };
         if consumer.status == Status::Open {
             consumer.status = Status::Cancelled;
@@ -229,12 +230,12 @@ impl Server {
 
     /// Removes a consumer. Its unacked messages go back to the queue.
     pub(super) fn detach(&self, id: ConsumerId) {
-        self.lock().remove(id);
+        self.state.lock().remove(id);
         self.room.notify_waiters();
     }
 
     pub(super) fn close(&self, connection: u64) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.connections.remove(&connection);
         let ids: Vec<ConsumerId> = state
             .consumers
@@ -252,12 +253,8 @@ impl Server {
         self.room.notify_waiters();
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn lock_open(&self, connection: u64) -> Result<MutexGuard<'_, State>, BrokerError> {
-        let state = self.lock();
+        let state = self.state.lock();
         if state.connections.contains(&connection) { Ok(state) } else { Err(BrokerError::Closed) }
     }
 }

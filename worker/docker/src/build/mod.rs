@@ -13,12 +13,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use longshore_engine::{EngineError, ErrorClass, Image};
 use longshore_protocol::dockerfile;
 use longshore_protocol::features::Build;
 use longshore_protocol::process::blocking;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::mpsc;
 
@@ -83,7 +84,7 @@ impl Builds {
     }
 
     fn turn(&self, reference: &str) -> Arc<tokio::sync::Mutex<()>> {
-        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut turns = self.turns.lock();
         turns.retain(|_, turn| turn.strong_count() > 0);
         let turn = turns.get(reference).and_then(Weak::upgrade).unwrap_or_default();
         turns.insert(reference.to_owned(), Arc::downgrade(&turn));

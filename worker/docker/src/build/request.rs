@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::pin::pin;
-use std::sync::{Mutex, PoisonError};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::TryStreamExt as _;
 use longshore_engine::EngineError;
 use longshore_protocol::features::Build;
+use parking_lot::Mutex;
 use reqwest::header::{CONTENT_TYPE, HeaderValue};
 use reqwest::{Method, Url};
 use serde_json::Value;
@@ -49,7 +49,7 @@ pub(super) async fn send(api: &Api, path: String, tar: File, lines: &mpsc::Sende
         *request.uri_mut() = uri.try_into().expect("INVARIANT: it was an address before, with a path");
         *request.method_mut() = Method::POST;
         request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/x-tar"));
-        request.map(|empty| body.lock().unwrap_or_else(PoisonError::into_inner).take().unwrap_or(empty))
+        request.map(|empty| body.lock().take().unwrap_or(empty))
     });
     let mut answer = pin!(client.export_image("replaced"));
     let (mut unread, mut progress) = (Vec::new(), Progress::default());

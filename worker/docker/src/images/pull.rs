@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bollard::query_parameters::CreateImageOptionsBuilder;
@@ -13,6 +13,7 @@ use longshore_engine::layers::{Layered, RegistryAccess};
 use longshore_engine::{EngineError, Image};
 use longshore_protocol::features::Build;
 use longshore_protocol::process::blocking;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::reference::{Reference, is_image_id};
 use super::{authorities, credentials, hash, layered};
@@ -144,7 +145,7 @@ impl Images {
     }
 
     fn pulls(&self) -> MutexGuard<'_, HashMap<String, Pull>> {
-        self.pulls.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pulls.lock()
     }
 }
 

@@ -3,9 +3,9 @@
 //! Engine 20.10 starts its own program anew to unpack an archive. That is a fifth of a small layer's move, and needs
 //! nothing but the archive's first bytes.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde_json::json;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -35,7 +35,7 @@ impl NextLoad {
         if api.client().client_version().minor_version > API_MINOR_MAX {
             return;
         }
-        self.lock().get_or_insert_with(|| {
+        self.0.lock().get_or_insert_with(|| {
             let wanted = CancellationToken::new();
             let task = AbortOnDropHandle::new(tokio::spawn(wait(Request::open(api.clone()), wanted.clone())));
             Waiting { wanted, task }
@@ -44,13 +44,9 @@ impl NextLoad {
 
     /// The open call, unless it has expired or the Engine has ended it.
     pub(super) async fn take(&self) -> Option<Request> {
-        let Waiting { wanted, task } = self.lock().take()?;
+        let Waiting { wanted, task } = self.0.lock().take()?;
         wanted.cancel();
         task.await.ok()?.filter(|request| !request.answer.is_finished())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Waiting>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

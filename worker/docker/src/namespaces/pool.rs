@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use longshore_engine::ContainerName;
 use longshore_engine::namespace_metrics::{ASKED, DISCARDED, KEPT, REUSED};
 use longshore_protocol::process::blocking;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::holder::{Holder, Holders, Use};
@@ -165,6 +166,6 @@ impl Namespaces {
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }

@@ -6,7 +6,7 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bollard::errors::Error as ClientError;
@@ -19,6 +19,7 @@ use futures_util::stream::{self, BoxStream, Stream, StreamExt, TryStreamExt};
 use longshore_engine::{ContainerName, EngineError};
 use longshore_protocol::WorkerId;
 use longshore_protocol::process::blocking;
+use parking_lot::Mutex;
 
 use super::remove::Snapshots;
 use super::sieve::{Entry, Sieve, SieveError};
@@ -187,7 +188,7 @@ async fn import(
     };
     let imported = api.limited("flatten", limit, importing).await;
     // If the export broke off, that is the reason, and the Engine's complaint about the tar's end is not.
-    let broken = broken.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let broken = broken.lock().take();
     broken.map_or(imported, Err)
 }
 
@@ -212,7 +213,7 @@ fn export(
         match export.next().await {
             Ok(piece) => Ok(piece.map(|piece| (piece, export))),
             Err(error) => {
-                export.broken.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(error);
+                export.broken.lock().get_or_insert(error);
                 Err(io::Error::other("the export broke off"))
             }
         }

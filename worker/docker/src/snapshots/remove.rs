@@ -2,7 +2,7 @@
 //! is removed with its last container.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bollard::models::ImageDeleteResponseItem;
@@ -10,6 +10,7 @@ use bollard::query_parameters::{RemoveImageOptionsBuilder, TagImageOptionsBuilde
 use longshore_engine::locks::Locks;
 use longshore_engine::{ContainerName, EngineError};
 use longshore_protocol::SnapshotId;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::listing;
@@ -188,6 +189,6 @@ impl Snapshots {
     }
 
     fn removed(&self) -> MutexGuard<'_, Removed> {
-        self.removed.lock().unwrap_or_else(PoisonError::into_inner)
+        self.removed.lock()
     }
 }

@@ -1,10 +1,11 @@
 //! How long the Engine may take to write a snapshot. The limit grows with the snapshot's size, at the speed that this
 //! Engine has shown: the containerd store compresses each layer, and overlay2 does not.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use longshore_engine::clock::averaged;
+use parking_lot::Mutex;
 
 /// For a small snapshot, or one of unknown size. An Engine that hangs must not block a slot for longer.
 pub(super) const AT_LEAST: Duration = Duration::from_mins(10);
@@ -27,14 +28,14 @@ pub(super) struct TimeLimit {
 impl TimeLimit {
     /// The limit for a snapshot of this size.
     pub(super) fn of(&self, bytes: Option<u64>) -> Duration {
-        let per_mb = self.per_mb.lock().unwrap_or_else(PoisonError::into_inner).unwrap_or(PER_MB_UNMEASURED);
+        let per_mb = self.per_mb.lock().unwrap_or(PER_MB_UNMEASURED);
         AT_LEAST.max(per_mb.saturating_mul(megabytes(bytes)).saturating_mul(MARGIN))
     }
 
     /// Counts a snapshot that was written.
     pub(super) fn record(&self, bytes: Option<u64>, took: Duration) {
         if megabytes(bytes) >= MEASURED_MB_MIN {
-            let mut per_mb = self.per_mb.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut per_mb = self.per_mb.lock();
             *per_mb = Some(averaged(*per_mb, took / megabytes(bytes)));
         }
     }

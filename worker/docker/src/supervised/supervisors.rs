@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bollard::models::{HostConfig, ImageConfig};
@@ -11,6 +11,7 @@ use longshore_engine::{ContainerName, EngineError, ExecMode, WorkerSetup};
 use longshore_protocol::job::Resources;
 use longshore_protocol::process::{blocking, watch};
 use longshore_supervisor::wire::Contents;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::errors::broken;
 use super::files::Files;
@@ -170,7 +171,7 @@ impl Supervisors {
     }
 
     pub(super) fn containers(&self) -> MutexGuard<'_, HashMap<String, Supervised>> {
-        self.containers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.containers.lock()
     }
 
     pub(super) fn find(&self, container: &str) -> Option<Supervised> {

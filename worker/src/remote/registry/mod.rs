@@ -3,11 +3,10 @@
 mod address;
 mod auth;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use bytes::Bytes;
 use longshore_engine::layers::{Digest, Login, RegistryAccess};
 use longshore_protocol::process::blocking;
+use parking_lot::{Mutex, MutexGuard};
 use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue, LOCATION, WWW_AUTHENTICATE};
 use reqwest::{Client, Method, Response, StatusCode, Url};
 
@@ -111,6 +110,6 @@ impl Registry {
     }
 
     fn authorization(&self) -> MutexGuard<'_, Option<(HeaderValue, bool)>> {
-        self.authorization.lock().unwrap_or_else(PoisonError::into_inner)
+        self.authorization.lock()
     }
 }

@@ -8,10 +8,10 @@
 //! It is in memory only. A snapshot has the same files, so after a restart the sweep removes these containers.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use longshore_engine::ContainerName;
 use longshore_protocol::SnapshotId;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::chain::Chain;
@@ -131,7 +131,7 @@ impl Spares {
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut Table) -> T) -> T {
-        let result = change(&mut self.lock());
+        let result = change(&mut self.table.lock());
         self.changed.notify_waiters();
         result
     }
@@ -140,14 +140,10 @@ impl Spares {
         loop {
             // Created first, so that no change after the look is missed.
             let changed = self.changed.notified();
-            if let Some(found) = look(&mut self.lock()) {
+            if let Some(found) = look(&mut self.table.lock()) {
                 return found;
             }
             changed.await;
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
