@@ -5,7 +5,7 @@ use sqlx::QueryBuilder;
 
 use super::super::Db;
 use super::SqlStore;
-use super::write::ROWS;
+use super::insert::ROWS;
 use crate::store::{StoreError, from_json};
 
 impl SqlStore {

@@ -3,7 +3,7 @@
 use sqlx::Pool;
 
 use super::super::Db;
-use super::write::insert;
+use super::insert::insert;
 use super::{Connection, SqlStore};
 use crate::store::batch::Batch;
 use crate::store::documents::{DocumentRange, Kind};

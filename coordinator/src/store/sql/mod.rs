@@ -10,6 +10,7 @@ mod cache;
 mod contents;
 mod documents;
 mod epoch;
+mod insert;
 mod log_rows;
 mod recover;
 mod retention;

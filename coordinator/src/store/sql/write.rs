@@ -4,21 +4,14 @@ use std::collections::BTreeMap;
 
 use longshore_core::journal::Entry;
 use longshore_protocol::Epoch;
-use sqlx::query_builder::Separated;
 use sqlx::{Connection as _, QueryBuilder};
 
 use super::super::{BEGIN, Db};
+use super::insert::{ROWS, ROWS_PREPARED, insert};
 use super::{Connection, SqlStore};
 use crate::store::batch::{Batch, ChunkRow, RowContent};
 use crate::store::runs::RunPhase;
 use crate::store::{StoreError, sql, to_json};
-
-/// Rows in one statement. SQLite allows 32,766 bound values in one, Postgres 65,535. The widest row has 9.
-pub(super) const ROWS: usize = 500;
-
-/// Statements with at most so many rows, as for a single event, are kept prepared. Eleven kinds with up to eight rows
-/// each are fewer than the hundred that a connection keeps.
-const ROWS_PREPARED: usize = 8;
 
 impl SqlStore {
     pub(super) async fn save(&self, epoch: Epoch, batch: &Batch) -> Result<(), StoreError> {
@@ -210,24 +203,6 @@ async fn write_logs(batch: &Batch, to: &mut Connection) -> Result<(), StoreError
     }
     for chunk in &batch.chunks {
         write_chunk(to, chunk).await?;
-    }
-    Ok(())
-}
-
-/// Inserts many rows with one statement. A statement for each row means a round trip to the database's thread for each,
-/// which took most of the seven seconds for a run of ten thousand steps.
-pub(super) async fn insert<T>(
-    to: &mut Connection,
-    head: &'static str,
-    tail: &'static str,
-    rows: &[T],
-    mut values: impl FnMut(Separated<'_, Db, &'static str>, &T),
-) -> Result<(), StoreError> {
-    for rows in rows.chunks(ROWS) {
-        let mut query = QueryBuilder::<Db>::new(head);
-        query.push_values(rows, &mut values);
-        query.push(tail);
-        query.build().persistent(rows.len() <= ROWS_PREPARED).execute(&mut *to).await?;
     }
     Ok(())
 }

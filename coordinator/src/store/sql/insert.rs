@@ -1,0 +1,33 @@
+//! Statements with many rows.
+
+use sqlx::QueryBuilder;
+use sqlx::query_builder::Separated;
+
+use super::super::Db;
+use super::Connection;
+use crate::store::StoreError;
+
+/// Rows in one statement. SQLite allows 32,766 bound values in one, Postgres 65,535. The widest row has 9.
+pub(super) const ROWS: usize = 500;
+
+/// Statements with at most so many rows, as for a single event, are kept prepared. Eleven kinds with up to eight rows
+/// each are fewer than the hundred that a connection keeps.
+pub(super) const ROWS_PREPARED: usize = 8;
+
+/// Inserts many rows with one statement. A statement for each row means a round trip to the database's thread for each,
+/// which took most of the seven seconds for a run of ten thousand steps.
+pub(super) async fn insert<T>(
+    to: &mut Connection,
+    head: &'static str,
+    tail: &'static str,
+    rows: &[T],
+    mut values: impl FnMut(Separated<'_, Db, &'static str>, &T),
+) -> Result<(), StoreError> {
+    for rows in rows.chunks(ROWS) {
+        let mut query = QueryBuilder::<Db>::new(head);
+        query.push_values(rows, &mut values);
+        query.push(tail);
+        query.build().persistent(rows.len() <= ROWS_PREPARED).execute(&mut *to).await?;
+    }
+    Ok(())
+}
