@@ -1,4 +1,4 @@
-# The image of coordinator, worker and command line (docs/install.md).
+# The image of coordinator, worker and command line (docs/guides/install.md).
 #
 #   docker build --tag longshore:local .
 #   docker build --tag longshore:local --build-context binary=target/dist .    with a binary that is built already

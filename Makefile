@@ -43,7 +43,7 @@ test-platforms: ## contracts, end-to-end tests and the demo on Debian trixie and
 test-kernel: ## Debian trixie under qemu, with cgroup v2, systemd and AppArmor: the shipped units, and a user in the group docker
 	@scripts/test-kernel.sh
 
-test-compose: ## the commands of docs/compose.md, with the Dockerfile and compose.yaml
+test-compose: ## the commands of docs/guides/compose.md, with the Dockerfile and compose.yaml
 	@scripts/test-compose.sh
 
 test-packages: ## installs by cargo, from the archive and from the Debian package, and runs the demo with each

@@ -1,4 +1,4 @@
-# A whole fleet on one Linux host, with monitoring (docs/compose.md). Only the host itself reaches its ports.
+# A whole fleet on one Linux host, with monitoring (docs/guides/compose.md). Only the host itself reaches its ports.
 name: longshore
 
 x-longshore: &longshore

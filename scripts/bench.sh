@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Compares Longshore with what people use today, on this machine, in one run. Starts RabbitMQ, two Docker Engines, Celery
-# and the Docker SDK for this run. Writes target/bench/report.json, a table, and docs/benchmarks.md. Takes about 90
+# and the Docker SDK for this run. Writes target/bench/report.json, a table, and docs/reference/benchmarks.md. Takes about 90
 # minutes, a third of them for the rows `core` and `scale`. Other work on the machine changes the results.
 #
 #   bench.sh [--rows NAME,...] [--runs N]
@@ -55,7 +55,7 @@ case " $* " in
 esac
 
 [[ ! ${LONGSHORE_TEST_BINARY:-} || " $* " == *' --rows '* ]] ||
-    die "with LONGSHORE_TEST_BINARY, name the rows: a full run writes docs/benchmarks.md"
+    die "with LONGSHORE_TEST_BINARY, name the rows: a full run writes docs/reference/benchmarks.md"
 "$root/scripts/setup.sh" bench
 mkdir -p "$bench/tmp"
 only_one "$bench/lock" "a benchmark"

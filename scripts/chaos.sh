@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Causes faults on a real fleet and checks that nothing is lost. Starts RabbitMQ, Postgres and two Docker Engines for
-# this run. Prints a table of what each fault cost. Once every row has passed, writes docs/chaos.md.
+# this run. Prints a table of what each fault cost. Once every row has passed, writes docs/internals/chaos.md.
 #
 #   chaos.sh [ROW,...]
 #   chaos.sh --list

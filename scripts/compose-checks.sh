@@ -15,7 +15,7 @@ dir=$1 mode=$2
 export PATH=$dir/bin:$PATH DOCKER_CONFIG=$dir/docker-config
 cd "$dir/checkout"
 
-page() { run_section docs/compose.md "$1"; }
+page() { run_section docs/guides/compose.md "$1"; }
 get() { busybox wget -qO- "$1"; }
 answers() { prints '"result":\[\{' get "http://127.0.0.1:9090/api/v1/query?query=$1"; }
 image() { docker image inspect --format "$1" longshore:local; }
@@ -154,7 +154,7 @@ fi
 check "page: Start" page Start
 export LONGSHORE_COORDINATOR=http://127.0.0.1:7420 "$(grep TOKEN .env)"
 if [ "$mode" = source ]; then
-    check "a plain docker build works too" run_section docs/install.md 'Container image'
+    check "a plain docker build works too" run_section docs/guides/install.md 'Container image'
 fi
 check "the image fits the chart, and has no shell" image_fits_the_chart
 check "a coordinator without a broker is unhealthy" unready_is_unhealthy
@@ -173,4 +173,4 @@ check "that step has passed; runs, workers, secret, image and metrics are still 
 check "page: Remove" page Remove
 check "no container and no volume is left" nothing_is_left
 check "a new fleet works there, without .env" fresh_fleet_without_settings
-check "all commands of the page have run" all_sections_ran docs/compose.md
+check "all commands of the page have run" all_sections_ran docs/guides/compose.md

@@ -45,7 +45,7 @@ one_build() {
         if [ "$package" ]; then other=$(crates --package "$package"); else other=$(crates --edges no-dev); fi
         other=$(comm -23 <(echo "$other") <(echo "$all"))
         if [ "$other" ]; then
-            echo "${package:-the shipped binary} has other features than in \`make test\` (docs/decisions/build.md):"
+            echo "${package:-the shipped binary} has other features than in \`make test\` (docs/internals/decisions/build.md):"
             echo "$other"
             return 1
         fi

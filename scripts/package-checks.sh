@@ -27,7 +27,7 @@ protect_debian() {
 sudo() { "$@"; }
 export -f sudo
 
-page() { (cd "$dir/dist" && run_section "$root/docs/install.md" "$1"); }
+page() { (cd "$dir/dist" && run_section "$root/docs/guides/install.md" "$1"); }
 
 # demo BINARY: on the broker and the Engine that run here.
 demo() { CARGO_TARGET_DIR=$dir LONGSHORE_TEST_BINARY=$1 "$root/scripts/demo.sh"; }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Makes the release archive, the Debian package and their checksums, in target/dist (docs/install.md).
+# Makes the release archive, the Debian package and their checksums, in target/dist (docs/guides/install.md).
 #
 #   package.sh [BINARY [DIR]]     packs that program and compiles nothing; writes to DIR
 set -euo pipefail

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # For test-platforms.sh, in the newer Debian: what the Engine's image store takes for the calls that a worker weighs
-# against each other (docs/decisions/snapshots.md). Prints medians of five.
+# against each other (docs/internals/decisions/snapshots.md). Prints medians of five.
 #
 #   platform-costs.sh DIR NAME     with DOCKER_STORE
 set -euo pipefail

@@ -233,7 +233,7 @@ helm_for_go() {
     if [ "${version%%.*}" -ge 21 ]; then echo "$helm_version"; else echo "$helm_version_old_go"; fi
 }
 
-# docs/decisions/dependencies.md
+# docs/internals/decisions/dependencies.md
 install_helm() {
     if have helm || [ -x "$cache/bin/helm" ]; then return; fi
     if from_conda kubernetes-helm "${helm_version#v}" helm; then return; fi

@@ -42,10 +42,10 @@ all() {
 END
 }
 
-# Names the sources: the commit's files, and the changes to them. Not docs/chaos.md, which a suite writes. Outside a
+# Names the sources: the commit's files, and the changes to them. Not docs/internals/chaos.md, which a suite writes. Outside a
 # repository, each call has a new name.
 sources() {
-    local files=(-- . ':!docs/chaos.md')
+    local files=(-- . ':!docs/internals/chaos.md')
     if git rev-parse 2>/dev/null; then git ls-files --stage "${files[@]}" && git diff "${files[@]}"; else date +%s%N; fi |
         sha256sum | cut -c1-12
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the commands of docs/compose.md with compose.yaml and the Dockerfile, on the Engine of Debian sid. It pulls
+# Runs the commands of docs/guides/compose.md with compose.yaml and the Dockerfile, on the Engine of Debian sid. It pulls
 # nothing: the images are made of local programs, under the names that those files use.
 #
 #   test-compose.sh            the image gets LONGSHORE_TEST_BINARY, or else the binary of `make test`

@@ -24,7 +24,7 @@ new=$(mktemp -d "$target/breakable.XXXX")
 trap 'rm -rf "$new"' EXIT
 tar --create --exclude="./${target#"$root"/}" --exclude=./target --exclude=./.git . | tar --extract --directory "$new"
 patch --quiet --directory "$new" --strip 1 <tests/sim/breaches.patch ||
-    die "tests/sim/breaches.patch no longer fits the sources; docs/decisions/simulator.md says how to renew it"
+    die "tests/sim/breaches.patch no longer fits the sources; docs/internals/decisions/simulator.md says how to renew it"
 (cd "$new" && find . -type f) | while read -r file; do
     cmp --quiet "$new/$file" "$tree/$file" || (cd "$new" && cp --parents "$file" "$tree")
 done

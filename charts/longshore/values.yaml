@@ -26,7 +26,7 @@ database:
   # Postgres for the journal: `postgres://user:password@host:5432/database`. Required for more than one coordinator.
   # Empty: the journal is a SQLite file on the coordinator's volume. The chart stores the URL in a Secret, and does not
   # install Postgres. Its failover must not lose a confirmed transaction. `helm upgrade` alone cannot add or remove the
-  # database: see `docs/kubernetes.md`.
+  # database: see `docs/guides/kubernetes.md`.
   url: ""
   # An existing Secret that has the URL.
   existingSecret: ""
@@ -77,7 +77,7 @@ coordinator:
   podManagementPolicy: ""
   persistence:
     # The volume for uploaded sources and logs, and for the journal without `database`. It stays after `helm uninstall`.
-    # To change it later, see `docs/kubernetes.md`.
+    # To change it later, see `docs/guides/kubernetes.md`.
     size: 20Gi
     # Empty: the cluster's default.
     storageClass: ""

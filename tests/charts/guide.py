@@ -1,4 +1,4 @@
-"""Reads what docs/kubernetes.md tells users to write and to type."""
+"""Reads what docs/guides/kubernetes.md tells users to write and to type."""
 
 import re
 import shlex
@@ -6,7 +6,7 @@ import shlex
 import yaml
 from chart import ROOT, Rendering, render
 
-TEXT = (ROOT / "docs/kubernetes.md").read_text()
+TEXT = (ROOT / "docs/guides/kubernetes.md").read_text()
 
 # The first block is a whole values.yaml. Each further one adds to it.
 VALUES = [yaml.safe_load(block) for block in re.findall(r"```yaml\n(.*?)```", TEXT, re.DOTALL)]

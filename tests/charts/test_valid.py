@@ -1,4 +1,4 @@
-"""What an API server would check, for each value set and for the values of docs/kubernetes.md.
+"""What an API server would check, for each value set and for the values of docs/guides/kubernetes.md.
 
 Kubernetes' own kinds are checked against its OpenAPI schemas. Custom resources are checked against cloudcoil's models,
 which are generated from the CRDs of KEDA and of the Prometheus operator. Unknown fields are errors in both. Neither
