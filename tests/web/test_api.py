@@ -161,7 +161,8 @@ def test_the_examples_of_the_docs_work_as_they_stand(fleet):
         return subprocess.run(["bash", "-ec", script], cwd=project, env=env, stdout=subprocess.PIPE, check=True).stdout
 
     shell("git init -q; git add .; git -c user.name=test -c user.email=test@example.com commit -qm first")
-    page = (Path(__file__).parents[2] / "docs/reference/api.md").read_text()
+    guides = Path(__file__).parents[2] / "docs/guides"
+    page = "".join((guides / name).read_text() for name in ["submit-over-http.md", "webhooks.md"])
     examples = [command for command in re.findall(r"^\$ (.*(?:\n {4}.*)*)", page, re.MULTILINE) if "curl" in command]
     assert len(examples) == 4
     for example in examples:
