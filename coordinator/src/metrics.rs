@@ -8,7 +8,7 @@ use longshore_protocol::{Outcome, PoolName};
 use crate::core::journal::{End, Entry, RetryCause};
 use crate::core::view::{AttemptView, StepPhase, Waited};
 
-/// Every metric of the coordinator. `docs/metrics.md` lists them.
+/// Every metric of the coordinator. `docs/reference/metrics.md` lists them.
 pub const METRICS: &[MetricDoc] = &[
     counter(
         "longshore_runs_total",

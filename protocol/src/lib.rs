@@ -23,7 +23,7 @@
 //! table of their metrics; [`http`], where their HTTP clients begin; [`encoding`], how they read text files; and their
 //! [`version`].
 //!
-//! The rules `P1` … `P31` are numbered in `docs/protocol.md`, the promises 1 to 8 in `docs/architecture.md`.
+//! The rules `P1` … `P31` are numbered in `docs/internals/protocol.md`, the promises 1 to 8 in `docs/internals/architecture.md`.
 
 pub mod broker;
 pub mod cache;

@@ -11,7 +11,7 @@ pub enum MetricKind {
     Histogram,
 }
 
-/// One metric, as `docs/metrics.md` lists it.
+/// One metric, as `docs/reference/metrics.md` lists it.
 #[derive(Clone, Copy, Debug)]
 pub struct MetricDoc {
     /// Ends in the unit, as Prometheus recommends.

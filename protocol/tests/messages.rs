@@ -1,4 +1,4 @@
-//! Tests the examples in `docs/messages.md`: there is one of every message, and each can be read.
+//! Tests the examples in `docs/internals/messages.md`: there is one of every message, and each can be read.
 
 // A test fails by panicking, also in its helpers.
 #![allow(clippy::unwrap_used)]
@@ -15,7 +15,7 @@ use longshore_protocol::{ExecutionId, wire};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-const PAGE: &str = include_str!("../../docs/messages.md");
+const PAGE: &str = include_str!("../../docs/internals/messages.md");
 
 /// Names of variants, as `Enum::Variant`.
 type Seen = BTreeSet<&'static str>;
@@ -138,7 +138,7 @@ fn every_message_has_an_example_that_can_be_read() {
     wanted.extend(["LineData::text", "LineData::base64"]);
     wanted.remove("InfraStage::Queue"); // only the coordinator uses it: no message has it
     let missing: Vec<_> = wanted.difference(&seen).copied().collect();
-    assert!(missing.is_empty(), "docs/messages.md has no example of {missing:?}");
+    assert!(missing.is_empty(), "docs/internals/messages.md has no example of {missing:?}");
 }
 
 /// Adds a field to every object at any depth. Except where the names are the user's, or the only field selects a variant.

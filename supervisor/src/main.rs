@@ -1,4 +1,4 @@
-//! The supervisor: process 1 of a container. `docs/decisions/supervisor.md` says why it is as it is.
+//! The supervisor: process 1 of a container. `docs/internals/decisions/supervisor.md` says why it is as it is.
 //!
 //! Read [`supervisor`], the loop, first. It talks to the worker through a [`link`], starts a [`command`] that was
 //! [`prepare`]d and [`provide`]d for, keeps its output in a [`ring`], [`unpack`]s tars, [`extract`]s files, and

@@ -2,7 +2,7 @@
 //!
 //! * [`rows`] are the measurements. [`measure`] alternates runs of Longshore with runs of a baseline.
 //! * [`figure`] has each result and its goal. [`report`] writes `target/bench/report.json`, a table and
-//!   `docs/benchmarks.md`. [`profile`] shows where the time went if a goal was missed.
+//!   `docs/reference/benchmarks.md`. [`profile`] shows where the time went if a goal was missed.
 //! * Baselines are [`naive`] (a loop over the Engine's API), [`celery`], and the `docker` program.
 //! * [`testbed`] has the services and the image of the steps ([`proc`] their memory). [`client`] submits runs and waits
 //!   for them, [`follow`] notes when their results and lines arrive, [`probe`] how soon a heartbeat is answered.
@@ -95,7 +95,7 @@ async fn run(rows: &[Name], runs: usize) -> Result<Vec<String>> {
     // The page needs all rows, without a problem.
     if rows == Name::ALL && problems.is_empty() {
         report::write_page(&entries, &machine, runs)?;
-        eprintln!("wrote docs/benchmarks.md");
+        eprintln!("wrote docs/reference/benchmarks.md");
     }
     eprintln!("wrote {}; took {:.0} s", file.display(), began.elapsed().as_secs_f64());
     Ok(problems)

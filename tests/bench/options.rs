@@ -8,7 +8,7 @@ pub(crate) const RUNS_MIN: usize = 5;
 pub(crate) const USAGE: &str = "\
 usage: longshore-bench [--rows NAME,...] [--runs N] [--list]
 
-  --rows NAME,...  only these rows (docs/benchmarks.md is written only with all of them)
+  --rows NAME,...  only these rows (docs/reference/benchmarks.md is written only with all of them)
   --runs N         runs of each row and of its baseline, at least 5 [default: 5]
   --list           lists the rows and what they measure";
 

@@ -1,4 +1,4 @@
-//! The report: `report.json` for programs, a table for the terminal, and the page `docs/benchmarks.md`.
+//! The report: `report.json` for programs, a table for the terminal, and the page `docs/reference/benchmarks.md`.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -83,7 +83,7 @@ pub(crate) fn write_json(file: &Path, entries: &[Entry]) -> Result<()> {
     Ok(std::fs::write(file, serde_json::to_string_pretty(entries)? + "\n")?)
 }
 
-/// Writes `docs/benchmarks.md` from its template.
+/// Writes `docs/reference/benchmarks.md` from its template.
 pub(crate) fn write_page(entries: &[Entry], machine: &str, runs: usize) -> Result<()> {
     let baselines = (1..).zip(entries).map(|(number, entry)| format!("{number}. {}\n", entry.baseline));
     let missed = entries.iter().filter(|entry| !entry.holds);
@@ -98,7 +98,7 @@ pub(crate) fn write_page(entries: &[Entry], machine: &str, runs: usize) -> Resul
         .replace("{{limits}}", limits.trim_end())
         .replace("{{machine}}", machine.trim_end())
         .replace("{{runs}}", &runs.to_string());
-    Ok(std::fs::write(services::root().join("docs/benchmarks.md"), page)?)
+    Ok(std::fs::write(services::root().join("docs/reference/benchmarks.md"), page)?)
 }
 
 #[cfg(test)]

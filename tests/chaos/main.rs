@@ -93,7 +93,7 @@ fn run(rows: &[&'static Row], keep: bool) -> ExitCode {
         report.add(&entries);
         if let Some(complete) = report.complete() {
             page::write(&complete);
-            eprintln!("wrote docs/chaos.md");
+            eprintln!("wrote docs/internals/chaos.md");
         }
     }
     eprintln!("took {:.0} s", began.elapsed().as_secs_f64());

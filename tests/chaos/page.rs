@@ -1,4 +1,4 @@
-//! Writes `docs/chaos.md` from its template `page.md`.
+//! Writes `docs/internals/chaos.md` from its template `page.md`.
 
 use std::fmt::Write as _;
 
@@ -15,7 +15,7 @@ pub(crate) fn write(CompleteReport { entries, repeated }: &CompleteReport) {
         .replace("{{runs}}", &runs(entries.len(), repeated))
         .replace("{{table}}", markdown(entries).trim_end())
         .replace("{{machine}}", &machine());
-    std::fs::write(services::root().join("docs/chaos.md"), page).expect("the page can be written");
+    std::fs::write(services::root().join("docs/internals/chaos.md"), page).expect("the page can be written");
 }
 
 /// Says which rows ran together: a row that ran alone does not show what earlier rows left behind.

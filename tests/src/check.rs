@@ -23,7 +23,7 @@ const STEP_RETRIED: &str = "step_retried";
 const EXPANDED: &str = "expanded";
 
 impl Fleet {
-    /// Checks the promises of `docs/architecture.md` on every run that was submitted, stops the workers, and checks
+    /// Checks the promises of `docs/internals/architecture.md` on every run that was submitted, stops the workers, and checks
     /// that they leave nothing behind. A worker that does not run is considered gone for good: this removes its
     /// containers.
     pub async fn check_and_stop(mut self) {

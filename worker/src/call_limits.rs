@@ -1,5 +1,5 @@
 //! Limits how many calls of one kind the Engine handles at once, independent of the slots: beyond some number, more
-//! calls only slow each other down (`docs/decisions/engine.md`).
+//! calls only slow each other down (`docs/internals/decisions/engine.md`).
 
 use longshore_protocol::metric::{MetricDoc, MetricKind};
 use tokio::sync::{Semaphore, SemaphorePermit};

@@ -1,5 +1,5 @@
 //! Decides what to do with a container when its command has ended: park it, commit it, both or neither. Pure
-//! (`docs/decisions/snapshots.md`).
+//! (`docs/internals/decisions/snapshots.md`).
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! The rules of the core, one by one. The simulator (`tests/sim`) shows that they hold together under faults.
 //!
 //! A test sends a [`TestCore`](harness::TestCore) one message at a time, and checks what the core decides. A rule of
-//! `docs/protocol.md` begins the name of its tests: `p5_…`.
+//! `docs/internals/protocol.md` begins the name of its tests: `p5_…`.
 
 #![allow(clippy::unwrap_used, reason = "in a test a panic is the message")]
 

@@ -1,4 +1,4 @@
-//! The command line. `docs/cli.md` is its reference.
+//! The command line. `docs/reference/cli.md` is its reference.
 
 // A terminal shows these texts as they are: backticks and angle brackets would be noise.
 #![allow(clippy::doc_markdown)]

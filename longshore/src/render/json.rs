@@ -1,4 +1,4 @@
-//! `--output json`: one object per line. `docs/cli.md` lists them.
+//! `--output json`: one object per line. `docs/reference/cli.md` lists them.
 
 use std::io;
 

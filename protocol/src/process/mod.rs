@@ -1,6 +1,6 @@
 //! Tasks, the time of day, random numbers and blocking work. Worker and coordinator use them only through this module,
 //! so that the simulator can stop a process at any await, set its clock and choose its random numbers
-//! (`docs/decisions/simulator.md`).
+//! (`docs/internals/decisions/simulator.md`).
 //!
 //! Durations are measured with [`tokio::time::Instant`], which follows a paused clock.
 

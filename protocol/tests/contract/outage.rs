@@ -198,7 +198,7 @@ async fn a_connection_that_the_server_closes_is_reopened() {
     .await;
 }
 
-/// See `docs/decisions/rabbitmq.md`. This test takes as long as the client waits for a leader.
+/// See `docs/internals/decisions/rabbitmq.md`. This test takes as long as the client waits for a leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn p9_a_queue_without_a_leader_is_recreated_and_others_stay_usable() {
     within(async {

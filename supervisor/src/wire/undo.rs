@@ -1,4 +1,4 @@
-//! What a supervisor must undo, so that a container has its parent's files again (`docs/decisions/siblings.md`).
+//! What a supervisor must undo, so that a container has its parent's files again (`docs/internals/decisions/siblings.md`).
 
 use serde::{Deserialize, Serialize};
 

@@ -25,7 +25,7 @@ const WITHOUT_NETWORK: &str = "DOCKER_BUILDKIT=1 docker build --no-cache --netwo
 const WITH_NETWORK: &str = "DOCKER_BUILDKIT=1 docker build --no-cache, with its default network";
 
 const TEN_COMMITS: &str = "Ten commits, one after another, since a step's files must be committed before the next step \
-    changes them: 50 to 90 ms each on the reference machine (docs/decisions/engine.md), mostly in the Engine. BuildKit \
+    changes them: 50 to 90 ms each on the reference machine (docs/internals/decisions/engine.md), mostly in the Engine. BuildKit \
     keeps a layer without copying it";
 
 /// The row, with keys or without.

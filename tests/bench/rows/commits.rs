@@ -34,7 +34,7 @@ impl Row for Commits {
         limit: Some(
             "Every step needs one start and one commit from the Engine, and so does the baseline. On the reference \
              machine the Engine does at most 15 starts or 32 commits a second, or about 10 of both \
-             (docs/decisions/engine.md). Longshore can only save the network namespace and the removal",
+             (docs/internals/decisions/engine.md). Longshore can only save the network namespace and the removal",
         ),
     }];
 

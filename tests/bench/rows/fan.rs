@@ -85,7 +85,7 @@ impl Row for Fan {
             baseline: "docker run --rm --network none under xargs",
             goal: Goal::RatioAtLeast(6.0),
             limit: Some(
-                "A changed file cannot be taken back through an overlay (docs/decisions/siblings.md), so each child needs \
+                "A changed file cannot be taken back through an overlay (docs/internals/decisions/siblings.md), so each child needs \
                  the Engine to create, start and remove a container. Longshore saves only its network namespace",
             ),
         },

@@ -56,7 +56,7 @@ const KILLED_LEADER: Option<f64> = Some(5.0);
 const FROZEN_LEADER: Option<f64> = Some(10.0);
 
 /// A queue without a leader is declared again after two waits of 16 s, or of 30 s if RabbitMQ answers first
-/// (`docs/decisions/rabbitmq.md`).
+/// (`docs/internals/decisions/rabbitmq.md`).
 const LEADERLESS_QUEUE: Option<f64> = Some(60.0);
 
 /// All rows, in the table's order.

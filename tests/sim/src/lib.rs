@@ -9,7 +9,7 @@
 //! 5. [`runner`] runs thousands of schedules. [`shrink`] shortens one that fails.
 //! 6. [`scale`] measures a fleet of thousands of workers.
 //!
-//! `docs/decisions/simulator.md` explains why it is built like this.
+//! `docs/internals/decisions/simulator.md` explains why it is built like this.
 
 #![allow(missing_docs, unreachable_pub, reason = "only tests use this crate")]
 

@@ -13,7 +13,7 @@ use longshore_tests::engine::{docker, layers};
 const PARKED_STEPS: usize = 1_000;
 
 /// Commands of this length together are worth a commit: twenty times the shortest commit
-/// (`docs/decisions/snapshots.md`).
+/// (`docs/internals/decisions/snapshots.md`).
 const COMMIT_WORTH_MS: u64 = 20 * 90;
 
 /// Steps of the chain that is committed at each step: enough to be flattened twice. `LONGSHORE_CHAIN_STEPS=1000` runs a

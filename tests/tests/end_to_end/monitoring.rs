@@ -1,4 +1,4 @@
-//! The metrics of both processes agree with `docs/metrics.md`. `tests/dashboards` tests the dashboards and alerts.
+//! The metrics of both processes agree with `docs/reference/metrics.md`. `tests/dashboards` tests the dashboards and alerts.
 
 use std::collections::BTreeSet;
 
@@ -63,8 +63,8 @@ async fn metrics_workers_and_the_page_name_the_version_that_the_program_prints()
 
 #[test]
 fn docs_metrics_md_lists_the_metrics_in_the_code() {
-    let file = services::root().join("docs/metrics.md");
-    let text = std::fs::read_to_string(&file).expect("docs/metrics.md");
+    let file = services::root().join("docs/reference/metrics.md");
+    let text = std::fs::read_to_string(&file).expect("docs/reference/metrics.md");
     for (title, table) in [
         ("Every process", &[BUILD_INFO][..]),
         ("Coordinator", longshore_coordinator::metrics::METRICS),
@@ -73,11 +73,11 @@ fn docs_metrics_md_lists_the_metrics_in_the_code() {
         let rows: Vec<String> = table.iter().map(row).collect();
         let section = text.split("\n## ").find(|section| section.starts_with(title)).expect("one section a process");
         let documented: Vec<&str> = section.lines().filter(|line| line.starts_with("| `")).collect();
-        assert_eq!(documented.join("\n"), rows.join("\n"), "the table under \"{title}\" of docs/metrics.md");
+        assert_eq!(documented.join("\n"), rows.join("\n"), "the table under \"{title}\" of docs/reference/metrics.md");
     }
 }
 
-/// A row of `docs/metrics.md`.
+/// A row of `docs/reference/metrics.md`.
 fn row(metric: &MetricDoc) -> String {
     let label = |(name, values): &(&str, &[&str])| {
         if values.is_empty() { format!("`{name}`") } else { format!("`{name}`: {}", values.join(", ")) }

@@ -1,4 +1,4 @@
-//! P10: continues what the last incarnation left (`docs/decisions/adoption.md`).
+//! P10: continues what the last incarnation left (`docs/internals/decisions/adoption.md`).
 //!
 //! Every unfinished attempt and every parked container is looked up on the Engine before `hello` lists them.
 

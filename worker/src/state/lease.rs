@@ -1,4 +1,4 @@
-//! P18: how long a worker may run an exclusive attempt (`docs/decisions/exclusive.md`).
+//! P18: how long a worker may run an exclusive attempt (`docs/internals/decisions/exclusive.md`).
 //!
 //! Every time is counted from when this worker *sent* the message that the coordinator answered, by the clock that the
 //! supervisors use. So a delay anywhere can only shorten the time, never extend it.

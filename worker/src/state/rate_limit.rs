@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep_until};
 
 /// For all attempts of a worker together. At this rate output takes half of one processor on the reference machine,
 /// where the store is too, and the lines of a quiet step arrive as fast as without other output. At twice the rate they
-/// take a third longer, without a limit six times as long (`docs/decisions/output.md`).
+/// take a third longer, without a limit six times as long (`docs/internals/decisions/output.md`).
 const BYTES_PER_SEC: u64 = 8 * 1024 * 1024;
 
 /// Smaller batches, such as the lines of a quiet step, neither wait nor count.

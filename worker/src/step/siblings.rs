@@ -1,4 +1,4 @@
-//! Lets the children of one parent use one container after each other (`docs/decisions/siblings.md`).
+//! Lets the children of one parent use one container after each other (`docs/internals/decisions/siblings.md`).
 //!
 //! [`set_baseline`] notes the parent's files before the first child. When a child ends, its container is [`offer`]ed and
 //! [reset](reset_later). The next child [`take`]s it.

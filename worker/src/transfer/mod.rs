@@ -1,4 +1,4 @@
-//! Moves snapshots between hosts (P23, `docs/decisions/layers.md`).
+//! Moves snapshots between hosts (P23, `docs/internals/decisions/layers.md`).
 //!
 //! ```text
 //! push:   Engine ─▶ tar ─▶ gzip ─▶ blob store or registry

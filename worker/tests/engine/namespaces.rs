@@ -1,4 +1,4 @@
-//! Network namespaces that the worker keeps, on a real Engine (`docs/decisions/namespaces.md`).
+//! Network namespaces that the worker keeps, on a real Engine (`docs/internals/decisions/namespaces.md`).
 
 use std::collections::HashMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -10,7 +10,7 @@ use longshore_protocol::{BlobHash, Outcome};
 
 use crate::fleet::Fleet;
 
-/// The job with these extras, written as in `docs/messages.md`.
+/// The job with these extras, written as in `docs/internals/messages.md`.
 pub(crate) fn with(mut job: Job, extras: serde_json::Value) -> Job {
     job.spec.extras = serde_json::from_value(extras).unwrap();
     job

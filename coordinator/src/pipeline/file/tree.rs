@@ -1,6 +1,6 @@
 //! Parses YAML or JSON into a tree whose nodes know their place in the file.
 //!
-//! We build the tree from the parser's events ourselves (`docs/decisions/dependencies.md`). Ready-made readers stop at the
+//! We build the tree from the parser's events ourselves (`docs/internals/decisions/dependencies.md`). Ready-made readers stop at the
 //! first error, and turn `3.10` into a number without the zero.
 
 use std::collections::HashMap;

@@ -4,7 +4,7 @@
 //! writing and reading transactions begin (`BEGIN`, `BEGIN_READING`), its clock (`now_ms!`), its error code for a
 //! locked row (`LOCKED`), and how long to wait (`WRITE_MAX`, `READ_MAX`). The statements use only what both understand:
 //! `$1`, `ON CONFLICT` and 64-bit numbers. Generic code would need a page of bounds on each function
-//! (`docs/decisions/store.md`).
+//! (`docs/internals/decisions/store.md`).
 
 mod cache;
 mod contents;

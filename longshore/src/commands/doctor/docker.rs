@@ -31,7 +31,7 @@ fn version(info: &EngineInfo) -> Check {
     Check::new("Docker", State::Ok, format!("Engine {}, API {}, id {}", info.version, info.api_version, info.id))
 }
 
-/// Names the store, and what it costs (`docs/decisions/layers.md`).
+/// Names the store, and what it costs (`docs/internals/decisions/layers.md`).
 fn storage_driver(info: &EngineInfo) -> Check {
     let driver = &info.storage_driver;
     let known = match driver.as_str() {
@@ -50,7 +50,7 @@ fn storage_driver(info: &EngineInfo) -> Check {
         .hint("use overlay2 if the kernel supports it")
 }
 
-/// For a worker that runs as this user (`docs/decisions/siblings.md`).
+/// For a worker that runs as this user (`docs/internals/decisions/siblings.md`).
 fn siblings(info: &EngineInfo) -> Check {
     if sees_layers(info) {
         return Check::new("fan-out", State::Ok, "children that change none of their parent's files share containers");

@@ -1,6 +1,6 @@
 //! The stream to the broker's port, encrypted for `amqps://`.
 //!
-//! Why not with lapin's own TLS: `docs/decisions/dependencies.md`.
+//! Why not with lapin's own TLS: `docs/internals/decisions/dependencies.md`.
 
 use std::io;
 use std::net::SocketAddr;

@@ -139,7 +139,7 @@ impl Subscriber {
     }
 
     /// Deletes a queue that has no leader and gets none; the next attempt declares it again. RabbitMQ 3.10 leaves such
-    /// a queue when it is killed shortly after it created the queue (`docs/decisions/rabbitmq.md`). Its
+    /// a queue when it is killed shortly after it created the queue (`docs/internals/decisions/rabbitmq.md`). Its
     /// messages cannot be read and no others can be added. Losing them is like losing the broker's disk, which every
     /// rule allows for.
     async fn recreate_queue(&self, session: &Session) {

@@ -1,4 +1,4 @@
-//! Takes layers out of an Engine and puts them into one (`docs/decisions/layers.md`).
+//! Takes layers out of an Engine and puts them into one (`docs/internals/decisions/layers.md`).
 //!
 //! 1. [`storage`] knows how the Engine stores images, and chooses the way;
 //! 2. [`overlay`] reads a layer from overlay2's own directories, [`saved`] from a `docker save`;

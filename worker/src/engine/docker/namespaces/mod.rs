@@ -1,5 +1,5 @@
 //! Network namespaces that are kept ready for new containers: making one is half of a container's start
-//! (`docs/decisions/namespaces.md`).
+//! (`docs/internals/decisions/namespaces.md`).
 //!
 //! Each is held by a small container of the worker, `longshore.<worker>.net.<n>`, in which a supervisor waits and nothing
 //! ever runs. A step's container joins it from its creation to its removal, parked time included, and no other joins

@@ -2,7 +2,7 @@
 //!
 //! overlay2 stops at 125 layers, so a chain of commits is flattened before that: `export → sieve → import`, one stream in
 //! constant memory, which uses no disk but the Engine's. Then a container of the imported image, which never starts, is
-//! committed: a commit can set all of an image's configuration, and an import cannot (`docs/decisions/snapshots.md`).
+//! committed: a commit can set all of an image's configuration, and an import cannot (`docs/internals/decisions/snapshots.md`).
 
 use std::io;
 use std::path::PathBuf;

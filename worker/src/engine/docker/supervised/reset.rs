@@ -1,4 +1,4 @@
-//! Resets a container to its parent's files, for the next sibling (`docs/decisions/siblings.md`). None of this calls the
+//! Resets a container to its parent's files, for the next sibling (`docs/internals/decisions/siblings.md`). None of this calls the
 //! Engine.
 
 use std::fs;

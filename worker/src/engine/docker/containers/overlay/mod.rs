@@ -1,4 +1,4 @@
-//! Finds what commands did to a container's files, in the directories of its overlay (`docs/decisions/siblings.md`).
+//! Finds what commands did to a container's files, in the directories of its overlay (`docs/internals/decisions/siblings.md`).
 //!
 //! [`mount`] finds these directories, [`entry`] reads one file in them, [`baseline`] notes the upper directory, and
 //! [`diff`] compares it with that later.
