@@ -1,5 +1,6 @@
 //! The report: `report.json` for programs, a table for the terminal, and the page `docs/reference/benchmarks.md`.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
@@ -9,6 +10,20 @@ use crate::failure::Result;
 use crate::figure::Entry;
 
 const TEMPLATE: &str = include_str!("page.md");
+
+/// The figures that a user chooses by, each with a short name for its baseline. The page opens with them.
+const HEADLINES: [(&str, &str); 10] = [
+    ("chain10", "BuildKit"),
+    ("chain10-keys", "BuildKit"),
+    ("fan64", "`docker run`"),
+    ("fan64-changing", "`docker run`"),
+    ("rerun", "its first run"),
+    ("move300", "`docker push`, `pull`, `run`"),
+    ("commits", "Celery, Docker SDK"),
+    ("noop", "Celery"),
+    ("output", "`docker exec > /dev/null`"),
+    ("idle-memory", "Celery"),
+];
 
 /// The table for the terminal. The baselines follow below it, by number.
 pub(crate) fn table(entries: &[Entry]) -> String {
@@ -39,27 +54,6 @@ pub(crate) fn table(entries: &[Entry]) -> String {
     text
 }
 
-/// The table for the page.
-fn markdown(entries: &[Entry]) -> String {
-    let mut text =
-        String::from("| | figure | Longshore | baseline | ratio | goal | |\n|---|---|---|---|---|---|---|\n");
-    for (number, entry) in (1..).zip(entries) {
-        let _ = writeln!(
-            text,
-            "| {number} | {} | {} {} | {} {} | {} | {} | {} |",
-            entry.title,
-            figure(entry.value),
-            entry.unit,
-            figure(entry.baseline_value),
-            entry.unit,
-            figure(entry.ratio),
-            entry.goal,
-            verdict(entry, "**missed**"),
-        );
-    }
-    text
-}
-
 fn verdict(entry: &Entry, missed: &'static str) -> &'static str {
     match (entry.has_goal(), entry.holds) {
         (false, _) => "",
@@ -85,26 +79,95 @@ pub(crate) fn write_json(file: &Path, entries: &[Entry]) -> Result<()> {
 
 /// Writes `docs/reference/benchmarks.md` from its template.
 pub(crate) fn write_page(entries: &[Entry], machine: &str, runs: usize) -> Result<()> {
-    let baselines = (1..).zip(entries).map(|(number, entry)| format!("{number}. {}\n", entry.baseline));
-    let missed = entries.iter().filter(|entry| !entry.holds);
-    let limits: Vec<String> = missed
-        .map(|entry| format!("- **{}**: {}\n", entry.title, entry.limit.as_deref().unwrap_or("unknown")))
-        .collect();
-    let limits = limits.concat();
-    let limits = if limits.is_empty() { "Every goal was reached.\n".to_owned() } else { limits };
-    let page = TEMPLATE
-        .replace("{{table}}", markdown(entries).trim_end())
-        .replace("{{baselines}}", baselines.collect::<String>().trim_end())
-        .replace("{{limits}}", limits.trim_end())
+    Ok(std::fs::write(services::root().join("docs/reference/benchmarks.md"), page(entries, machine, runs))?)
+}
+
+/// An entry on the page. Its number is the same in the tables and in the lists.
+struct Line<'a> {
+    number: usize,
+    entry: &'a Entry,
+    /// The short name of its baseline, if it is one of the [`HEADLINES`].
+    rival: Option<&'static str>,
+}
+
+fn page(entries: &[Entry], machine: &str, runs: usize) -> String {
+    let lines = lines(entries);
+    let (headlines, others) = lines.split_at(lines.partition_point(|line| line.rival.is_some()));
+    TEMPLATE
+        .replace("{{headlines}}", markdown(headlines).trim_end())
+        .replace("{{others}}", markdown(others).trim_end())
+        .replace("{{baselines}}", baselines(&lines).trim_end())
+        .replace("{{limits}}", limits(&lines).trim_end())
         .replace("{{machine}}", machine.trim_end())
-        .replace("{{runs}}", &runs.to_string());
-    Ok(std::fs::write(services::root().join("docs/reference/benchmarks.md"), page)?)
+        .replace("{{runs}}", &runs.to_string())
+}
+
+/// Numbers the headlines first, then the other entries in their own order.
+fn lines(entries: &[Entry]) -> Vec<Line<'_>> {
+    let rank = |entry: &Entry| HEADLINES.iter().position(|(name, _)| *name == entry.name);
+    let mut sorted: Vec<&Entry> = entries.iter().collect();
+    sorted.sort_by_key(|entry| rank(entry).unwrap_or(HEADLINES.len()));
+    let line = |(number, entry)| Line { number, entry, rival: rank(entry).map(|rank| HEADLINES[rank].1) };
+    (1..).zip(sorted).map(line).collect()
+}
+
+/// A table for the page. A value that is compared with two baselines stands only in its first line.
+fn markdown(lines: &[Line<'_>]) -> String {
+    let mut text =
+        String::from("| | figure | Longshore | baseline | ratio | goal | |\n|---|---|---|---|---|---|---|\n");
+    for (index, &Line { number, entry, rival }) in lines.iter().enumerate() {
+        let Entry { title, unit, goal, .. } = entry;
+        let same = |line: &&Line<'_>| line.entry.value.to_bits() == entry.value.to_bits() && line.entry.unit == *unit;
+        let value = match lines[..index].iter().find(same) {
+            Some(first) => format!("as in row {}", first.number),
+            None => format!("{} {unit}", figure(entry.value)),
+        };
+        let rival = rival.map(|rival| format!(" ({rival})")).unwrap_or_default();
+        let _ = writeln!(
+            text,
+            "| {number} | {title} | {value} | {} {unit}{rival} | {} | {goal} | {} |",
+            figure(entry.baseline_value),
+            figure(entry.ratio),
+            verdict(entry, "**missed**"),
+        );
+    }
+    text
+}
+
+/// The list of baselines. Settings that several figures share stand only at the first.
+fn baselines(lines: &[Line<'_>]) -> String {
+    let mut text = String::new();
+    let mut first_with = BTreeMap::new();
+    for &Line { number, entry, .. } in lines {
+        let (baseline, settings) = entry.baseline.split_once(": ").unwrap_or((&entry.baseline, ""));
+        let first = *first_with.entry(settings).or_insert(number);
+        let _ = if first == number {
+            writeln!(text, "{number}. {}", entry.baseline)
+        } else {
+            writeln!(text, "{number}. {baseline}: set up as in row {first}")
+        };
+    }
+    text
+}
+
+/// The list of missed goals. A reason that several figures share stands only at the first.
+fn limits(lines: &[Line<'_>]) -> String {
+    let mut text = String::new();
+    let mut first_with = BTreeMap::new();
+    for &Line { number, entry, .. } in lines.iter().filter(|line| !line.entry.holds) {
+        let limit = entry.limit.as_deref().unwrap_or("unknown");
+        let first = *first_with.entry(limit).or_insert(number);
+        let limit = if first == number { limit.to_owned() } else { format!("As in row {first}") };
+        let _ = writeln!(text, "- **Row {number}**, {}. {limit}.", entry.title);
+    }
+    if text.is_empty() { "Every goal was reached.".to_owned() } else { text }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::figure::{Figure, Goal, Pair};
+    use crate::rows::Name;
 
     fn entries() -> Vec<Entry> {
         let figure = Figure {
@@ -130,13 +193,34 @@ mod tests {
 
     #[test]
     fn the_template_has_each_mark_once() {
-        for mark in ["{{table}}", "{{baselines}}", "{{limits}}", "{{machine}}", "{{runs}}"] {
+        for mark in ["{{headlines}}", "{{others}}", "{{baselines}}", "{{limits}}", "{{machine}}", "{{runs}}"] {
             assert_eq!(TEMPLATE.matches(mark).count(), 1, "{mark}");
         }
         assert!(
-            markdown(&entries())
+            markdown(&lines(&entries()))
                 .contains("| 2 | a chain of steps | 1.50 s | 2.00 s | 0.750 | ratio <= 0.5 | **missed** |")
         );
+    }
+
+    #[test]
+    fn each_headline_is_a_figure() {
+        for (name, _) in HEADLINES {
+            assert!(Name::ALL.iter().flat_map(|row| row.figures()).any(|figure| figure.name == name), "{name}");
+        }
+    }
+
+    #[test]
+    fn the_page_opens_with_the_headlines_and_says_each_thing_once() {
+        let mut entries = entries();
+        entries.push(entries[1].clone());
+        entries.push(Entry { name: "noop".to_owned(), value: 0.25, ..entries[0].clone() });
+        let text = page(&entries, "a machine", 5);
+        let (opening, rest) = text.split_once("## Other figures").unwrap();
+        assert!(opening.contains("| 1 | a chain of steps | 0.250 s | 2.00 s (Celery) |"), "{text}");
+        assert!(rest.contains("| 4 | a chain of steps | as in row 3 |"), "{text}");
+        for once in ["0.250 s", "0.500 s", "1.50 s", "by default", "the disk is slow"] {
+            assert_eq!(text.matches(once).count(), 1, "{once} in {text}");
+        }
     }
 
     #[test]

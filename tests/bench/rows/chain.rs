@@ -60,7 +60,7 @@ impl Keys for Plain {
         },
         Figure {
             name: "chain10-bridge",
-            title: "the same with a bridge on both sides",
+            title: "chain of 10 steps without cache keys, a bridge on both sides",
             unit: "s",
             baseline: WITH_NETWORK,
             goal: Goal::RatioAtMost(0.15),
@@ -85,7 +85,7 @@ impl Keys for Keyed {
         },
         Figure {
             name: "chain10-keys-bridge",
-            title: "the same ten commits with a bridge on both sides",
+            title: "chain of 10 steps, each with a new cache key, a bridge on both sides",
             unit: "s",
             baseline: WITH_NETWORK,
             goal: Goal::RatioAtMost(0.35),

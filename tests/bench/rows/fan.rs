@@ -80,7 +80,7 @@ impl Row for Fan {
         },
         Figure {
             name: "fan64-changing",
-            title: "the same if each changes a file: a new container each, as for all children if the worker is not root",
+            title: "64 children that each change a file, or any 64 if the worker is not root: a new container each",
             unit: "steps/s",
             baseline: "docker run --rm --network none under xargs",
             goal: Goal::RatioAtLeast(6.0),

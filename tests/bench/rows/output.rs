@@ -46,7 +46,7 @@ impl Row for Output {
         },
         Figure {
             name: "output-worker-memory",
-            title: "largest memory of the worker meanwhile",
+            title: "largest memory of the worker during 1 GB of output",
             unit: "MiB",
             baseline: "dockerd's, over docker exec > /dev/null",
             goal: Goal::AtMost(64.0),
@@ -54,7 +54,7 @@ impl Row for Output {
         },
         Figure {
             name: "output-coordinator-memory",
-            title: "largest memory of the coordinator meanwhile",
+            title: "largest memory of the coordinator during 1 GB of output",
             unit: "MiB",
             baseline: "dockerd's, over docker exec > /dev/null",
             goal: Goal::AtMost(64.0),

@@ -50,7 +50,7 @@ impl Rerun {
 impl Row for Rerun {
     const FIGURES: &'static [Figure] = &[
         SAME_HOST,
-        Figure { name: "rerun-elsewhere", title: "the same, with only another host than the first time", ..SAME_HOST },
+        Figure { name: "rerun-elsewhere", title: "second run of 50 unchanged steps, on another host", ..SAME_HOST },
     ];
 
     async fn set_up(testbed: &Testbed) -> Result<Self> {

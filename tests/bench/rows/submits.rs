@@ -28,7 +28,7 @@ impl Row for Submits {
     const FIGURES: &'static [Figure] = &[
         Figure {
             name: "submits-whole",
-            title: "of 1,000 runs submitted at once: accepted and whole, or refused with 429 and absent",
+            title: "1,000 runs submitted at once: those accepted and whole, or refused with 429 and absent",
             unit: "runs",
             baseline: "one after the other",
             goal: Goal::AtLeast(RUNS as f64),
