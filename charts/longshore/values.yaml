@@ -81,10 +81,10 @@ coordinator:
     size: 20Gi
     # Empty: the cluster's default.
     storageClass: ""
-    # Of the volume that all coordinators of a `database` share. `ReadWriteMany` needs a class such as NFS or CephFS.
-    # `ReadWriteOnce` is enough if there will never be more than one coordinator.
+    # The mode of the volume that coordinators with a `database` share. `ReadWriteMany` needs a class such as NFS or
+    # CephFS. `ReadWriteOnce` is enough if there will never be more than one coordinator.
     accessMode: ReadWriteMany
-  # Of the coordinator's container.
+  # The resources of the coordinator's container.
   resources:
     requests: {cpu: 250m, memory: 128Mi}
     limits: {memory: 1Gi}
@@ -112,7 +112,7 @@ pools:
     nodeSelector: {}
     # The taints that its workers tolerate.
     tolerations: []
-    # Of the worker alone. Steps run in the Engine, where Kubernetes does not count them.
+    # The resources of the worker alone. Steps run in the Engine, where Kubernetes does not count them.
     resources:
       requests: {cpu: 100m, memory: 64Mi}
       limits: {memory: 512Mi}
