@@ -26,7 +26,7 @@ database:
   # Postgres for the journal: `postgres://user:password@host:5432/database`. Required for more than one coordinator.
   # Empty: the journal is a SQLite file on the coordinator's volume. The chart stores the URL in a Secret, and does not
   # install Postgres. Its failover must not lose a confirmed transaction. `helm upgrade` alone cannot add or remove the
-  # database: see `docs/kubernetes.md`.
+  # database: see `docs/guides/kubernetes.md`.
   url: ""
   # An existing Secret that has the URL.
   existingSecret: ""
@@ -77,14 +77,14 @@ coordinator:
   podManagementPolicy: ""
   persistence:
     # The volume for uploaded sources and logs, and for the journal without `database`. It stays after `helm uninstall`.
-    # To change it later, see `docs/kubernetes.md`.
+    # To change it later, see `docs/guides/kubernetes.md`.
     size: 20Gi
     # Empty: the cluster's default.
     storageClass: ""
-    # Of the volume that all coordinators of a `database` share. `ReadWriteMany` needs a class such as NFS or CephFS.
-    # `ReadWriteOnce` is enough if there will never be more than one coordinator.
+    # The mode of the volume that coordinators with a `database` share. `ReadWriteMany` needs a class such as NFS or
+    # CephFS. `ReadWriteOnce` is enough if there will never be more than one coordinator.
     accessMode: ReadWriteMany
-  # Of the coordinator's container.
+  # The resources of the coordinator's container.
   resources:
     requests: {cpu: 250m, memory: 128Mi}
     limits: {memory: 1Gi}
@@ -112,7 +112,7 @@ pools:
     nodeSelector: {}
     # The taints that its workers tolerate.
     tolerations: []
-    # Of the worker alone. Steps run in the Engine, where Kubernetes does not count them.
+    # The resources of the worker alone. Steps run in the Engine, where Kubernetes does not count them.
     resources:
       requests: {cpu: 100m, memory: 64Mi}
       limits: {memory: 512Mi}

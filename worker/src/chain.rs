@@ -1,4 +1,4 @@
-//! What would be lost with a container, and what its commits cost (`docs/decisions/snapshots.md`).
+//! What would be lost with a container, and what its commits cost (`docs/internals/decisions/snapshots.md`).
 
 use std::time::Duration;
 

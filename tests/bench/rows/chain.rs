@@ -25,7 +25,7 @@ const WITHOUT_NETWORK: &str = "DOCKER_BUILDKIT=1 docker build --no-cache --netwo
 const WITH_NETWORK: &str = "DOCKER_BUILDKIT=1 docker build --no-cache, with its default network";
 
 const TEN_COMMITS: &str = "Ten commits, one after another, since a step's files must be committed before the next step \
-    changes them: 50 to 90 ms each on the reference machine (docs/decisions/engine.md), mostly in the Engine. BuildKit \
+    changes them: 50 to 90 ms each on the reference machine (docs/internals/decisions/engine.md), mostly in the Engine. BuildKit \
     keeps a layer without copying it";
 
 /// The row, with keys or without.
@@ -60,7 +60,7 @@ impl Keys for Plain {
         },
         Figure {
             name: "chain10-bridge",
-            title: "the same with a bridge on both sides",
+            title: "chain of 10 steps without cache keys, a bridge on both sides",
             unit: "s",
             baseline: WITH_NETWORK,
             goal: Goal::RatioAtMost(0.15),
@@ -85,7 +85,7 @@ impl Keys for Keyed {
         },
         Figure {
             name: "chain10-keys-bridge",
-            title: "the same ten commits with a bridge on both sides",
+            title: "chain of 10 steps, each with a new cache key, a bridge on both sides",
             unit: "s",
             baseline: WITH_NETWORK,
             goal: Goal::RatioAtMost(0.35),

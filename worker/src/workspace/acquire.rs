@@ -1,5 +1,5 @@
 //! Gives a workspace its container: the parent's parked one (P19), a spare one that a sibling has left
-//! (`docs/decisions/siblings.md`), or a new one.
+//! (`docs/internals/decisions/siblings.md`), or a new one.
 //!
 //! Whoever cleans, commits, takes or removes a parked container holds its lock. So a child cannot start during a clean
 //! or a commit.
