@@ -2,11 +2,12 @@
 //! as JSON.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use longshore_engine::layers::Layered;
 use longshore_engine::{EngineError, Entrypoint, Images, Kept, Reusables};
 use longshore_protocol::features::Build;
+use parking_lot::Mutex;
 use serde_json::{Map, json};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::mpsc;

@@ -1,9 +1,10 @@
 //! A container: its files, and what it is doing.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use longshore_engine::{Cleaned, ContainerSpec, EngineError, Provided};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::files::{Files, Node, lock};
 use crate::image::Image;

@@ -1,12 +1,13 @@
 //! The process of a container.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
 use longshore_engine::{CommandSpec, EngineError};
 use longshore_protocol::output::Stream;
 use longshore_protocol::process::watch;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::files::{Files, lock};

@@ -2,11 +2,12 @@
 //!
 //! There is no network. A service that runs answers at every port but [`CLOSED_PORT`].
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use longshore_engine::{CommandSpec, ContainerName, EngineError, ExitStatus, Probed, Provided, ServiceExit, Services};
 use longshore_protocol::features::{Probe, Service};
+use parking_lot::Mutex;
 
 use crate::engine::FakeEngine;
 use crate::files::Files;

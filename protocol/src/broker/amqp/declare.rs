@@ -70,7 +70,7 @@ impl Declared {
         self.lock().contains_key(queue)
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Queue>> {
+    fn lock(&self) -> parking_lot::MutexGuard<'_, BTreeMap<String, Queue>> {
         self.queues.lock()
     }
 }

@@ -76,7 +76,7 @@ impl Publisher {
         Ok(channel)
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Vec<(u64, Channel)>> {
+    fn lock(&self) -> parking_lot::MutexGuard<'_, Vec<(u64, Channel)>> {
         self.idle.lock()
     }
 }

@@ -2,6 +2,7 @@
 
 use std::io::Cursor;
 
+use longshore_engine::prelude::*;
 use longshore_engine::{Cleaned, ContainerName, Engine};
 use longshore_protocol::job::Network;
 
