@@ -15,7 +15,7 @@ cd "$root"
 
 declare -A stores=([trixie]=overlay2 [sid]=containerd)
 # Each is a crate's directory, its test program, and a module of that.
-tests=('worker engine contract' 'protocol broker_contract' 'tests end_to_end pipelines')
+tests=('worker/docker engine contract' 'protocol broker_contract' 'tests end_to_end pipelines')
 more_tests=('tests end_to_end '{cancel,outputs,rebuilds,worker_restarts,long_chains,handover}
     'worker worker real_transfers' 'longshore binary images')
 
@@ -32,7 +32,7 @@ build_programs() {
     local test crate name module program
     for test in "${tests[@]}"; do
         read -r crate name module <<<"$test"
-        program=$(test_program "$([ "$crate" = longshore ] || echo longshore-)$crate" "$name")
+        program=$(test_program "$([ "$crate" = longshore ] || echo longshore-)${crate//\//-}" "$name")
         echo "$crate $program $module"
     done
 }
