@@ -6,9 +6,14 @@
 //! | Is it committed after its command? | [`commit_cause`] |
 //! | Does it wait for another step then, or is it removed? | [`fate`] |
 //!
-//! A parked container is evicted when more than `--parked-max` wait, after `--parked-for`, when its child does not fit,
-//! and when the worker stops. It is committed first, unless nobody needs its files. A spare one has no files of its own,
-//! and is removed after [`SPARE_FOR`].
+//! These hold if the step ended in order. A container in which something may still run, or whose attempt was abandoned,
+//! is removed at once. A cancelled step's is committed only for a clean-up step, and never parked.
+//!
+//! | a container that is | is removed |
+//! |---|---|
+//! | parked | beyond `--parked`; after `--parked-for`; if it cannot be cleaned or take its child's limits, or the child does not fit; if a commit of it is in doubt; when the worker stops. It is committed first, unless nobody needs its files. A second waiting child has it committed too |
+//! | spare | after [`SPARE_FOR`]; if a sibling changed its parent's files; when a newer one needs its place; with its snapshot |
+//! | retired | after `--failed-for`; beyond the last 16; when the disk needs room or an image has lost a layer; when the worker stops |
 
 use std::time::Duration;
 

@@ -367,6 +367,16 @@ pub(crate) mod tests {
         }
     }
 
+    #[test]
+    fn a_parked_container_has_the_fields_that_releases_wrote() {
+        let mut parked = parked_of("a");
+        parked.made_with.shape.ulimits.insert("memlock".to_owned(), -1);
+        let json = serde_json::to_value(&parked).unwrap();
+        let made_with = serde_json::json!([json["tenant"], json["network"], json["shape"]]);
+        assert_eq!(made_with, serde_json::json!(["t", "none", {"ulimits": {"memlock": -1}}]));
+        assert_eq!(serde_json::from_value::<ParkedContainer>(json).unwrap(), parked);
+    }
+
     /// Finished, and its container is parked.
     pub(in crate::disk) fn finished(step: &str) -> Entry {
         Entry::Finished { finished: Box::new(finished_of(step)), parked: Some(Box::new(parked_of(step))) }

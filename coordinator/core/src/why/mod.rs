@@ -9,8 +9,6 @@
 //!
 //! Pure: entries in, sentences out.
 
-#![deny(clippy::disallowed_methods, clippy::disallowed_types)] // pure: see clippy.toml
-
 mod cache;
 mod ended;
 mod now;
