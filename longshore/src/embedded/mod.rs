@@ -4,7 +4,7 @@
 pub(crate) mod cleanup;
 mod debug;
 mod engine;
-mod kept;
+mod host_caches;
 pub(crate) mod retention;
 mod service;
 mod session;

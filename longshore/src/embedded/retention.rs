@@ -10,14 +10,14 @@ use longshore_coordinator::retention::{Engines, Garbage, KeptRun, Retention};
 use longshore_coordinator::store::sqlite::SqliteStore;
 use longshore_coordinator::store::{Store, StoreError};
 use longshore_core::view::{RunSummary, SnapshotView};
-use longshore_engine::Kept;
+use longshore_engine::HostCache;
 use longshore_engine::prelude::*;
 use longshore_protocol::RunId;
 use longshore_protocol::process::wall_ms;
 use serde::Serialize;
 
 use super::engine::{engine_failure, find_engine};
-use super::kept;
+use super::host_caches;
 use crate::cli::KeepArgs;
 use crate::failure::Failure;
 use crate::state_dir::{StateDir, unusable};
@@ -42,12 +42,12 @@ pub(crate) struct Collected {
 }
 
 impl Collected {
-    fn new(garbage: Garbage, kept: BTreeSet<Kept>) -> Self {
+    fn new(garbage: Garbage, caches: BTreeSet<HostCache>) -> Self {
         let mut collected = Self { garbage, ..Self::default() };
-        for kept in kept {
-            match kept {
-                Kept::Cache(name) => collected.caches.push(name),
-                Kept::Image(name) => collected.built_images.push(name),
+        for cache in caches {
+            match cache {
+                HostCache::Volume(name) => collected.caches.push(name),
+                HostCache::Image(name) => collected.built_images.push(name),
             }
         }
         collected
@@ -88,9 +88,9 @@ pub(crate) async fn collect(
     listed.retain(|_, _| all_read);
     let pinned = runs.iter().map(|run| run.summary.clone()).filter(|run| state.is_pinned(run.run)).collect();
     if dry_run {
-        let unused = kept::unused(state, &runs, all_read, &mut expired).await;
+        let unused = host_caches::unused(state, &runs, all_read, &mut expired).await;
         let (planned, _) = Garbage::of(&runs, &expired, listed, before);
-        return Ok(Collected::new(Garbage { pinned, ..planned }, unused.kept));
+        return Ok(Collected::new(Garbage { pinned, ..planned }, unused.caches));
     }
     let (planned, _) = Garbage::of(&runs, &expired, listed.clone(), before);
     // First, because only their runs know that they are ours.
@@ -105,7 +105,7 @@ pub(crate) async fn collect(
             }
         }
     }
-    let removed = kept::unused(state, &runs, all_read, &mut expired).await.remove(&mut expired, docker).await;
+    let removed = host_caches::unused(state, &runs, all_read, &mut expired).await.remove(&mut expired, docker).await;
     let deleted = delete(state, expired).await.map_err(|error| unusable(state.root(), &error))?;
     let (garbage, blobs) = Garbage::of(&runs, &deleted, listed, before);
     for blob in blobs {

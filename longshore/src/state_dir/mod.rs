@@ -16,8 +16,8 @@
 //! Containers are cleaned up only if a [lock](RunLock) proves that their process is dead. Where no lock can be seen,
 //! they belong to another user or machine.
 
-mod kept;
 mod lock;
+mod retention;
 mod up;
 
 use std::env;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use longshore_engine::Kept;
+use longshore_engine::HostCache;
 use longshore_engine::prelude::*;
 use longshore_protocol::RunId;
 use rustix::process::Signal;
@@ -197,8 +197,8 @@ fn a_built_image_and_a_cache_go_with_the_last_run_that_names_them() {
     sandbox.file("image/kept", &key);
     let first = ends_with(0, sandbox.with_docker(&["run", "p.yaml"]));
     assert!(first.contains("a | /c: /in: kept\n"), "{first}");
-    let cache = Kept::cache("default", &key);
-    let kept = || on_engine(async |engine| engine.kept().await.unwrap());
+    let cache = HostCache::volume("default", &key);
+    let kept = || on_engine(async |engine| engine.host_caches().await.unwrap());
     assert!(ends_with(0, sandbox.with_docker(&["run", "p.yaml"])).contains("a | /c: warm /in: kept\n"));
 
     ends_with(0, sandbox.longshore(&["pin", "last"]));
@@ -212,7 +212,7 @@ fn a_built_image_and_a_cache_go_with_the_last_run_that_names_them() {
     assert_eq!(said[0]["caches"][0], cache.name());
     let after = kept();
     assert!(!after.contains(&cache));
-    assert!(before.iter().any(|kept| matches!(kept, Kept::Image(_)) && !after.contains(kept)));
+    assert!(before.iter().any(|kept| matches!(kept, HostCache::Image(_)) && !after.contains(kept)));
 }
 
 #[test]
@@ -220,7 +220,8 @@ fn a_run_stays_while_its_cache_cannot_be_removed() {
     let key = RunId::new().to_string();
     let sandbox = with_steps(&format!("\n- {{name: a, caches: [{{path: /c, key: {key}}}], run: 'true'}}"));
     ends_with(0, sandbox.with_docker(&["run", "p.yaml"]));
-    let is_kept = || on_engine(async |engine| engine.kept().await.unwrap()).contains(&Kept::cache("default", &key));
+    let is_kept =
+        || on_engine(async |engine| engine.host_caches().await.unwrap()).contains(&HostCache::volume("default", &key));
     let gc = || sandbox.with_docker(&["gc", "--keep", "0s"]);
 
     let mut without_engine = gc();

@@ -1,11 +1,11 @@
-//! The trait [`Reusables`]. A Dockerfile has one stage, and `FROM`, `ARG`, `RUN`, `COPY` of a file, and `ENTRYPOINT` and `CMD`
+//! [`Images`] and [`HostCaches`]. A Dockerfile has one stage, and `FROM`, `ARG`, `RUN`, `COPY` of a file, and `ENTRYPOINT` and `CMD`
 //! as JSON.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use longshore_engine::layers::Layered;
-use longshore_engine::{EngineError, Entrypoint, Images, Kept, Reusables};
+use longshore_engine::{EngineError, Entrypoint, HostCache, HostCaches, Images};
 use longshore_protocol::features::Build;
 use parking_lot::Mutex;
 use serde_json::{Map, json};
@@ -83,22 +83,22 @@ impl Images for FakeEngine {
     }
 }
 
-impl Reusables for FakeEngine {
-    async fn kept(&self) -> Result<Vec<Kept>, EngineError> {
-        let state = self.enter("kept").await?;
-        Ok(state.caches.keys().cloned().chain(state.tags.keys().filter_map(|tag| Kept::parse(tag))).collect())
+impl HostCaches for FakeEngine {
+    async fn host_caches(&self) -> Result<Vec<HostCache>, EngineError> {
+        let state = self.enter("host_caches").await?;
+        Ok(state.caches.keys().cloned().chain(state.tags.keys().filter_map(|tag| HostCache::parse(tag))).collect())
     }
 
-    async fn remove_kept(&self, kept: &Kept) -> Result<bool, EngineError> {
-        let mut state = self.enter("remove_kept").await?;
-        let id = state.id_of(kept.name());
+    async fn remove_host_cache(&self, cache: &HostCache) -> Result<bool, EngineError> {
+        let mut state = self.enter("remove_host_cache").await?;
+        let id = state.id_of(cache.name());
         let is_used = state.containers.values().any(|container| {
-            container.caches().any(|(_, cache)| cache == *kept)
+            container.caches().any(|(_, used)| used == *cache)
                 || id.is_some() && state.id_of(&container.spec.image) == id
         });
         if !is_used {
-            state.caches.remove(kept);
-            if let Some((id, _)) = state.tags.remove(kept.name()) {
+            state.caches.remove(cache);
+            if let Some((id, _)) = state.tags.remove(cache.name()) {
                 state.images.remove(&id);
             }
         }

@@ -1,4 +1,4 @@
-//! The trait [`Engine`], on a [`State`].
+//! [`Host`], [`Containers`], [`Commands`] and [`Reuse`], on a [`State`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,7 +7,7 @@ use std::time::Duration;
 use longshore_engine::layers::DiskUsage;
 use longshore_engine::{
     Adopted, BootTime, Cleaned, CommandSpec, Commands, ContainerName, ContainerSpec, Containers, Created, EngineError,
-    EngineInfo, ExecMode, Extract, Extracted, Host, Kept, Reuse, Running, StepFile, WorkerSetup,
+    EngineInfo, ExecMode, Extract, Extracted, Host, HostCache, Reuse, Running, StepFile, WorkerSetup,
 };
 use longshore_protocol::job::Resources;
 use longshore_protocol::output::Offsets;
@@ -161,7 +161,7 @@ impl Containers for FakeEngine {
         let volumes = base.volumes.iter().map(|path| format!("/{path}")).collect();
         let container = Container::new(spec.clone(), base, direct, state.incarnation(&owner));
         for cache in &spec.shape.caches {
-            state.caches.entry(Kept::cache(&spec.tenant, &cache.key)).or_default();
+            state.caches.entry(HostCache::volume(&spec.tenant, &cache.key)).or_default();
         }
         state.containers.insert(spec.name.clone(), container);
         Ok(Created { volumes })

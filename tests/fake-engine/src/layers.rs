@@ -1,4 +1,4 @@
-//! The trait [`Layers`], on a [`State`]. Faults go by the names of its methods.
+//! [`Snapshots`] and [`Layers`], on a [`State`]. Faults go by the names of their methods.
 
 use std::io::Cursor;
 use std::path::Path;

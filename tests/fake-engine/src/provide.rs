@@ -1,7 +1,7 @@
 //! What a command gets for as long as it runs. A cache is copied in at its start and out at its end, so commands that
 //! share one do not see each other's files meanwhile.
 
-use longshore_engine::{CacheMount, ContainerName, EngineError, Kept, Provided};
+use longshore_engine::{CacheMount, ContainerName, EngineError, HostCache, Provided};
 
 use crate::container::Container;
 use crate::files::{Files, Node};
@@ -57,12 +57,12 @@ impl State {
 
 impl Container {
     /// Its caches, each with its directory.
-    pub(crate) fn caches(&self) -> impl Iterator<Item = (String, Kept)> {
+    pub(crate) fn caches(&self) -> impl Iterator<Item = (String, HostCache)> {
         let caches = self.spec.shape.caches.iter();
-        caches.map(|cache| (Files::resolve("", &cache.path), Kept::cache(&self.spec.tenant, &cache.key)))
+        caches.map(|cache| (Files::resolve("", &cache.path), HostCache::volume(&self.spec.tenant, &cache.key)))
     }
 
-    fn cache_at(&self, path: &str) -> Option<Kept> {
+    fn cache_at(&self, path: &str) -> Option<HostCache> {
         self.caches().find(|(dir, _)| *dir == Files::resolve("", path)).map(|(_, cache)| cache)
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use longshore_engine::layers::Login;
 use longshore_engine::{
-    ContainerName, EngineError, ExecMode, ImageId, Kept, SNAPSHOT_CHANGES_MAX, SnapshotChange, SnapshotWatch,
+    ContainerName, EngineError, ExecMode, HostCache, ImageId, SNAPSHOT_CHANGES_MAX, SnapshotChange, SnapshotWatch,
     WorkerSetup,
 };
 use longshore_protocol::process::{wall_ms, watch};
@@ -27,7 +27,7 @@ pub(crate) struct State {
     pub(crate) tags: BTreeMap<String, (String, u64)>,
     pub(crate) containers: BTreeMap<ContainerName, Container>,
     /// The files of each cache, as the last command has left them.
-    pub(crate) caches: BTreeMap<Kept, Vec<(String, Node)>>,
+    pub(crate) caches: BTreeMap<HostCache, Vec<(String, Node)>>,
     /// The workers that have left a mark.
     pub(crate) marks: BTreeSet<WorkerId>,
     /// The last call of [`Host::begin`](longshore_engine::Host::begin) of each worker.
@@ -62,7 +62,7 @@ impl Default for Disk {
 }
 
 fn is_snapshot(reference: &str) -> bool {
-    reference.starts_with("longshore/") && Kept::parse(reference).is_none()
+    reference.starts_with("longshore/") && HostCache::parse(reference).is_none()
 }
 
 #[derive(Debug)]

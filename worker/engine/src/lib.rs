@@ -10,9 +10,9 @@ mod commands;
 mod container;
 mod error;
 mod host;
+mod host_caches;
 mod image;
 mod images;
-mod kept;
 pub mod layers;
 pub mod locks;
 pub mod namespace_metrics;
@@ -33,9 +33,9 @@ pub use self::container::{
 };
 pub use self::error::{EngineError, ErrorClass};
 pub use self::host::{EngineInfo, ExecMode, Host, WorkerSetup};
+pub use self::host_caches::{HostCache, HostCaches};
 pub use self::image::{Committed, Entrypoint, Image, ImageId, SNAPSHOT_CHANGES_MAX, SnapshotChange, SnapshotWatch};
 pub use self::images::Images;
-pub use self::kept::{Kept, Reusables};
 pub use self::layers::Layers;
 pub use self::reuse::{Cleaned, Reuse};
 pub use self::running::{Exit, ExitStatus, OUTPUT_PIECES_MAX, Piece, Running};
@@ -51,7 +51,7 @@ pub use self::snapshots::Snapshots;
 /// | [`Containers`], [`Reuse`], [`Snapshots`] | workspaces |
 /// | [`Commands`], [`Images`], [`Services`] | steps |
 /// | [`Layers`] | transfers |
-/// | [`Reusables`] | the cleanup of the disk |
+/// | [`HostCaches`] | the cleanup of the disk |
 /// | [`Shells`] | debug sessions |
 ///
 /// Every method may run at the same time as any other. For one container the order is
@@ -68,7 +68,7 @@ pub trait Engine:
     + Images
     + Snapshots
     + Layers
-    + Reusables
+    + HostCaches
     + Services
     + Shells
     + Clone
@@ -86,7 +86,7 @@ impl<
         + Images
         + Snapshots
         + Layers
-        + Reusables
+        + HostCaches
         + Services
         + Shells
         + Clone
@@ -100,7 +100,7 @@ impl<
 /// The parts of an [`Engine`], for calls on a concrete one.
 pub mod prelude {
     pub use crate::{
-        Commands as _, Containers as _, Host as _, Images as _, Layers as _, Reusables as _, Reuse as _, Services as _,
-        Shells as _, Snapshots as _,
+        Commands as _, Containers as _, Host as _, HostCaches as _, Images as _, Layers as _, Reuse as _,
+        Services as _, Shells as _, Snapshots as _,
     };
 }

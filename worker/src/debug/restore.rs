@@ -58,7 +58,7 @@ async fn start_from<E: Engine>(sandbox: &mut Sandbox<'_, E>, step: &PastStep, us
         sandbox.image = snapshot.to_string();
         return Ok(true);
     }
-    let Some(failed) = sandbox.context.failed.get(AttemptKey::of(&step.attempt)) else { return Ok(false) };
+    let Some(failed) = sandbox.context.retired.get(AttemptKey::of(&step.attempt)) else { return Ok(false) };
     let Some(container) = &*failed.lock().await else { return Ok(false) };
     if let Err(error) = sandbox.copy_from(container).await {
         user.note(format!("the files of `{}` cannot be copied: {error}", step.name)).await;

@@ -162,11 +162,11 @@ impl Disk {
     }
 
     /// When caches and built images were last used. Without the file they only stay longer.
-    pub(crate) fn kept_uses(&self) -> BTreeMap<String, u64> {
+    pub(crate) fn host_cache_uses(&self) -> BTreeMap<String, u64> {
         self.read("kept.json").ok().flatten().unwrap_or_default()
     }
 
-    pub(crate) fn set_kept_uses(&self, uses: &BTreeMap<String, u64>) -> Result<(), WorkerError> {
+    pub(crate) fn set_host_cache_uses(&self, uses: &BTreeMap<String, u64>) -> Result<(), WorkerError> {
         self.write("kept.json", uses)
     }
 

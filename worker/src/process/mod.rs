@@ -1,13 +1,13 @@
 //! The process around the steps: [`worker`] starts and stops it. [`adopt`] continues what the last incarnation left,
 //! [`sweep`] removes the rest, [`control`] obeys the coordinator, [`probe`] watches the Engine, [`snapshot_watch`] its
-//! snapshots, [`disk_watch`] its disk, [`kept_watch`] its caches and built images, [`token_watch`] the token, and
+//! snapshots, [`disk_watch`] its disk, [`host_cache_watch`] its caches and built images, [`token_watch`] the token, and
 //! [`http`] serves the health page.
 
 pub mod adopt;
 pub mod control;
 pub mod disk_watch;
+pub mod host_cache_watch;
 pub mod http;
-pub mod kept_watch;
 pub mod probe;
 pub mod snapshot_watch;
 pub mod sweep;

@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::token_watch;
-use super::{adopt, control, disk_watch, http, kept_watch, probe, snapshot_watch, sweep};
+use super::{adopt, control, disk_watch, host_cache_watch, http, probe, snapshot_watch, sweep};
 use crate::config::BlobSource;
 use crate::config::Config;
 use crate::disk::records::Records;
@@ -200,7 +200,7 @@ async fn start<E: Engine>(
     disk_watch::measure(context).await; // P27: before the first claim
     let (evictions, allowed) = watch::channel(Vec::new());
     tasks.spawn(disk_watch::run(Arc::clone(context), allowed));
-    tasks.spawn(kept_watch::run(Arc::clone(context)));
+    tasks.spawn(host_cache_watch::run(Arc::clone(context)));
     context.attempts.request_leases(BootTime::now()); // P18: before `hello`, which lists them
     let hello = context.reporter.send(Event::Hello(hello(context))).await;
     adopt::resume(context, adopted).await;

@@ -16,13 +16,13 @@ use tokio_util::sync::CancellationToken;
 use super::attempts::Attempts;
 use super::cleanup::Cleanups;
 use super::containers::ContainersInUse;
-use super::failed::FailedContainers;
+use super::host_caches::HostCacheUses;
 use super::host_disk::HostDisk;
-use super::kept::KeptUses;
 use super::parked::ParkedContainers;
 use super::rate_limit::RateLimit;
 use super::rebuilt::Rebuilt;
 use super::reporter::{self, EventQueue, Reporter};
+use super::retired::RetiredContainers;
 use super::secrets::KeyPair;
 use super::snapshots::Snapshots;
 use crate::blobs::Blobs;
@@ -54,7 +54,7 @@ pub(crate) struct Context<E> {
     /// One permit per slot. Taken before a job is consumed, then moved into the attempt's task.
     pub(crate) slots: Arc<Semaphore>,
     pub(crate) parked: ParkedContainers,
-    pub(crate) failed: FailedContainers,
+    pub(crate) retired: RetiredContainers,
     /// One permit per debug session (P31).
     pub(crate) debug_sessions: Semaphore,
     pub(crate) containers: ContainersInUse,
@@ -68,7 +68,7 @@ pub(crate) struct Context<E> {
     pub(crate) draining: watch::Sender<bool>,
     pub(crate) snapshots: Snapshots,
     pub(crate) host_disk: Arc<HostDisk>,
-    pub(crate) kept: KeptUses,
+    pub(crate) host_caches: HostCacheUses,
     pub(crate) rebuilt: Rebuilt,
     /// The tasks that run attempts and debug sessions.
     pub(crate) attempt_tasks: Tasks,
@@ -121,7 +121,7 @@ impl<E: Engine> Context<E> {
             parked: ParkedContainers::new(log.clone()),
             slots: Arc::new(Semaphore::new(config.slots as usize)),
             keys: KeyPair::random(),
-            failed: FailedContainers::default(),
+            retired: RetiredContainers::default(),
             debug_sessions: Semaphore::new(DEBUG_SESSIONS_MAX),
             containers: ContainersInUse::default(),
             cleanups: Cleanups::new(config.slots),
@@ -132,7 +132,7 @@ impl<E: Engine> Context<E> {
             draining: watch::Sender::new(disk.is_draining()?),
             snapshots: Snapshots::default(),
             host_disk: Arc::default(),
-            kept: KeptUses::default(),
+            host_caches: HostCacheUses::default(),
             rebuilt: Rebuilt::default(),
             attempt_tasks: Tasks::new(),
             sender_tasks: Tasks::new(),

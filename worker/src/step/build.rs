@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use longshore_engine::{Engine, EngineError, Image, Kept};
+use longshore_engine::{Engine, EngineError, HostCache, Image};
 use longshore_protocol::dockerfile::on_this_platform;
 use longshore_protocol::features::{Build, ImageContents};
 use longshore_protocol::job::Source;
@@ -68,7 +68,7 @@ async fn ensure_one<E: Engine>(context: &Context<E>, task: &mut Task, build: &Bu
     let found = unless_stopped(&mut stop, InfraStage::Prepare, find(context, &task.job.tenant, build)).await?;
     let Present { reference, bases, mut image } = found.map_err(End::unprepared)?;
     task.other_images.extend(bases);
-    context.kept.note_use(&Kept::Image(reference.clone()));
+    context.host_caches.note_use(&HostCache::Image(reference.clone()));
     if build.no_cache {
         let turn = context.rebuilt.turn(task.job.run, &reference);
         let mut is_built = unless_stopped(&mut stop, InfraStage::Prepare, turn.lock()).await?;
@@ -93,7 +93,7 @@ async fn make<E: Engine>(context: &Context<E>, task: &mut Task, build: &Build, r
     let tenant = task.job.tenant.clone();
     let building = timeout(limit, run(context, &tenant, reference, build, progress));
     let (built, ()) = tokio::join!(unless_stopped(&mut stop, InfraStage::Prepare, building), show(task, lines));
-    context.kept.note_use(&Kept::Image(reference.to_owned()));
+    context.host_caches.note_use(&HostCache::Image(reference.to_owned()));
     let failed = |reason| End::error(format!("the image of `{}` cannot be built: {reason}", build.path));
     match built? {
         Ok(Ok(image)) => Ok(image),
@@ -119,7 +119,7 @@ pub(crate) async fn run<E: Engine>(
     let mut parents = BTreeMap::new();
     for parent in &build.from {
         let Present { reference, image, .. } = find(context, tenant, parent).await?;
-        context.kept.note_use(&Kept::Image(reference.clone()));
+        context.host_caches.note_use(&HostCache::Image(reference.clone()));
         if image.is_none() {
             run_boxed(context, tenant, &reference, parent, progress.clone()).await?;
         }

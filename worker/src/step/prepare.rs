@@ -1,6 +1,6 @@
 //! Prepares a step's workspace: finds its image or its parent's files, and adds the sources and inputs.
 
-use longshore_engine::{Created, Engine, EngineError, Image, Kept};
+use longshore_engine::{Created, Engine, EngineError, HostCache, Image};
 use longshore_protocol::job::{Base, Keep};
 use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::{Fence, ImageHash, InfraStage, SnapshotId};
@@ -88,7 +88,7 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
 
 async fn prepare_extras<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
     for cache in &task.job.spec.extras.shape.caches {
-        context.kept.note_use(&Kept::cache(&task.job.tenant, &cache.key));
+        context.host_caches.note_use(&HostCache::volume(&task.job.tenant, &cache.key));
     }
     support::prepare(context, task).await?;
     services::find_images(context, task).await

@@ -119,7 +119,7 @@ impl Workspace {
             may_park: is_reusable && context.config.parked_max() > 0,
             may_reset: self.baseline.is_some() && !context.shutdown.stopping.is_cancelled(),
             may_retire: !context.config.failed_for.is_zero() && !*context.host_disk.pressure.borrow(),
-            is_flooded: context.failed.is_flooded(),
+            is_flooded: context.retired.is_flooded(),
             chain: self.chain,
             costs: *context.costs(),
         }

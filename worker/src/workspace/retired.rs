@@ -10,11 +10,11 @@ use tokio::time::{Instant, sleep};
 use super::container;
 use crate::disk::records::AttemptKey;
 use crate::state::context::Context;
-use crate::state::failed::FailedContainer;
+use crate::state::retired::RetiredContainer;
 
 /// Stops the container after its step, without making the step wait.
 pub(super) async fn retire_later<E: Engine>(context: &Arc<Context<E>>, attempt: AttemptKey, container: ContainerName) {
-    let (mut kept, surplus) = context.failed.add(attempt, container.clone());
+    let (mut kept, surplus) = context.retired.add(attempt, container.clone());
     let keeping = Arc::clone(context);
     let cleanup = async move {
         if let Err(error) = keeping.engine.retire(&container).await {
@@ -39,7 +39,7 @@ pub(crate) async fn expire<E: Engine>(context: Arc<Context<E>>) {
             () = context.shutdown.stopping.cancelled() => return,
             _ = image_lost.changed() => Instant::now(),
             until = async {
-                let since = context.failed.oldest().await;
+                let since = context.retired.oldest().await;
                 tokio::select! {
                     biased;
                     _ = pressure.wait_for(|pressure| *pressure) => Instant::now(),
@@ -47,18 +47,18 @@ pub(crate) async fn expire<E: Engine>(context: Arc<Context<E>>) {
                 }
             } => until,
         };
-        let (removing, expired) = (Arc::clone(&context), context.failed.take_until(until));
+        let (removing, expired) = (Arc::clone(&context), context.retired.take_until(until));
         context.cleanups.run(async move { discard(&removing, expired).await }).await;
     }
 }
 
 /// For a worker that stops.
 pub(crate) async fn discard_all<E: Engine>(context: &Context<E>) {
-    discard(context, context.failed.take_until(Instant::now())).await;
+    discard(context, context.retired.take_until(Instant::now())).await;
 }
 
-async fn discard<E: Engine>(context: &Context<E>, containers: impl IntoIterator<Item = FailedContainer>) {
-    let one = async |container: FailedContainer| {
+async fn discard<E: Engine>(context: &Context<E>, containers: impl IntoIterator<Item = RetiredContainer>) {
+    let one = async |container: RetiredContainer| {
         if let Some(name) = container.lock_owned().await.take() {
             container::remove(context, &name).await;
         }

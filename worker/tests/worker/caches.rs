@@ -1,7 +1,7 @@
 //! Cache directories: who shares a container with them, who waits for them, and when they are removed.
 
 use longshore_engine::prelude::*;
-use longshore_engine::{EngineError, Kept};
+use longshore_engine::{EngineError, HostCache};
 use longshore_protocol::Outcome;
 use longshore_protocol::job::{Job, Keep};
 use longshore_protocol::process::wall_ms;
@@ -81,7 +81,7 @@ async fn p27_caches_go_by_age_and_sooner_under_pressure() {
     const HOUR_MS: u64 = 3_600_000;
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
-    let [old, idle, fresh] = ["old", "idle", "fresh"].map(|key| Kept::cache("default", key));
+    let [old, idle, fresh] = ["old", "idle", "fresh"].map(|key| HostCache::volume("default", key));
     for key in ["old", "idle", "fresh"] {
         fleet.run_job(&cached(fleet.job(key, "true"), key)).await;
     }
@@ -95,14 +95,14 @@ async fn p27_caches_go_by_age_and_sooner_under_pressure() {
         fleet.engine.set_disk(100 << 30, used_percent << 30, 0);
         let (worker, _) = fleet.started().await;
         let removed = async {
-            while fleet.engine.kept().await.unwrap().len() > expected.len() {
+            while fleet.engine.host_caches().await.unwrap().len() > expected.len() {
                 fleet.heartbeat().await;
             }
         };
         tokio::time::timeout(PATIENCE, removed).await.unwrap();
         fleet.wait_for_heartbeats(2).await;
         worker.stop().await;
-        let mut left = fleet.engine.kept().await.unwrap();
+        let mut left = fleet.engine.host_caches().await.unwrap();
         left.sort();
         expected.sort();
         assert_eq!(left, expected);

@@ -71,7 +71,7 @@ async fn a_step_without_extras_makes_no_call_for_them() {
     let (finished, out) = fleet.run_and_read(&fleet.job("a", "echo $LONGSHORE_OUTPUT")).await;
     assert_eq!((finished.result.outputs, &*out), (None, "/dev/null\n"));
     worker.stop().await;
-    for call in ["extract", "read_file", "entrypoint", "remove_services", "inject", "kept"] {
+    for call in ["extract", "read_file", "entrypoint", "remove_services", "inject", "host_caches"] {
         assert_eq!(fleet.engine.calls(call), 0, "{call}");
     }
     assert!(!fleet.state().join("kept.json").exists());

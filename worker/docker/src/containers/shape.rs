@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bollard::models::{ChangeType, HostConfig, Mount, MountType, MountVolumeOptions, ResourcesUlimits};
-use longshore_engine::{ContainerName, EngineError, Kept};
+use longshore_engine::{ContainerName, EngineError, HostCache};
 use longshore_protocol::features::Shape;
 
 use crate::api::Api;
@@ -19,7 +19,7 @@ pub(crate) fn with_shape(host: HostConfig, shape: &Shape, tenant: &str) -> HostC
     }
     let caches = shape.caches.iter().map(|cache| Mount {
         typ: Some(MountType::VOLUME),
-        source: Some(Kept::cache(tenant, &cache.key).name().to_owned()),
+        source: Some(HostCache::volume(tenant, &cache.key).name().to_owned()),
         target: Some(cache.path.clone()),
         // Or a cache would begin with the files of whichever image came first.
         volume_options: Some(MountVolumeOptions { no_copy: Some(true), ..Default::default() }),

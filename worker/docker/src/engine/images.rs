@@ -1,11 +1,11 @@
-//! [`Images`] and [`Reusables`] of a Docker Engine.
+//! [`Images`] and [`HostCaches`] of a Docker Engine.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use bollard::query_parameters::{ListVolumesOptionsBuilder, RemoveImageOptions, RemoveVolumeOptions};
 use longshore_engine::layers::Layered;
-use longshore_engine::{EngineError, Entrypoint, Image, Images, Kept, Reusables};
+use longshore_engine::{EngineError, Entrypoint, HostCache, HostCaches, Image, Images};
 use longshore_protocol::features::Build;
 use tokio::io::AsyncRead;
 use tokio::sync::mpsc;
@@ -53,23 +53,24 @@ impl Images for DockerEngine {
     }
 }
 
-impl Reusables for DockerEngine {
-    async fn kept(&self) -> Result<Vec<Kept>, EngineError> {
+impl HostCaches for DockerEngine {
+    async fn host_caches(&self) -> Result<Vec<HostCache>, EngineError> {
         let api = &self.parts.api;
-        let options = ListVolumesOptionsBuilder::new().filters(&HashMap::from([("name", vec![Kept::CACHE_PREFIX])]));
+        let options =
+            ListVolumesOptionsBuilder::new().filters(&HashMap::from([("name", vec![HostCache::CACHE_PREFIX])]));
         let volumes = api.limited("list volumes", QUESTION, api.client().list_volumes(Some(options.build()))).await?;
         let images = snapshots::images(api, Build::REPOSITORY).await?;
         let volumes = volumes.volumes.into_iter().flatten().map(|volume| volume.name);
         let names = volumes.chain(images.into_iter().flat_map(|image| image.repo_tags));
-        Ok(names.filter_map(|name| Kept::parse(&name)).collect())
+        Ok(names.filter_map(|name| HostCache::parse(&name)).collect())
     }
 
-    async fn remove_kept(&self, kept: &Kept) -> Result<bool, EngineError> {
+    async fn remove_host_cache(&self, cache: &HostCache) -> Result<bool, EngineError> {
         let (api, client) = (&self.parts.api, self.parts.api.client());
         let call = async {
-            match kept {
-                Kept::Cache(name) => client.remove_volume(name, None::<RemoveVolumeOptions>).await,
-                Kept::Image(name) => client.remove_image(name, None::<RemoveImageOptions>, None).await.map(drop),
+            match cache {
+                HostCache::Volume(name) => client.remove_volume(name, None::<RemoveVolumeOptions>).await,
+                HostCache::Image(name) => client.remove_image(name, None::<RemoveImageOptions>, None).await.map(drop),
             }
         };
         match api.limited("remove", REMOVE, call).await {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bollard::query_parameters::{RemoveContainerOptionsBuilder, RemoveImageOptions};
 use longshore_engine::prelude::*;
-use longshore_engine::{Cleaned, ContainerSpec, EngineError, Kept, Probed};
+use longshore_engine::{Cleaned, ContainerSpec, EngineError, HostCache, Probed};
 use longshore_protocol::features::{Build, Probe};
 use longshore_protocol::job::Network;
 use longshore_protocol::output::Offsets;
@@ -19,7 +19,7 @@ use crate::contract::bench::{IMAGE, PATIENCE, create, read, read_until, tar_of};
 use crate::contract::beside::{service, until_ready, with_db};
 use crate::contract::docker::pushed;
 use crate::contract::docker_kit::{behind, in_both_ways, supervised};
-use crate::contract::kept::{self, cached};
+use crate::contract::host_caches::{self, cached};
 use crate::contract::outputs::extract;
 use crate::contract::secrets::{VALUE, secrets};
 
@@ -70,7 +70,7 @@ async fn a_user_owns_its_cache_and_the_directories_that_were_made_for_it() {
             cached(&bench, "/etc/made/for/it", false, "stat -c %u /etc /etc/made /etc/made/for /etc/made/for/it");
         spec.command.user = Some("1234".to_owned());
         assert_eq!(bench.run(&spec).await.text(), "0\n1234\n1234\n1234\n");
-        kept::clean(bench).await;
+        host_caches::clean(bench).await;
     }
 }
 
@@ -89,7 +89,7 @@ async fn a_cache_at_a_volume_of_the_image_is_not_emptied() {
     bench.adopt(&name, Offsets::default()).await.unwrap();
     assert_eq!(bench.engine.clean(&name).await.unwrap(), Cleaned::Ready);
     assert_eq!(bench.run_in(&name, "cat /data/a").await.text(), "kept\n");
-    kept::clean(bench).await;
+    host_caches::clean(bench).await;
 }
 
 #[tokio::test]
@@ -148,16 +148,16 @@ async fn a_build_ends_at_its_target_and_needs_no_image_of_a_later_stage() {
     let registry = tokio::task::spawn_blocking(|| services::env("LONGSHORE_TEST_REGISTRY")).await.unwrap();
     // Only BuildKit knows `--chmod`.
     let dockerfile = format!("FROM {IMAGE} AS first\nCOPY --chmod=700 copied /first\nFROM {registry}/missing:1\n");
-    let (failed, progress) = kept::build(&bench, &kept::description(), &dockerfile).await;
+    let (failed, progress) = host_caches::build(&bench, &host_caches::description(), &dockerfile).await;
     assert!(matches!(&failed, Err(EngineError::BuildFailed { reason }) if reason.contains("missing:1")), "{failed:?}");
     assert!(progress.contains("missing:1"), "{progress}");
 
-    let first = Build { target: Some("first".to_owned()), ..kept::description() };
-    let image = kept::build(&bench, &first, &dockerfile).await.0.unwrap();
+    let first = Build { target: Some("first".to_owned()), ..host_caches::description() };
+    let image = host_caches::build(&bench, &first, &dockerfile).await.0.unwrap();
     assert_eq!(bench.run(&bench.spec_on(&image.id.0, "stat -c %a /first")).await.text(), "700\n");
-    let (engine, built) = (bench.engine.clone(), Kept::Image(first.reference(bench.duty.worker.as_str())));
+    let (engine, built) = (bench.engine.clone(), HostCache::Image(first.reference(bench.duty.worker.as_str())));
     bench.clean().await;
-    assert!(engine.remove_kept(&built).await.unwrap());
+    assert!(engine.remove_host_cache(&built).await.unwrap());
 }
 
 #[tokio::test]
@@ -165,21 +165,21 @@ async fn a_build_pulls_the_image_that_it_begins_with() {
     let (bench, base) = (supervised().await, pushed().await);
     assert!(behind().await.inspect_image(&base).await.is_err());
     let dockerfile = format!("FROM {base}\nRUN echo {} > /built\n", bench.duty.worker);
-    let image = kept::build(&bench, &kept::description(), &dockerfile).await.0.unwrap();
+    let image = host_caches::build(&bench, &host_caches::description(), &dockerfile).await.0.unwrap();
     assert_eq!(bench.run(&bench.spec_on(&image.id.0, "cat /built")).await.text().trim(), bench.duty.worker.as_str());
     // BuildKit's own pull would have left no name.
     behind().await.remove_image(&base, None::<RemoveImageOptions>, None).await.unwrap();
     let (engine, built) =
-        (bench.engine.clone(), Kept::Image(kept::description().reference(bench.duty.worker.as_str())));
+        (bench.engine.clone(), HostCache::Image(host_caches::description().reference(bench.duty.worker.as_str())));
     bench.clean().await;
-    assert!(engine.remove_kept(&built).await.unwrap());
+    assert!(engine.remove_host_cache(&built).await.unwrap());
 }
 
 /// A cancelled step drops its build.
 #[tokio::test]
 async fn a_build_that_is_dropped_leaves_no_process() {
     let bench = supervised().await;
-    let (tenant, description) = (bench.duty.worker.as_str(), kept::description());
+    let (tenant, description) = (bench.duty.worker.as_str(), host_caches::description());
     let dockerfile = format!("FROM {IMAGE}\nRUN echo $((6 * 7)) is up; sleep 600; echo {tenant}\n");
     let context = Cursor::new(tar_of(&[("d/", ""), ("d/File", &dockerfile)]));
     let (progress, mut lines) = mpsc::channel::<String>(1);

@@ -13,8 +13,8 @@ mod docker_faults;
 mod docker_features;
 mod docker_kit;
 mod fake;
+mod host_caches;
 mod inject;
-mod kept;
 mod layers;
 mod outputs;
 mod secrets;
@@ -89,7 +89,7 @@ in_both_ways!(
     outputs::the_selected_files_of_a_failed_command_are_extracted,
     outputs::too_many_bytes_are_refused_with_a_name,
     outputs::values_are_read_and_not_inherited,
-    kept::a_cache_stays_for_its_tenant_and_is_in_no_snapshot,
+    host_caches::a_cache_stays_for_its_tenant_and_is_in_no_snapshot,
 );
 
 suite!(
@@ -99,8 +99,8 @@ suite!(
     layers::p23_a_broken_or_damaged_load_makes_no_snapshot,
     layers::p24_an_image_is_found_without_a_pull,
     layers::p27_snapshots_are_described_in_the_order_of_their_use,
-    kept::an_image_is_built_once_and_removed,
-    kept::a_failed_build_says_why,
+    host_caches::an_image_is_built_once_and_removed,
+    host_caches::a_failed_build_says_why,
 );
 
 suite!(
@@ -139,7 +139,7 @@ suite!(
     adoption::p17_a_command_past_its_limit_ends_without_its_worker,
     adoption::p18_a_lease_ends_without_a_worker,
     outputs::p10_files_are_extracted_after_a_restart,
-    kept::an_exclusive_cache_has_one_command_at_a_time,
+    host_caches::an_exclusive_cache_has_one_command_at_a_time,
     secrets::a_secret_is_given_masked_and_left_nowhere,
     secrets::a_changed_copy_of_a_secrets_file_is_removed,
     beside::a_service_is_probed_read_and_removed,

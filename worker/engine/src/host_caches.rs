@@ -8,37 +8,37 @@ use longshore_protocol::features::Build;
 use super::EngineError;
 
 /// Lists and removes caches and built images. A cache is made with the first container that has it.
-pub trait Reusables {
+pub trait HostCaches {
     /// All caches and built images, of every worker. An Engine does not know when they were used.
-    fn kept(&self) -> impl Future<Output = Result<Vec<Kept>, EngineError>> + Send;
+    fn host_caches(&self) -> impl Future<Output = Result<Vec<HostCache>, EngineError>> + Send;
 
     /// Removes one, unless a container uses it. Returns whether it is gone, also if it was not here.
-    fn remove_kept(&self, kept: &Kept) -> impl Future<Output = Result<bool, EngineError>> + Send;
+    fn remove_host_cache(&self, cache: &HostCache) -> impl Future<Output = Result<bool, EngineError>> + Send;
 }
 
 /// A cache or a built image.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Kept {
+pub enum HostCache {
     /// A cache, by the name of its volume.
-    Cache(String),
+    Volume(String),
     /// An image, by its [`Build::reference_on`].
     Image(String),
 }
 
-impl Kept {
+impl HostCache {
     /// How the names of the caches' volumes begin.
     pub const CACHE_PREFIX: &str = "longshore-cache-";
 
     /// The cache of a tenant that has this key.
-    pub fn cache(tenant: &str, key: &str) -> Self {
-        Self::Cache(format!("{}{}", Self::CACHE_PREFIX, BlobHash::of(format!("{tenant}\0{key}").as_bytes())))
+    pub fn volume(tenant: &str, key: &str) -> Self {
+        Self::Volume(format!("{}{}", Self::CACHE_PREFIX, BlobHash::of(format!("{tenant}\0{key}").as_bytes())))
     }
 
     /// Reads the name of a volume or an image. `None`: it is something else, or somebody else's.
     pub fn parse(name: &str) -> Option<Self> {
         let is_hash = |text: &str, digits| text.len() == digits && text.bytes().all(|byte| byte.is_ascii_hexdigit());
         if name.strip_prefix(Self::CACHE_PREFIX).is_some_and(|hash| is_hash(hash, 64)) {
-            return Some(Self::Cache(name.to_owned()));
+            return Some(Self::Volume(name.to_owned()));
         }
         let tag = name.strip_prefix(Build::REPOSITORY)?.strip_prefix(':')?;
         tag.splitn(2, '-').all(|hash| is_hash(hash, 32)).then(|| Self::Image(name.to_owned()))
@@ -49,13 +49,13 @@ impl Kept {
     pub fn as_planned(&self) -> Self {
         match self {
             Self::Image(name) => Self::Image(name.split('-').next().unwrap_or(name).to_owned()),
-            Self::Cache(_) => self.clone(),
+            Self::Volume(_) => self.clone(),
         }
     }
 
     /// Its name on the Engine.
     pub fn name(&self) -> &str {
-        let (Self::Cache(name) | Self::Image(name)) = self;
+        let (Self::Volume(name) | Self::Image(name)) = self;
         name
     }
 }

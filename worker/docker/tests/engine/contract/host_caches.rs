@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Cursor;
 use std::time::Duration;
 
-use longshore_engine::{CacheMount, Cleaned, ContainerSpec, Engine, EngineError, Image, Kept};
+use longshore_engine::{CacheMount, Cleaned, ContainerSpec, Engine, EngineError, HostCache, Image};
 use longshore_protocol::features::{Build, CacheDir};
 use tokio::sync::mpsc;
 
@@ -22,9 +22,9 @@ pub fn cached<E: Engine>(bench: &Bench<E>, path: &str, exclusive: bool, script: 
 pub async fn clean<E: Engine>(bench: Bench<E>) {
     let (engine, key) = (bench.engine.clone(), bench.duty.worker.to_string());
     bench.clean().await;
-    for cache in ["test", "other"].map(|tenant| Kept::cache(tenant, &key)) {
-        assert!(engine.remove_kept(&cache).await.unwrap());
-        assert!(!engine.kept().await.unwrap().contains(&cache));
+    for cache in ["test", "other"].map(|tenant| HostCache::volume(tenant, &key)) {
+        assert!(engine.remove_host_cache(&cache).await.unwrap());
+        assert!(!engine.host_caches().await.unwrap().contains(&cache));
     }
 }
 
@@ -35,9 +35,9 @@ pub async fn a_cache_stays_for_its_tenant_and_is_in_no_snapshot<E: Engine>(bench
     bench.engine.commit(&first.name, &snapshot).await.unwrap();
     assert_eq!(bench.run(&bench.spec_on(snapshot.as_str(), "test ! -e /var/c/a")).await.code(), 0);
 
-    let cache = Kept::cache("test", bench.duty.worker.as_str());
-    assert!(bench.engine.kept().await.unwrap().contains(&cache));
-    assert!(!bench.engine.remove_kept(&cache).await.unwrap(), "a container has it");
+    let cache = HostCache::volume("test", bench.duty.worker.as_str());
+    assert!(bench.engine.host_caches().await.unwrap().contains(&cache));
+    assert!(!bench.engine.remove_host_cache(&cache).await.unwrap(), "a container has it");
     bench.engine.destroy(&first.name).await.unwrap();
 
     assert_eq!(bench.run(&cached(&bench, "/c", false, "cat /c/a")).await.text(), "kept\n");
@@ -113,12 +113,12 @@ pub async fn an_image_is_built_once_and_removed<E: Engine>(bench: Bench<E>) {
     assert_eq!(entrypoint.argv(&[]), ["echo", "own"]);
     assert_eq!(entrypoint.argv(&["given".to_owned()]), ["echo", "given"]);
 
-    let (engine, kept) = (engine.clone(), Kept::Image(reference));
-    assert!(engine.kept().await.unwrap().contains(&kept));
-    assert!(!engine.remove_kept(&kept).await.unwrap(), "a container has it");
+    let (engine, kept) = (engine.clone(), HostCache::Image(reference));
+    assert!(engine.host_caches().await.unwrap().contains(&kept));
+    assert!(!engine.remove_host_cache(&kept).await.unwrap(), "a container has it");
     bench.clean().await;
-    assert!(engine.remove_kept(&kept).await.unwrap());
-    assert!(!engine.kept().await.unwrap().contains(&kept));
+    assert!(engine.remove_host_cache(&kept).await.unwrap());
+    assert!(!engine.host_caches().await.unwrap().contains(&kept));
 }
 
 pub async fn a_failed_build_says_why<E: Engine>(bench: Bench<E>) {

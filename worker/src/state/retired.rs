@@ -16,25 +16,25 @@ use crate::disk::records::AttemptKey;
 const KEPT_MAX: usize = 16;
 
 /// Whoever stops, commits or removes the container holds this lock. `None` once it is removed.
-pub(crate) type FailedContainer = Arc<Mutex<Option<ContainerName>>>;
+pub(crate) type RetiredContainer = Arc<Mutex<Option<ContainerName>>>;
 
 struct Row {
     attempt: AttemptKey,
     since: Instant,
-    container: FailedContainer,
+    container: RetiredContainer,
 }
 
 /// Oldest first.
 #[derive(Default)]
-pub(crate) struct FailedContainers(watch::Sender<VecDeque<Row>>);
+pub(crate) struct RetiredContainers(watch::Sender<VecDeque<Row>>);
 
-impl FailedContainers {
+impl RetiredContainers {
     /// Returns the new one, locked, and the oldest if that must make room.
     pub(crate) fn add(
         &self,
         attempt: AttemptKey,
         name: ContainerName,
-    ) -> (OwnedMutexGuard<Option<ContainerName>>, Option<FailedContainer>) {
+    ) -> (OwnedMutexGuard<Option<ContainerName>>, Option<RetiredContainer>) {
         let container = Arc::new(Mutex::new(Some(name)));
         let locked = Arc::clone(&container).try_lock_owned().expect("INVARIANT: nobody else knows it yet");
         let mut surplus = None;
@@ -45,7 +45,7 @@ impl FailedContainers {
         (locked, surplus.map(|row| row.container))
     }
 
-    pub(crate) fn get(&self, attempt: AttemptKey) -> Option<FailedContainer> {
+    pub(crate) fn get(&self, attempt: AttemptKey) -> Option<RetiredContainer> {
         self.0.borrow().iter().find(|row| row.attempt == attempt).map(|row| Arc::clone(&row.container))
     }
 
@@ -63,7 +63,7 @@ impl FailedContainers {
     }
 
     /// Takes out those that were added until then.
-    pub(crate) fn take_until(&self, then: Instant) -> Vec<FailedContainer> {
+    pub(crate) fn take_until(&self, then: Instant) -> Vec<RetiredContainer> {
         let mut taken = Vec::new();
         self.0.send_modify(|rows| {
             let count = rows.partition_point(|row| row.since <= then);

@@ -28,11 +28,11 @@ pub(super) async fn run<E: Engine>(context: Arc<Context<E>>) {
     if !context.config.watches_disk {
         return;
     }
-    let uses = context.kept.0.subscribe();
+    let uses = context.host_caches.0.subscribe();
     let disk = Arc::clone(&context.disk);
-    let saved = blocking(move || disk.kept_uses()).await;
+    let saved = blocking(move || disk.host_cache_uses()).await;
     let is_due = saved.values().any(|at| wall_ms().saturating_sub(*at) >= IDLE_MS_MAX);
-    context.kept.0.send_if_modified(|uses| {
+    context.host_caches.0.send_if_modified(|uses| {
         let is_news = !uses.is_empty();
         for (name, at) in saved {
             uses.entry(name).or_insert(at);
@@ -53,7 +53,7 @@ async fn save<E: Engine>(context: &Context<E>, mut uses: watch::Receiver<BTreeMa
             () = context.shutdown.stopped.cancelled() => return,
         }
         let (disk, uses) = (Arc::clone(&context.disk), uses.borrow_and_update().clone());
-        if let Err(error) = blocking(move || disk.set_kept_uses(&uses)).await {
+        if let Err(error) = blocking(move || disk.set_host_cache_uses(&uses)).await {
             tracing::warn!(%error, "cannot save when caches were used");
         }
         context.shutdown.stopping.run_until_cancelled(sleep(ROUND_MIN)).await;
@@ -72,23 +72,23 @@ async fn remove_old<E: Engine>(context: &Context<E>, mut is_due: bool) {
 }
 
 async fn remove_round<E: Engine>(context: &Context<E>) {
-    let Ok(mut all) = context.engine.kept().await else { return };
-    context.kept.set_present(&all);
-    all.sort_by_cached_key(|kept| Reverse(context.kept.idle_ms(kept)));
-    for kept in all {
+    let Ok(mut all) = context.engine.host_caches().await else { return };
+    context.host_caches.set_present(&all);
+    all.sort_by_cached_key(|cache| Reverse(context.host_caches.idle_ms(cache)));
+    for cache in all {
         let idle_ms_max = if *context.host_disk.pressure.borrow() { IDLE_MS_MIN } else { IDLE_MS_MAX };
-        if context.kept.idle_ms(&kept) < idle_ms_max {
+        if context.host_caches.idle_ms(&cache) < idle_ms_max {
             continue;
         }
-        match context.engine.remove_kept(&kept).await {
+        match context.engine.remove_host_cache(&cache).await {
             Ok(true) => {
-                tracing::info!(name = kept.name(), "removed an unused cache or built image");
-                context.kept.forget(&kept);
+                tracing::info!(name = cache.name(), "removed an unused cache or built image");
+                context.host_caches.forget(&cache);
                 disk_watch::measure(context).await;
             }
             // A container has it.
-            Ok(false) => context.kept.note_use(&kept),
-            Err(error) => tracing::warn!(name = kept.name(), %error, "cannot remove a cache or built image"),
+            Ok(false) => context.host_caches.note_use(&cache),
+            Err(error) => tracing::warn!(name = cache.name(), %error, "cannot remove a cache or built image"),
         }
     }
 }
