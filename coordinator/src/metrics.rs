@@ -1,12 +1,11 @@
 //! The coordinator's metrics. They are counted from saved journal entries, never on replay.
 
+use longshore_core::journal::{End, Entry, RetryCause};
+use longshore_core::view::{AttemptView, StepPhase, Waited};
 use longshore_protocol::broker::DEAD_LETTERS_METRIC;
 use longshore_protocol::event::AttemptResult;
 use longshore_protocol::metric::{MetricDoc, MetricKind};
 use longshore_protocol::{Outcome, PoolName};
-
-use longshore_core::journal::{End, Entry, RetryCause};
-use longshore_core::view::{AttemptView, StepPhase, Waited};
 
 /// Every metric of the coordinator. `docs/reference/metrics.md` lists them.
 pub const METRICS: &[MetricDoc] = &[

@@ -16,11 +16,10 @@ mod proxy;
 #[path = "contract/rabbitmq.rs"]
 mod rabbitmq;
 
+use contract::TestBroker;
 use longshore_protocol::broker::amqp::AmqpBroker;
 use longshore_protocol::broker::memory::MemoryBroker;
 use longshore_test_kit::services;
-
-use contract::TestBroker;
 
 impl TestBroker for MemoryBroker {
     fn another(&self) -> Self {

@@ -4,10 +4,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use longshore_engine::EngineError;
 use longshore_protocol::EngineId;
 use longshore_protocol::broker::BrokerError;
-
-use longshore_engine::EngineError;
 
 /// Why a worker cannot start, or must stop. No retry helps; each text says what to do.
 #[derive(Debug, thiserror::Error)]

@@ -1,9 +1,8 @@
 //! The time that journal entries are stamped with.
 
+use longshore_core::journal::Millis;
 use longshore_protocol::process::wall_ms;
 use tokio::time::Instant;
-
-use longshore_core::journal::Millis;
 
 /// The host's clock, except that it never goes back. If somebody sets the host's clock back, time continues from the
 /// last value. So the core, which compares times, sees no time twice, and its timers do not wait until the host's clock

@@ -1,9 +1,8 @@
 //! The states of runs, steps and attempts, as the page names and colours them.
 
+use longshore_core::view::{AttemptView, RunOutcome, RunSummary, StepPhase, StepView};
 use longshore_protocol::Outcome;
 use serde::Serialize;
-
-use longshore_core::view::{AttemptView, RunOutcome, RunSummary, StepPhase, StepView};
 
 /// A class of the style sheet. Of several steps, the first in this order stands for all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]

@@ -1,9 +1,8 @@
 //! Compares with the past: what is usual, what is slow, what is flaky.
 
-use longshore_protocol::Outcome;
-
 use longshore_core::journal::Millis;
 use longshore_core::view::StepView;
+use longshore_protocol::Outcome;
 
 /// Fewer durations say nothing about what is usual.
 const SAMPLES_MIN: usize = 3;

@@ -1,8 +1,7 @@
 //! What readers get of logs: rows in the order of storing, which is one order for all logs of a run.
 
-use longshore_protocol::{Attempt, ExecutionId, RunId, StepName};
-
 use longshore_core::journal::LogGap;
+use longshore_protocol::{Attempt, ExecutionId, RunId, StepName};
 
 /// Which logs to read.
 #[derive(Clone, Debug, PartialEq, Eq)]

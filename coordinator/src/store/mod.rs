@@ -28,19 +28,18 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use longshore_protocol::event::AttemptId;
-use longshore_protocol::secret::Sealed;
-use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, StepName};
-use serde::de::DeserializeOwned;
-
 use batch::{Batch, OutboxRow};
 use documents::{DocumentRange, Kind};
+use futures_util::future::BoxFuture;
 use log_rows::{RowPlace, Selection, StoredRow};
 use longshore_core::journal::{CacheKey, CacheRecord, Entry, Millis};
 use longshore_core::view::{RunSummary, StepView};
+use longshore_protocol::event::AttemptId;
+use longshore_protocol::secret::Sealed;
+use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, StepName};
 use recover::{Counters, JournalRow, OpenLog};
 use runs::{Changed, RunFilter, RunState, Submitted};
+use serde::de::DeserializeOwned;
 
 /// The future that a store's methods return.
 pub type Answer<'a, T> = BoxFuture<'a, Result<T, StoreError>>;

@@ -1,9 +1,8 @@
 //! What a new leader reads.
 
+use longshore_core::journal::{Entry, Millis};
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::Offsets;
-
-use longshore_core::journal::{Entry, Millis};
 
 /// The last numbers that were assigned. The writer continues after them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

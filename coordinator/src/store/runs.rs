@@ -3,12 +3,11 @@
 use std::fmt;
 use std::str::FromStr;
 
+use longshore_core::journal::Millis;
+use longshore_core::view::{RunOutcome, RunSummary, RunView, StepView};
 use longshore_protocol::RunId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use longshore_core::journal::Millis;
-use longshore_core::view::{RunOutcome, RunSummary, RunView, StepView};
 
 /// Which runs to list. The default is all.
 #[derive(Clone, Debug, Default)]

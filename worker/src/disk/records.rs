@@ -267,9 +267,8 @@ impl Unfinished {
 
 /// Writes a container's name as text.
 mod container_name {
-    use serde::{Deserialize as _, Deserializer, Serializer, de};
-
     use longshore_engine::ContainerName;
+    use serde::{Deserialize as _, Deserializer, Serializer, de};
 
     pub(super) fn serialize<S: Serializer>(name: &ContainerName, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(name.as_str())

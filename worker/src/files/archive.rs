@@ -3,13 +3,12 @@
 use std::io;
 use std::path::Path;
 
+use longshore_engine::scratch::{CHUNK_BYTES, Section};
 use longshore_protocol::BlobHash;
 use longshore_protocol::features::SERVICE_LOGS_DIR;
 use longshore_protocol::process::blocking;
 use tar::{Builder, Header};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
-
-use longshore_engine::scratch::{CHUNK_BYTES, Section};
 
 /// Two blocks of zeros.
 const END_MARK_BYTES: usize = 1024;

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
-
 use longshore_engine::scratch::Section;
 
 /// A blob that is being downloaded.

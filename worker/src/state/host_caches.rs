@@ -3,9 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use longshore_protocol::process::{wall_ms, watch};
-
 use longshore_engine::HostCache;
+use longshore_protocol::process::{wall_ms, watch};
 
 /// The last uses by [`HostCache::name`], ms since the Unix epoch.
 #[derive(Default)]

@@ -4,13 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use longshore_engine::layers::SnapshotInfo;
 use longshore_protocol::SnapshotId;
 use longshore_protocol::heartbeat::{EVICTABLE_MAX, SNAPSHOTS_MAX};
 use longshore_protocol::process::{wall_ms, watch};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
-
-use longshore_engine::layers::SnapshotInfo;
 
 /// The Engine hears of a snapshot's use once in this time, however many steps start from it.
 const TOUCH_EVERY_MS: u64 = 60_000;

@@ -5,9 +5,8 @@
 
 use std::time::Duration;
 
-use longshore_protocol::lease::{DEAD_BEFORE_END, VOID_BEFORE_END};
-
 use longshore_engine::BootTime;
+use longshore_protocol::lease::{DEAD_BEFORE_END, VOID_BEFORE_END};
 
 /// What the worker knows about the lease of one attempt. Only exclusive attempts use it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,11 +1,10 @@
 //! The snapshots on the Engine, as far as the worker knows: heartbeats never wait for the Engine.
 //! [`snapshot_watch`](crate::process::snapshot_watch) keeps the list up to date.
 
+use longshore_engine::SnapshotChange;
 use longshore_protocol::SnapshotId;
 use longshore_protocol::heartbeat::SNAPSHOTS_MAX;
 use parking_lot::Mutex;
-
-use longshore_engine::SnapshotChange;
 
 /// The list.
 #[derive(Debug, Default)]

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use indexmap::IndexMap;
+use longshore_engine::{CommandSpec, Entrypoint, Provided};
 use longshore_protocol::features::{SUMMARY_VARIABLE, VALUES_VARIABLE};
 use longshore_protocol::job::StepSpec;
 use longshore_protocol::{Attempt, Fence, RunId, StepName};
-
-use longshore_engine::{CommandSpec, Entrypoint, Provided};
 
 /// P17: how much longer a supervisor lets a command run than its timeout and its grace. The worker, if it lives, ends
 /// the command first.

@@ -8,13 +8,12 @@ mod fork;
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
 
+use chain::Chain;
 use longshore_core::view::{RunOutcome, RunView};
 use longshore_tests::actor::{self, Flavour};
 use longshore_tests::engine::docker;
 use longshore_tests::{Fleet, Rng};
 use serde_json::json;
-
-use chain::Chain;
 
 /// How many random chains are tried, unless `LONGSHORE_CHAINS` says otherwise. One takes about five restored steps of
 /// 0.7 s.

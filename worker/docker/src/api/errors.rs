@@ -4,7 +4,6 @@ use std::error::Error as StdError;
 use std::io;
 
 use bollard::errors::Error as ClientError;
-
 use longshore_engine::EngineError;
 
 /// Translates any error. Callers that know more refine it, by [`gone`] for instance.

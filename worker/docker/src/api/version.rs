@@ -6,7 +6,6 @@ use std::ops::Deref;
 
 use bollard::models::SystemVersion;
 use bollard::{BollardRequest, ClientVersion, Docker};
-
 use longshore_engine::EngineError;
 
 /// Docker 20.10's version, the oldest that the tests run against. It has all that Longshore needs.

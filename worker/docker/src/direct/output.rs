@@ -7,12 +7,11 @@ use std::time::Duration;
 use bollard::container::LogOutput;
 use bollard::errors::Error as ClientError;
 use futures_util::stream::{Stream as Frames, StreamExt};
+use longshore_engine::Piece;
+use longshore_engine::clock;
 use longshore_protocol::output::Stream;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
-
-use longshore_engine::Piece;
-use longshore_engine::clock;
 
 /// The most bytes in one piece of output, as [`Running::output`](longshore_engine::Running) promises.
 const PIECE_BYTES_MAX: usize = 64 * 1024;

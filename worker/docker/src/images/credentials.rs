@@ -12,13 +12,12 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
+use longshore_engine::layers::Login;
 use longshore_protocol::encoding;
 use longshore_protocol::process::blocking;
 use serde::{Deserialize, Serialize};
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
-
-use longshore_engine::layers::Login;
 
 /// Credential helpers ask a keychain or a cloud's token service, some of them over the network.
 const HELPER: Duration = Duration::from_secs(30);

@@ -1,10 +1,9 @@
 //! Hashes what an image holds, so that every Engine gives the same hash.
 
 use bollard::models::{ImageConfig, ImageInspect};
+use longshore_engine::{Image, ImageId};
 use longshore_protocol::ImageHash;
 use serde_json::{Value, json};
-
-use longshore_engine::{Image, ImageId};
 
 /// The image that an Engine describes; `None` if it has no id.
 pub(super) fn describe(found: ImageInspect) -> Option<Image> {

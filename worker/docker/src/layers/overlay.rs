@@ -15,10 +15,9 @@ use std::path::{Component, PathBuf};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use flate2::read::GzDecoder;
+use longshore_engine::layers::{Digest, LayerReader};
 use rustix::fs::{Mode, OFlags};
 use serde::Deserialize;
-
-use longshore_engine::layers::{Digest, LayerReader};
 
 /// The data directory of an Engine that uses overlay2. All methods block.
 #[derive(Clone)]

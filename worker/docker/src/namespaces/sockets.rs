@@ -5,9 +5,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
-
 use longshore_protocol::process::blocking;
+use tokio::time::{Instant, sleep};
 
 /// The kernel removes sockets some time after their processes' end, and a task closes the worker's own end of a
 /// supervisor's connection: this takes some milliseconds on a machine that is not busy. A namespace that is not empty

@@ -4,13 +4,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use longshore_engine::BootTime;
+use longshore_engine::{Adopted, EngineError, Running};
 use longshore_protocol::output::Offsets;
 use longshore_supervisor::extraction::Extract;
 use longshore_supervisor::wire::{Clean, Cleaned, Inject, StartCommand};
 use tokio::sync::{mpsc, oneshot};
-
-use longshore_engine::BootTime;
-use longshore_engine::{Adopted, EngineError, Running};
 
 /// How many requests wait for the task. Callers take turns anyway; only the chunks of a tar come in a row.
 const REQUESTS_MAX: usize = 4;

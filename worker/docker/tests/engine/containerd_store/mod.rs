@@ -8,9 +8,8 @@ use std::time::Duration;
 use longshore_engine::SnapshotChange;
 use longshore_engine::prelude::*;
 use longshore_protocol::SnapshotId;
-use tokio::time::timeout;
-
 use store::Store;
+use tokio::time::timeout;
 
 /// Only a test that fails waits so long.
 const PATIENCE: Duration = Duration::from_mins(1);
