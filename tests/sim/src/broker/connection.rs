@@ -1,10 +1,11 @@
 //! A client's way to the server: two connections over a network with delays and losses.
 
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use longshore_protocol::broker::BrokerError;
 use longshore_protocol::process::simulated::Process;
+use parking_lot::MutexGuard;
 use tokio::time::sleep;
 
 use super::server::{Purpose, Server, lost};

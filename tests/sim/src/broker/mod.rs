@@ -9,9 +9,10 @@ mod connection;
 mod consumer;
 mod server;
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::sleep;
 
 pub use self::client::SimClient;

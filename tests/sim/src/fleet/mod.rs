@@ -6,7 +6,7 @@ mod faults;
 mod storage;
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -14,6 +14,7 @@ use longshore_coordinator::Coordinator;
 use longshore_fake_engine::FakeEngine;
 use longshore_protocol::process::simulated::{Process, outside};
 use longshore_worker::Worker;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;

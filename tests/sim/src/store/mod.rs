@@ -6,7 +6,7 @@
 mod tables;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -24,6 +24,7 @@ use longshore_protocol::event::AttemptId;
 use longshore_protocol::process::simulated::Process;
 use longshore_protocol::secret::Sealed;
 use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, StepName};
+use parking_lot::Mutex;
 use tokio::time::sleep;
 
 pub use self::tables::{Saved, Tables};
