@@ -20,7 +20,8 @@ $ helm install longshore charts/longshore --set image.repository=registry.exampl
 $ helm test longshore --logs
 ```
 
-[Longshore on Kubernetes](../../docs/guides/kubernetes.md) goes from nothing to a fleet, and explains updates and scaling.
+[Longshore on Kubernetes](../../docs/guides/kubernetes.md) goes from nothing to a fleet,
+and explains updates and scaling.
 
 ## Values
 

@@ -117,7 +117,8 @@ def test_the_page_works_below_the_prefix_and_lines_are_not_held_back(fleet, brow
     assert [(cookie["path"], cookie["secure"]) for cookie in context.cookies()] == [("/longshore", True)]
 
     page.get_by_role("link", name="Submit").click()
-    steps = [{"name": "..", "run": "sleep 2; echo while it runs; sleep 600"}, {"name": "b", "from": "..", "run": "true"}]
+    parent = {"name": "..", "run": "sleep 2; echo while it runs; sleep 600"}
+    steps = [parent, {"name": "b", "from": "..", "run": "true"}]
     page.get_by_label("Pipeline").fill(pipeline("below", steps))
     page.get_by_role("button", name="Submit").click()
     page.locator(".graph a").first.click()
