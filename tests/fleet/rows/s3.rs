@@ -31,12 +31,16 @@ pub(super) async fn fan_out() -> String {
     through_a_backup(&scenario).await;
     scenario.fleet.add_coordinator_args(&["--keep", "1s", "--keep-uploads", "1s"]);
     scenario.fleet.start_coordinator().await;
-    scenario.fleet.cli(&["gc"]).await;
+    // The restore has just written them, and gc spares a blob for `--keep-uploads`.
+    until("gc has left only the pinned log", || async {
+        scenario.fleet.cli(&["gc"]).await;
+        objects().await.iter().all(|name| name.contains("/logs/"))
+    })
+    .await;
     let log = scenario.fleet.run(long).log("print").await;
     assert!(log.lines().eq((1..=LINES).map(|n| format!("{n:0100}"))), "the log differs; it has {} bytes", log.len());
 
     let chunks = objects().await;
-    assert!(chunks.iter().all(|name| name.contains("/logs/")), "gc left blobs: {chunks:?}");
     scenario.fleet.cli(&["unpin", &long.to_string()]).await;
     scenario.fleet.cli(&["gc"]).await;
     until("the bucket is empty", || async { objects().await.is_empty() }).await;
