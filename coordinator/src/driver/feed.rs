@@ -6,7 +6,7 @@ use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::{LineData, Segment};
 use longshore_protocol::process::watch;
 use longshore_protocol::{Attempt, ExecutionId, RunId, StepName};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use crate::logs::event::PartialLine;
 use crate::store::log_rows::Selection;
@@ -36,7 +36,7 @@ impl Feed {
     /// Call this *before* the first look at the store. Then whatever is saved between the look and the wait still
     /// counts as a change.
     pub(crate) fn subscribe(&self, run: RunId) -> watch::Receiver<()> {
-        let mut runs = lock(&self.runs);
+        let mut runs = self.runs.lock();
         // Otherwise the entries of runs that no longer change would stay for ever.
         runs.retain(|_, sender| !sender.is_closed());
         runs.entry(run).or_insert_with(|| watch::Sender::new(())).subscribe()
@@ -44,7 +44,7 @@ impl Feed {
 
     /// Wakes those who follow these runs: something of them was saved.
     pub(crate) fn saved(&self, changed: impl IntoIterator<Item = RunId>) {
-        let mut runs = lock(&self.runs);
+        let mut runs = self.runs.lock();
         for run in changed {
             let Some(sender) = runs.get(&run) else { continue };
             sender.send_replace(());
@@ -70,23 +70,23 @@ impl Feed {
                 data: LineData(run.bytes.clone()),
             },
         };
-        lock(&self.partials).insert(key(claim), partials.iter().map(partial).collect());
+        self.partials.lock().insert(key(claim), partials.iter().map(partial).collect());
     }
 
     /// Hides a log's unfinished lines. Call this before the rest of the line, or the log's end, is readable.
     pub(crate) fn hide(&self, claim: &AttemptId) {
-        lock(&self.partials).remove(&key(claim));
+        self.partials.lock().remove(&key(claim));
     }
 
     /// Hides all unfinished lines: this process no longer leads, and receives no more of them.
     pub(crate) fn hide_all(&self) {
-        lock(&self.partials).clear();
+        self.partials.lock().clear();
     }
 
     /// The unfinished lines of the selected logs.
     pub(crate) fn partials(&self, of: &Selection) -> Vec<Partial> {
         let first = (of.run, ExecutionId(uuid::Uuid::nil()), Attempt(0));
-        let partials = lock(&self.partials);
+        let partials = self.partials.lock();
         let of_run = partials.range(first..).take_while(|((run, ..), _)| *run == of.run);
         let selected = of_run.filter(|((_, execution, attempt), _)| {
             of.execution.is_none_or(|wanted| wanted == *execution) && of.attempt.is_none_or(|wanted| wanted == *attempt)
@@ -97,8 +97,4 @@ impl Feed {
 
 fn key(claim: &AttemptId) -> LogKey {
     (claim.run, claim.execution, claim.attempt)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }
