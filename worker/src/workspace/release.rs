@@ -1,4 +1,4 @@
-//! Carries out a workspace's [`Fate`], in two halves around the report of its step. Children and siblings start when
+//! Executes a workspace's [`Fate`], in two halves around the report of its step. Children and siblings start when
 //! `finished` arrives. So the container is announced before, and they wait while it is cleaned afterwards (P11).
 
 use std::sync::Arc;
