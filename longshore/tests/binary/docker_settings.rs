@@ -83,3 +83,15 @@ fn steps_get_dockers_proxies_and_snapshots_do_not() {
         engine.remove_snapshot(&longshore_protocol::SnapshotId(kept[0].clone())).await.unwrap();
     });
 }
+
+#[test]
+fn doctor_says_when_children_share_containers() {
+    let sandbox = Sandbox::new();
+    let said = stdout(&finish(sandbox.with_docker(&["doctor"])));
+    assert!(said.contains("fan-out"), "{said}");
+    if rustix::process::geteuid().is_root() {
+        assert!(said.contains("children that change none of their parent's files share containers"), "{said}");
+    } else {
+        assert!(said.contains("only if the worker is root"), "{said}");
+    }
+}
