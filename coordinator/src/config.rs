@@ -11,11 +11,11 @@ use metrics_exporter_prometheus::PrometheusHandle;
 use crate::accounts::{TenantLimits, Tokens};
 use crate::blobs::Bucket;
 use crate::error::CoordinatorError;
-use crate::retention::Retention;
+use crate::history::History;
+use crate::retention::{Retention, SharedCleanup};
 use crate::secrets::SecretSource;
 use crate::shared_dir;
 use crate::store::Store;
-use crate::store::local_cache::LocalCache;
 use crate::store::postgres::{PostgresAddress, PostgresStore};
 use crate::store::sqlite::SqliteStore;
 
@@ -36,10 +36,13 @@ pub struct Config {
     pub blob_dir: PathBuf,
     /// Where they are kept instead.
     pub bucket: Option<Bucket>,
-    /// What is deleted, and when. `None`: nothing, because other stores share the blob directory.
+    /// What is deleted, and when. `None`: nothing.
     pub retention: Option<Retention>,
-    /// Where cache records are, if not in the store.
-    pub local_cache: Option<LocalCache>,
+    /// The runs of the machine, if this store is one of theirs. Then they share blobs, cache records and pins, and the
+    /// API shows them all.
+    pub history: Option<History>,
+    /// With a history: the machine's cleanup, which replaces that of a fleet.
+    pub shared_cleanup: Option<SharedCleanup>,
     /// Largest blob that the API accepts.
     pub blob_bytes_max: u64,
     /// Address of the HTTP API. `None`: it is only called in process.
@@ -72,7 +75,8 @@ impl Config {
             blob_dir,
             bucket: None,
             retention: None,
-            local_cache: None,
+            history: None,
+            shared_cleanup: None,
             blob_bytes_max: BLOB_BYTES_MAX,
             listen: None,
             advertise: None,
@@ -84,6 +88,12 @@ impl Config {
             tick: TICK,
             metrics: None,
         }
+    }
+
+    /// The same for a store among a machine's runs.
+    pub fn in_history(prefix: impl Into<String>, history: &History, store: PathBuf) -> Self {
+        let history = history.clone().beside(&store);
+        Self { history: Some(history.clone()), ..Self::new(prefix, StateLocation::Sqlite(store), history.blobs()) }
     }
 
     /// How long a silent worker keeps its lease. The workers' topology must have the same value.

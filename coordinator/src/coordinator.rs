@@ -30,7 +30,7 @@ use crate::driver::{self, Shared, TermError};
 use crate::error::CoordinatorError;
 use crate::logs::chunks::ChunkFiles;
 use crate::page;
-use crate::retention::Collector;
+use crate::retention::{Collector, OwnRuns};
 use crate::store::epoch::RENEW;
 
 /// How often a standby tries to take the epoch: six times while it lapses.
@@ -67,7 +67,7 @@ impl Coordinator {
         let listener = bind(&config).await?;
         let blobs = Blobs::open(&config.blob_dir, config.bucket.clone(), config.blob_bytes_max).await?;
         let (id, store) = config.state.open(&config.blob_dir, config.bucket.as_ref()).await?;
-        if let (Some(id), Some(retention)) = (id, &mut config.retention)
+        if let (Some(id), Some(retention), None) = (id, &mut config.retention, &config.history)
             && !blobs.claim(&id).await?
         {
             tracing::warn!(
@@ -85,7 +85,7 @@ impl Coordinator {
         let connection = broker.clone();
         let lease = config.lease();
         let topology = Topology::new(config.prefix, lease);
-        let Config { core, tick, local_cache, deliver_webhooks, .. } = config;
+        let Config { core, tick, history, deliver_webhooks, .. } = config;
         let secrets = Arc::new(config.secrets);
         let driver = Shared {
             broker,
@@ -93,7 +93,7 @@ impl Coordinator {
             store,
             blobs: blobs.clone(),
             chunks,
-            local_cache,
+            history,
             secrets,
             feed,
             core,
@@ -103,13 +103,8 @@ impl Coordinator {
             workers,
         };
         let collector = config.retention.map(|retention| {
-            Arc::new(Collector::new(
-                retention,
-                driver.clone(),
-                blobs.clone(),
-                command_sender.clone(),
-                leading_seen.clone(),
-            ))
+            let own = OwnRuns::new(driver.clone(), command_sender.clone(), leading_seen.clone());
+            Arc::new(Collector::new(retention, own, config.shared_cleanup))
         });
         let live = Live {
             commands: command_sender,
@@ -123,6 +118,7 @@ impl Coordinator {
         };
         let api = ApiState::new(driver.store.clone(), blobs, driver.chunks.clone())
             .with_live(live)
+            .with_history(driver.history.clone())
             .with_accounts(config.tokens, config.limits)
             .with_secrets(Arc::clone(&driver.secrets))
             .with_metrics(config.metrics);

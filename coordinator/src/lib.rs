@@ -7,7 +7,8 @@
 //! 3. [`driver`] is the one writer: a batch of inputs → core → one transaction → effects → acks;
 //! 4. [`store`] keeps the journal, the read tables, the outbox and the epoch (P3, P21); [`logs`] every output line
 //!    (P14); [`blobs`] source directories, outputs and layers; [`secrets`] seals secrets for the store;
-//!    [`retention`] deletes what is old, and [`backup`] copies all of it.
+//!    [`retention`] deletes what is old, and [`backup`] copies all of it. Without a fleet, several stores share a
+//!    [`history`].
 //!
 //! [`coordinator`] is the process that runs the API, the [`page`] and the driver. [`accounts`] says who may do what,
 //! and [`webhooks`] tell others what has settled.
@@ -27,6 +28,7 @@ mod coordinator;
 mod driver;
 mod error;
 pub mod format;
+pub mod history;
 pub mod logs;
 pub mod metrics;
 mod page;

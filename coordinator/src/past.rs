@@ -1,4 +1,4 @@
-//! Runs whose process has ended: `longshore run` keeps each in a file of its own.
+//! Reads a run from a store that this process does not write.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -12,6 +12,7 @@ use longshore_protocol::{ExecutionId, RunId, WorkerId};
 
 use crate::api::{self, ApiState};
 use crate::blobs::Blobs;
+use crate::history::History;
 use crate::logs::chunks::ChunkFiles;
 use crate::store::sqlite::SqliteStore;
 use crate::store::{Store, StoreError};
@@ -24,7 +25,7 @@ pub struct PastRun {
     /// The highest start number that its worker used (P10).
     pub last_start: u64,
     /// The executions whose snapshots outlive it (`snapshot: always`), with computed instances and rebuilds.
-    pub kept: BTreeSet<ExecutionId>,
+    pub lasting: BTreeSet<ExecutionId>,
 }
 
 /// Reads a past run from its own store. `None`: its process ended before it saved the run.
@@ -33,7 +34,7 @@ pub async fn past(store_file: &Path, run: RunId, worker: &WorkerId) -> Result<Op
     let read = tokio::try_join!(store.entries_of(run), store.journal_of_workers());
     store.close().await;
     let (of_run, of_workers) = read?;
-    let kept = kept_executions(&of_run);
+    let lasting = lasting_executions(&of_run);
     let pipeline = of_run.into_iter().find_map(|entry| match entry {
         Entry::Submitted { pipeline, .. } => Some(*pipeline),
         _ => None,
@@ -44,7 +45,7 @@ pub async fn past(store_file: &Path, run: RunId, worker: &WorkerId) -> Result<Op
         _ => None,
     });
     let last_start = starts.max().unwrap_or(0);
-    Ok(pipeline.map(|pipeline| PastRun { pipeline, last_start, kept }))
+    Ok(pipeline.map(|pipeline| PastRun { pipeline, last_start, lasting }))
 }
 
 /// A step of a past run and its ancestors, for a debug session without a coordinator. The error is for people.
@@ -55,18 +56,20 @@ pub async fn past_lineage(store_file: &Path, run: RunId, step: ExecutionId) -> R
     lineage(run, step, &entries.map_err(|error| error.to_string())?)
 }
 
-fn kept_executions(entries: &[Entry]) -> BTreeSet<ExecutionId> {
-    let mut kept = BTreeSet::new();
+fn lasting_executions(entries: &[Entry]) -> BTreeSet<ExecutionId> {
+    let mut lasting = BTreeSet::new();
     for entry in entries {
         match entry {
             Entry::Submitted { run, pipeline, .. } => {
                 let steps = pipeline.steps.iter().filter(|step| step.snapshot == SnapshotRule::Always);
-                kept.extend(steps.map(|step| ExecutionId::of_step(*run, &step.name)));
+                lasting.extend(steps.map(|step| ExecutionId::of_step(*run, &step.name)));
             }
-            Entry::Evaluated { run, execution, evaluation } if kept.contains(execution) => {
-                kept.extend(evaluation.instances().iter().map(|step| ExecutionId::of_step(*run, &step.name)));
+            Entry::Evaluated { run, execution, evaluation } if lasting.contains(execution) => {
+                lasting.extend(evaluation.instances().iter().map(|step| ExecutionId::of_step(*run, &step.name)));
             }
-            Entry::RebuildStarted { execution, rebuild, .. } if kept.contains(execution) => drop(kept.insert(*rebuild)),
+            Entry::RebuildStarted { execution, rebuild, .. } if lasting.contains(execution) => {
+                lasting.insert(*rebuild);
+            }
             Entry::Evaluated { .. }
             | Entry::RebuildStarted { .. }
             | Entry::CancelAsked { .. }
@@ -94,12 +97,13 @@ fn kept_executions(entries: &[Entry]) -> BTreeSet<ExecutionId> {
             | Entry::Detached { .. } => {}
         }
     }
-    kept
+    lasting
 }
 
-/// The read-only API over a past run's file: `ls`, `show` and `logs` without a driver.
-pub fn reader(store_file: &Path, blob_dir: &Path) -> Result<axum::Router, StoreError> {
-    let store = Arc::new(SqliteStore::open_to_read(store_file)?);
-    let state = ApiState::new(store, Blobs::without_uploads(blob_dir), ChunkFiles::in_blobs(blob_dir));
-    Ok(api::router(Arc::new(state)))
+/// The read-only API over the store that has a run: `show` and `logs` without a driver.
+pub fn reader(history: &History, run: RunId) -> Result<axum::Router, StoreError> {
+    let (file, blobs) = (history.store_file(run), history.blobs_of(run));
+    let store = Arc::new(SqliteStore::open_to_read(&file)?);
+    let state = ApiState::new(store, Blobs::without_uploads(&blobs), ChunkFiles::in_blobs(&blobs));
+    Ok(api::router(Arc::new(state.with_history(Some(history.clone().beside(&file))))))
 }

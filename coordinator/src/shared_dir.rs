@@ -9,12 +9,9 @@ use tokio::fs::OpenOptions;
 use tokio::io::AsyncWriteExt;
 use uuid::Uuid;
 
-use crate::blobs::Bucket;
+use crate::blobs::{Bucket, SHARED_BY};
 use crate::error::CoordinatorError;
 use crate::store::postgres::PostgresStore;
-
-/// A file in the directory with a random text, which the database stores as well.
-const MARKER: &str = "shared-by";
 
 /// Rejects a directory or bucket other than the one that the database's first coordinator used.
 pub(crate) async fn check(store: &PostgresStore, dir: &Path, bucket: Option<&Bucket>) -> Result<(), CoordinatorError> {
@@ -29,17 +26,17 @@ pub(crate) async fn check(store: &PostgresStore, dir: &Path, bucket: Option<&Buc
     Err(CoordinatorError::OtherDirectory { dir: dir.to_owned() })
 }
 
-/// Reads the directory's marker, or creates it.
+/// Reads the directory's marker, or creates it: a random text, which the database stores as well.
 async fn marker(dir: &Path) -> std::io::Result<String> {
     tokio::fs::create_dir_all(dir).await?;
-    let file = dir.join(MARKER);
+    let file = dir.join(SHARED_BY);
     match tokio::fs::read_to_string(&file).await {
         Err(error) if error.kind() == ErrorKind::NotFound => {}
         found => return found,
     }
     // Written under another name, then linked: a crash leaves no half-written marker, and of two processes one wins.
     let new = Uuid::from_u64_pair(random(), random()).to_string();
-    let draft = dir.join(format!("{MARKER}.{new}"));
+    let draft = dir.join(format!("{SHARED_BY}.{new}"));
     let mut open = OpenOptions::new().write(true).create_new(true).open(&draft).await?;
     open.write_all(new.as_bytes()).await?;
     open.sync_all().await?;

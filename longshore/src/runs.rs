@@ -1,7 +1,8 @@
-//! Finds runs: on a fleet, or those that ran on this machine.
+//! Finds runs: on a fleet, or in the history of this machine.
 
-use std::cmp::Reverse;
-
+use longshore_coordinator::history::{History, Listing, Owner};
+use longshore_coordinator::store::StoreError;
+use longshore_coordinator::store::runs::RunFilter;
 use longshore_core::view::RunSummary;
 use longshore_protocol::RunId;
 
@@ -10,20 +11,14 @@ use crate::client::{Client, Transport};
 use crate::failure::Failure;
 use crate::state_dir::{StateDir, unusable};
 
-/// A prefix of an id is compared with this many of the newest runs.
+/// On a fleet, a prefix of an id is compared with this many of the newest runs.
 const SEARCHED_MAX: u32 = 1_000;
 
-/// Where to look for runs.
+/// Where runs are.
 pub(crate) enum Runs {
+    /// With a coordinator at work, which may be that of `longshore up`.
     OnFleet(Client),
     OnThisMachine(StateDir),
-}
-
-#[derive(Debug)]
-pub(crate) struct ListedRun {
-    pub(crate) summary: RunSummary,
-    /// It is not settled, and no process runs it any more.
-    pub(crate) interrupted: bool,
 }
 
 /// The coordinator that the command line or the environment names, else that of `longshore up`.
@@ -36,7 +31,7 @@ pub(crate) fn fleet(remote: &Remote) -> Result<Client, Failure> {
 
 /// The same, or `None` if there is none.
 pub(crate) fn fleet_if_any(remote: &Remote) -> Result<Option<Client>, Failure> {
-    let of_up = || StateDir::up_in(&StateDir::path().ok()?).address();
+    let of_up = || History::new(&StateDir::path().ok()?).up_address();
     named(remote).map(str::to_owned).or_else(of_up).map(|address| connect(&address, remote)).transpose()
 }
 
@@ -50,26 +45,20 @@ fn connect(address: &str, remote: &Remote) -> Result<Client, Failure> {
     Ok(Client::new(Transport::http(address, token).map_err(|error| Failure::input(error.to_string()))?))
 }
 
-/// Finds a run, and where it is. Without a named coordinator that is among those of `longshore run` and `longshore up`.
+/// Finds a run by its id, a unique prefix of it, or `last`, and where it is.
 pub(crate) async fn find(remote: &Remote, name: &str) -> Result<(Runs, RunId), Failure> {
     let runs = Runs::open(remote)?;
-    let (Runs::OnThisMachine(state), Some(up)) = (&runs, runs.of_up(remote)?) else {
-        let run = runs.find(name).await?;
-        return Ok((runs, run));
+    let run = match name.parse() {
+        Ok(run) => run,
+        Err(_) => pick(name, &runs.ids().await?)?,
     };
-    let run = if let Ok(run) = name.parse() {
-        run
-    } else {
-        // The id of a run on this machine begins with its time.
-        let here = state.runs().map_err(|error| unusable(state.root(), &error))?;
-        let mut all: Vec<_> = here.into_iter().map(|run| (run.0.as_u64_pair().0 >> 16, run)).collect();
-        all.extend(
-            runs_of_up(&up, SEARCHED_MAX).await.into_iter().map(|summary| (summary.submitted_at_ms, summary.run)),
-        );
-        all.sort_unstable_by(|a, b| b.cmp(a));
-        pick(name, &all.into_iter().map(|(_, run)| run).collect::<Vec<_>>())?
-    };
-    Ok((if state.store(run).exists() { runs } else { Runs::OnFleet(up) }, run))
+    if let Runs::OnThisMachine(state) = &runs
+        && state.history().owner(run) == Owner::Up
+        && let Some(address) = state.history().up_address()
+    {
+        return Ok((Runs::OnFleet(connect(&address, remote)?), run));
+    }
+    Ok((runs, run))
 }
 
 /// The same for a command that needs a coordinator at work. `last` must be the run that `show last` shows.
@@ -82,29 +71,8 @@ pub(crate) async fn find_on_fleet(remote: &Remote, name: &str) -> Result<(Client
     }
 }
 
-/// A `longshore up` that wants a token, or whose store is damaged, does not hide the other runs.
-async fn runs_of_up(up: &Client, limit: u32) -> Vec<RunSummary> {
-    up.runs(limit).await.unwrap_or_else(|error| {
-        tracing::warn!(%error, "the runs of `longshore up` are left out");
-        Vec::new()
-    })
-}
-
-/// The newest runs of the same places, newest first.
-pub(crate) async fn list(remote: &Remote, limit: u32) -> Result<Vec<ListedRun>, Failure> {
-    let runs = Runs::open(remote)?;
-    let mut listed = runs.list(limit).await?;
-    if let Some(up) = runs.of_up(remote)? {
-        let of_up = runs_of_up(&up, limit).await.into_iter();
-        listed.extend(of_up.map(|summary| ListedRun { summary, interrupted: false }));
-        listed.sort_by_key(|run| Reverse(run.summary.submitted_at_ms));
-        listed.truncate(limit as usize);
-    }
-    Ok(listed)
-}
-
 impl Runs {
-    /// The fleet's runs if a coordinator is named, else those of `longshore run` on this machine.
+    /// The fleet's runs if a coordinator is named, else those of this machine.
     pub(crate) fn open(remote: &Remote) -> Result<Self, Failure> {
         match named(remote) {
             Some(address) => connect(address, remote).map(Self::OnFleet),
@@ -112,81 +80,50 @@ impl Runs {
         }
     }
 
-    /// Beside the runs of this machine: `longshore up`, or its store while it does not run.
-    fn of_up(&self, remote: &Remote) -> Result<Option<Client>, Failure> {
-        let Self::OnThisMachine(state) = self else { return Ok(None) };
-        let up = state.up();
-        if let Some(address) = up.address() {
-            return connect(&address, remote).map(Some);
+    /// Newest first.
+    pub(crate) async fn list(&self, limit: u32) -> Result<Vec<RunSummary>, Failure> {
+        match self {
+            Self::OnFleet(client) => Ok(client.runs(limit).await?),
+            Self::OnThisMachine(state) => Ok(listing(state, limit).await?.runs),
         }
-        let router = longshore_coordinator::reader(&up.store(), &up.blobs()).ok(); // fails only if there is none
-        Ok(router.map(|router| Client::new(Transport::Local(router))))
     }
 
-    /// Finds a run by its id, a unique prefix of it, or `last`.
-    async fn find(&self, name: &str) -> Result<RunId, Failure> {
-        if let Ok(run) = name.parse() {
-            return Ok(run);
-        }
-        let newest_first = match self {
-            Self::OnFleet(client) => client.runs(SEARCHED_MAX).await?.into_iter().map(|summary| summary.run).collect(),
-            Self::OnThisMachine(state) => state.runs().map_err(|error| unusable(state.root(), &error))?,
+    /// Newest first, also of the runs whose stores are damaged: `last` must not quietly mean an older one.
+    async fn ids(&self) -> Result<Vec<RunId>, Failure> {
+        let Self::OnThisMachine(state) = self else {
+            return Ok(self.list(SEARCHED_MAX).await?.into_iter().map(|summary| summary.run).collect());
         };
-        pick(name, &newest_first)
+        let Listing { runs, unreadable, .. } = listing(state, u32::MAX).await?;
+        // The id of a run of `longshore run` begins with its time.
+        let damaged = unreadable.into_iter().map(|run| (run.0.as_u64_pair().0 >> 16, run));
+        let mut all: Vec<_> = runs.iter().map(|run| (run.submitted_at_ms, run.run)).chain(damaged).collect();
+        all.sort_unstable_by(|a, b| b.cmp(a));
+        Ok(all.into_iter().map(|(_, run)| run).collect())
     }
 
     /// A client that can read this run.
     pub(crate) fn client(&self, run: RunId) -> Result<Client, Failure> {
         match self {
             Self::OnFleet(client) => Ok(client.clone()),
-            Self::OnThisMachine(state) => past_run(state, run),
+            Self::OnThisMachine(state) => match longshore_coordinator::reader(state.history(), run) {
+                Ok(router) => Ok(Client::new(Transport::Local(router))),
+                Err(StoreError::Missing(_)) => Err(unknown(&run.to_string())),
+                Err(error) => Err(Failure::infra(format!("the store of run {run} cannot be read: {error}"))),
+            },
         }
     }
 
-    /// Whether the run is not settled, and no process runs it any more.
-    pub(crate) fn is_interrupted(&self, summary: &RunSummary) -> bool {
+    /// How an interrupted run goes on.
+    pub(crate) fn how_to_resume(&self, run: RunId) -> String {
         match self {
-            Self::OnFleet(_) => false,
-            Self::OnThisMachine(state) => summary.outcome.is_none() && !state.is_running(summary.run),
+            Self::OnThisMachine(state) if state.history().owner(run) == Owner::Up => "longshore up".to_owned(),
+            Self::OnThisMachine(_) | Self::OnFleet(_) => format!("longshore retry {run}"),
         }
     }
-
-    /// Newest first.
-    async fn list(&self, limit: u32) -> Result<Vec<ListedRun>, Failure> {
-        let summaries = match self {
-            Self::OnFleet(client) => client.runs(limit).await?,
-            Self::OnThisMachine(state) => past_runs(state, limit).await?,
-        };
-        let listed = |summary| ListedRun { interrupted: self.is_interrupted(&summary), summary };
-        Ok(summaries.into_iter().map(listed).collect())
-    }
 }
 
-async fn past_runs(state: &StateDir, limit: u32) -> Result<Vec<RunSummary>, Failure> {
-    let runs = state.runs().map_err(|error| unusable(state.root(), &error))?;
-    let mut summaries = Vec::new();
-    for run in runs.into_iter().take(limit as usize) {
-        // A store has no run if its process died before the submit. A damaged store does not hide the others.
-        match summary_of(state, run).await {
-            Ok(summary) => summaries.extend(summary),
-            Err(error) => tracing::warn!(%run, ?error, "cannot read the store of a run"),
-        }
-    }
-    Ok(summaries)
-}
-
-async fn summary_of(state: &StateDir, run: RunId) -> Result<Vec<RunSummary>, Failure> {
-    Ok(past_run(state, run)?.runs(1).await?)
-}
-
-fn past_run(state: &StateDir, run: RunId) -> Result<Client, Failure> {
-    let store = state.store(run);
-    if !store.exists() {
-        return Err(unknown(&run.to_string()));
-    }
-    let router = longshore_coordinator::reader(&store, &state.blobs())
-        .map_err(|error| Failure::infra(format!("the store of run {run} cannot be read: {error}")))?;
-    Ok(Client::new(Transport::Local(router)))
+async fn listing(state: &StateDir, limit: u32) -> Result<Listing, Failure> {
+    state.history().list(&RunFilter::default(), limit).await.map_err(|error| unusable(state.root(), &error))
 }
 
 /// Finds a run among these by its id, a unique prefix of it, or `last`.

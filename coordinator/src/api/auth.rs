@@ -8,8 +8,6 @@ use axum::http::header::{AUTHORIZATION, COOKIE, ORIGIN};
 use axum::http::request::Parts;
 use axum::middleware::Next;
 use axum::response::Response;
-use longshore_core::view::RunSummary;
-use longshore_protocol::RunId;
 use longshore_protocol::process::wall_ms;
 use serde::Deserialize;
 
@@ -79,13 +77,6 @@ impl Caller {
 }
 
 impl ApiState {
-    /// A run's summary, and whether it is done. A run of another tenant does not exist for the caller. Call this before
-    /// anything of a run is read or changed.
-    pub(crate) async fn run_of(&self, caller: &Caller, run: RunId) -> Result<(RunSummary, bool), ApiError> {
-        let found = self.store.summary(run).await?;
-        found.filter(|(run, _)| caller.sees(&run.tenant)).ok_or(ApiError::NotFound("run"))
-    }
-
     /// Refuses a request without a valid token or session, and one that another page has forged.
     pub(crate) async fn caller(&self, request: &Parts) -> Result<Caller, ApiError> {
         let (headers, changes) = (&request.headers, !request.method.is_safe());

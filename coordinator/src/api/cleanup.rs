@@ -82,6 +82,7 @@ impl From<CleanupError> for ApiError {
             CleanupError::NotLeading => Self::NotLeading,
             CleanupError::Store(error) => error.into(),
             CleanupError::Blobs(error) => error.into(),
+            CleanupError::Machine(reason) => Self::Internal(reason),
         }
     }
 }

@@ -41,7 +41,7 @@ pub(super) async fn open(
     request: Result<Lenient<DebugRequest>, ApiError>,
 ) -> Result<Response, ApiError> {
     let (Path((run, step)), Lenient(request)) = (path?, request?);
-    let (step, view) = step_of(&state, &caller, run, step).await?;
+    let (step, view) = step_of(&state.own_run_of(&caller, run).await?, step).await?;
     let snapshots = state.command(|reply| Request::Snapshots { reply }).await?;
     let entries = state.store.entries_to_recall(run).await?;
     let lineage = blocking(move || lineage(run, view.execution, &entries)).await.map_err(ApiError::Internal)?;

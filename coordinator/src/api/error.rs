@@ -64,6 +64,9 @@ pub enum ApiError {
     /// `run_exists` (409): the id belongs to another run.
     #[error("run {0} exists already, with another pipeline")]
     RunExists(RunId),
+    /// `other_process` (409): `longshore up` shows the run, but does not write it.
+    #[error("run {0} is one of `longshore run`")]
+    OtherProcess(RunId),
     /// `run_open` (409): the run is not settled.
     #[error("the run has not ended yet")]
     RunOpen,
@@ -123,6 +126,7 @@ impl ApiError {
             Self::RunExists(_)
             | Self::BlobsMissing(_)
             | Self::RunOpen
+            | Self::OtherProcess(_)
             | Self::KeyReused(_)
             | Self::NoTokens
             | Self::CannotDrain
@@ -157,6 +161,7 @@ impl ApiError {
             Self::NotFound(_) => "not_found",
             Self::RunExists(_) => "run_exists",
             Self::RunOpen => "run_open",
+            Self::OtherProcess(_) => "other_process",
             Self::NothingToRetry(_) => "nothing_to_retry",
             Self::NoSecretsKey => "no_secrets_key",
             Self::BlobsMissing(_) => "blobs_missing",
@@ -183,6 +188,9 @@ impl ApiError {
             Self::CannotDrain => Some("send SIGTERM to its process"),
             Self::NoWorker(_) => Some("it needs one that is alive, not drained and newer than 0.1.0"),
             Self::OverLimit(_) => Some("wait until runs of the tenant have ended, or cancel some"),
+            Self::OtherProcess(_) => {
+                Some("Ctrl-C cancels it in its terminal; `longshore retry` and `debug` work on it")
+            }
             Self::RunOpen => Some("wait until it ends or cancel it, then retry"),
             Self::NothingToRetry(_) => {
                 Some("`longshore show` says how each step ended; without --only, all that did not pass are retried")

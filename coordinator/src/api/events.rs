@@ -37,14 +37,14 @@ pub(super) async fn follow(
     headers: HeaderMap,
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, ApiError> {
     let Path(run) = run?;
-    let detached = state.run_of(&caller, run).await?.0.detached;
-    let wake = state.wake(run);
+    let found = state.run_of(&caller, run).await?;
+    let (detached, wake) = (found.summary.detached, state.wake(&found));
     let mut follower =
-        Follower { store: state.store.clone(), run, wake, detached, seen: 0, next: VecDeque::new(), over: false };
+        Follower { store: found.store.clone(), run, wake, detached, seen: 0, next: VecDeque::new(), over: false };
     if let Some(seen) = last_event_id(&headers)? {
         follower.seen = seen;
     } else {
-        let state = state.store.run(run).await?.ok_or(ApiError::NotFound("run"))?;
+        let state = found.state().await?;
         follower.seen = state.change;
         follower.detached = state.view.summary.detached;
         follower.next.push_back((state.change, RunEvent::View { view: state.view }));

@@ -112,17 +112,17 @@ struct OpenedLog {
 /// The log of an attempt that has not begun is empty.
 async fn open(state: &ApiState, caller: &Caller, path: (RunId, StepName), place: Place) -> Result<OpenedLog, ApiError> {
     let (run, step) = path;
-    state.run_of(caller, run).await?;
-    let step = known_name(&*state.store, run, step).await?;
-    let log = find_log(&*state.store, run, &step).await?.ok_or(ApiError::NotFound("step"))?;
+    let store = state.run_of(caller, run).await?.store;
+    let step = known_name(&*store, run, step).await?;
+    let log = find_log(&*store, run, &step).await?.ok_or(ApiError::NotFound("step"))?;
     let attempt = place.attempt.or(log.attempts.last().map(|view| view.attempt)).unwrap_or(Attempt::FIRST);
     let view = log.attempts.iter().find(|view| view.attempt == attempt);
     // Known before the lines are counted: a log that is closed now has no more.
     let closed = view.map_or(log.phase == StepPhase::Settled, |view| view.log_closed);
-    let last = state.store.row_of_line(log.execution, attempt, u64::MAX).await?;
+    let last = store.row_of_line(log.execution, attempt, u64::MAX).await?;
     let total = last.map_or(0, |row| (row.first_line + row.lines).saturating_sub(1));
     let from = place.from.unwrap_or(1).clamp(1, total + 1);
     let selection = Selection { run, execution: Some(log.execution), attempt: Some(attempt) };
-    let reader = LogReader::new(state.store.clone(), state.chunks.clone(), selection);
+    let reader = LogReader::new(store, state.chunks.clone(), selection);
     Ok(OpenedLog { reader: reader.from_line(log.execution, attempt, from).await?, from, total, closed })
 }

@@ -20,6 +20,7 @@ use serde::Deserialize;
 use super::auth::Caller;
 use super::error::ApiError;
 use super::events::last_event_id;
+use super::find::FoundRun;
 use super::log_events::Events;
 use super::log_stream::{Followed, LogStream, Partials, find_log};
 use super::state::ApiState;
@@ -61,17 +62,17 @@ pub(super) async fn logs(
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let (Path(run), Query(mut wanted)) = (run?, wanted?);
-    state.run_of(&caller, run).await?;
+    let found = state.run_of(&caller, run).await?;
     if let Some(step) = wanted.step.take() {
-        wanted.step = Some(known_name(&*state.store, run, step).await?);
+        wanted.step = Some(known_name(&*found.store, run, step).await?);
     }
     // Created before the first look at the store, so that no change in between is missed.
-    let wake = if wanted.follow { state.wake(run) } else { None };
+    let wake = if wanted.follow { state.wake(&found) } else { None };
     let live = state.live.as_ref().filter(|_| wanted.follow && wanted.partial);
     let partials = live.map(|live| Partials::of(Arc::clone(&live.feed)));
-    let (reader, selection) = reader(&state, run, &wanted, last_event_id(&headers)?).await?;
+    let (reader, selection) = reader(&state, &found, &wanted, last_event_id(&headers)?).await?;
     let one_step = wanted.step.is_some();
-    let followed = Followed { store: state.store.clone(), selection, step: wanted.step };
+    let followed = Followed { store: found.store.clone(), selection, step: wanted.step };
     let accepted = headers.get(ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
     Ok(if accepted.contains(parts::MEDIA_TYPE) {
         as_parts(LogStream::new(reader, wake, partials, followed, &state.part_audiences))
@@ -85,15 +86,16 @@ pub(super) async fn logs(
 /// A reader at the wanted position, and the logs that it reads.
 async fn reader(
     state: &ApiState,
-    run: RunId,
+    found: &FoundRun,
     wanted: &Wanted,
     seen: Option<Position>,
 ) -> Result<(LogReader, Selection), ApiError> {
+    let run = found.summary.run;
     let mut selection = Selection { run, execution: None, attempt: wanted.attempt };
     let mut newest = Attempt::FIRST;
     match &wanted.step {
         Some(step) => {
-            let log = find_log(&*state.store, run, step).await?.ok_or(ApiError::NotFound("step"))?;
+            let log = find_log(&*found.store, run, step).await?.ok_or(ApiError::NotFound("step"))?;
             selection.execution = Some(log.execution);
             newest = log.attempts.last().map_or(newest, |attempt| attempt.attempt);
         }
@@ -105,7 +107,7 @@ async fn reader(
     if let (Some(_), None) = (wanted.from, wanted.attempt) {
         selection.attempt = Some(newest);
     }
-    let reader = LogReader::new(state.store.clone(), state.chunks.clone(), selection.clone());
+    let reader = LogReader::new(found.store.clone(), state.chunks.clone(), selection.clone());
     let reader = match (seen, wanted.from, wanted.tail, selection.execution, selection.attempt) {
         // A client that was cut off repeats its query. So its last position comes before `from` and `tail`.
         (Some(seen), ..) => reader.after(seen),

@@ -17,6 +17,7 @@ mod cleanup;
 mod debug;
 mod error;
 mod events;
+pub(crate) mod find;
 pub(crate) mod forward;
 mod forwarder;
 mod health;

@@ -36,7 +36,7 @@ impl ApiState {
         run: RunId,
         only: Vec<NotPassed>,
     ) -> Result<RunSummary, ApiError> {
-        self.run_of(caller, run).await?;
+        self.own_run_of(caller, run).await?;
         self.command(|reply| Request::Retry { run, only, reply }).await?.map_err(|refused| match refused {
             NotRetried::Open => ApiError::RunOpen,
             NotRetried::AllPassed => ApiError::NothingToRetry("every step of the run passed"),
@@ -46,6 +46,6 @@ impl ApiState {
             // The store has the run, or it would not have been found. So its journal is unreadable, which was logged.
             NotRetried::Unknown => ApiError::Internal("the run's journal cannot be read".to_owned()),
         })?;
-        Ok(self.run_of(caller, run).await?.0)
+        Ok(self.run_of(caller, run).await?.summary)
     }
 }

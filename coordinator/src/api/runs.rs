@@ -54,15 +54,15 @@ impl ApiState {
         let Wanted { name, state, label, limit, cursor, before } = wanted;
         let before = match (cursor, before) {
             (Some(cursor), _) => Some(cursor.parse().map_err(ApiError::BadRequest)?),
-            (None, Some(run)) => match self.store.summary(run).await? {
-                Some((run, _)) => Some(Cursor::at(&run)),
+            (None, Some(run)) => match self.find(run).await? {
+                Some(found) => Some(Cursor::at(&found.summary)),
                 None => return Ok(RunList::default()),
             },
             (None, None) => None,
         };
         let filter = RunFilter { tenant: caller.only().map(str::to_owned), name, state, label, before };
         let limit = page_size(limit);
-        let mut runs = self.store.list_runs(&filter, limit + 1).await?;
+        let mut runs = self.list_runs(&filter, limit + 1).await?;
         let more = runs.len() > limit as usize;
         runs.truncate(limit as usize);
         let last = runs.last().filter(|_| more).map(Cursor::at);
@@ -72,9 +72,9 @@ impl ApiState {
 
     /// Claimed attempts end when their workers report it (P11). A settled run stays as it is.
     pub(crate) async fn cancel(&self, caller: &Caller, run: RunId) -> Result<RunSummary, ApiError> {
-        self.run_of(caller, run).await?;
+        self.own_run_of(caller, run).await?;
         self.command(|reply| Request::Cancel { run, by: CancelledBy::User, reply }).await?;
-        Ok(self.run_of(caller, run).await?.0)
+        Ok(self.run_of(caller, run).await?.summary)
     }
 }
 
@@ -93,10 +93,7 @@ pub(super) async fn show(
     Extension(caller): Extension<Caller>,
     run: Result<Path<RunId>, PathRejection>,
 ) -> Result<Json<RunView>, ApiError> {
-    let Path(run) = run?;
-    state.run_of(&caller, run).await?;
-    let found = state.store.run(run).await?.ok_or(ApiError::NotFound("run"))?;
-    Ok(Json(found.view))
+    Ok(Json(state.run_of(&caller, run?.0).await?.view().await?))
 }
 
 pub(super) async fn cancel(

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use longshore_core::view::WorkerView;
-use longshore_protocol::RunId;
 use longshore_protocol::process::watch;
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -14,11 +13,11 @@ use super::error::ApiError;
 use super::forwarder::Forwarder;
 use super::log_events::Events;
 use super::relay::Sessions;
-use super::wake::Wake;
 use crate::accounts::{TenantLimits, Tokens};
 use crate::blobs::Blobs;
 use crate::driver::feed::Feed;
 use crate::driver::request::{Request, ask};
+use crate::history::History;
 use crate::logs::chunks::ChunkFiles;
 use crate::logs::parts::LogPart;
 use crate::retention::Collector;
@@ -33,6 +32,8 @@ const PLANNING_MAX: usize = 2;
 #[derive(Clone)]
 pub(crate) struct ApiState {
     pub(crate) store: Arc<dyn Store>,
+    /// The other runs of the machine, without a fleet.
+    pub(super) history: Option<History>,
     pub(super) blobs: Blobs,
     pub(crate) chunks: ChunkFiles,
     pub(crate) tokens: Arc<Tokens>,
@@ -68,6 +69,7 @@ impl ApiState {
     pub(crate) fn new(store: Arc<dyn Store>, blobs: Blobs, chunks: ChunkFiles) -> Self {
         Self {
             store,
+            history: None,
             blobs,
             chunks,
             tokens: Arc::default(),
@@ -84,6 +86,11 @@ impl ApiState {
 
     pub(crate) fn with_live(mut self, live: Live) -> Self {
         self.live = Some(live);
+        self
+    }
+
+    pub(crate) fn with_history(mut self, history: Option<History>) -> Self {
+        self.history = history;
         self
     }
 
@@ -117,13 +124,6 @@ impl ApiState {
         (leader.starts_with("http://") && !forwarder.is_own(&leader)).then_some((forwarder, leader))
     }
 
-    /// Call this before the first look at the store ([`Feed::subscribe`]). `None` for a past run's file, which does not
-    /// change.
-    pub(super) fn wake(&self, run: RunId) -> Option<Wake> {
-        let live = self.live.as_ref()?;
-        Some(Wake { saved: live.feed.subscribe(run), leading: live.leading.clone(), closing: live.closing.clone() })
-    }
-
     /// Stores or removes documents.
     pub(crate) async fn save(&self, changes: DocumentChanges) -> Result<(), ApiError> {
         self.command(|reply| Request::Documents { changes, reply }).await
@@ -143,6 +143,7 @@ impl ApiState {
 mod tests {
     #![allow(clippy::unwrap_used)] // a test's helper that fails has failed its test
 
+    use longshore_protocol::RunId;
     use longshore_protocol::outcome::CancelledBy;
 
     use super::*;

@@ -18,6 +18,7 @@ use longshore_protocol::{RunId, StepName};
 
 use super::auth::Caller;
 use super::error::ApiError;
+use super::find::FoundRun;
 use super::state::ApiState;
 use super::types::StepList;
 use crate::driver::request::Request;
@@ -33,10 +34,10 @@ pub(super) async fn cancel(
     path: Result<Path<(RunId, String)>, PathRejection>,
 ) -> Result<(StatusCode, Json<StepList>), ApiError> {
     let Path((run, typed)) = path?;
-    state.run_of(&caller, run).await?;
-    let steps = selected_steps(&state, run, &typed).await?.iter().map(|step| step.execution).collect();
+    let found = state.own_run_of(&caller, run).await?;
+    let steps = selected_steps(&found, &typed).await?.iter().map(|step| step.execution).collect();
     state.command(|reply| Request::CancelSteps { run, steps, reply }).await?;
-    Ok((StatusCode::ACCEPTED, Json(StepList { steps: selected_steps(&state, run, &typed).await? })))
+    Ok((StatusCode::ACCEPTED, Json(StepList { steps: selected_steps(&found, &typed).await? })))
 }
 
 pub(super) async fn why(
@@ -45,27 +46,22 @@ pub(super) async fn why(
     path: Result<Path<(RunId, StepName)>, PathRejection>,
 ) -> Result<Json<Why>, ApiError> {
     let Path((run, step)) = path?;
-    Ok(Json(state.explain(&caller, run, step).await?.1))
+    Ok(Json(state.explain(&state.run_of(&caller, run).await?, step).await?.1))
 }
 
 impl ApiState {
     /// Explains one step from the journal and, if this process leads, from the core.
-    pub(crate) async fn explain(
-        &self,
-        caller: &Caller,
-        run: RunId,
-        step: StepName,
-    ) -> Result<(StepView, Why), ApiError> {
-        let (step, view) = step_of(self, caller, run, step).await?;
+    pub(crate) async fn explain(&self, found: &FoundRun, step: StepName) -> Result<(StepView, Why), ApiError> {
+        let (run, (step, view)) = (found.summary.run, step_of(found, step).await?);
         // The core is asked before the journal is read, so that its answer is never newer than the journal.
-        let leads = self.live.as_ref().is_some_and(|live| *live.leading.borrow());
+        let leads = found.is_own && self.live.as_ref().is_some_and(|live| *live.leading.borrow());
         let present = if leads && view.outcome.is_none() {
             let execution = view.execution;
             self.command(|reply| Request::LiveStep { run, execution, reply }).await?
         } else {
             None
         };
-        let entries = self.store.entries_to_recall(run).await?;
+        let entries = found.store.entries_to_recall(run).await?;
         let why = longshore_core::why::why(run, &step, &entries, present.as_ref()).ok_or(ApiError::NotFound("step"))?;
         Ok((view, why))
     }
@@ -78,7 +74,7 @@ pub(super) async fn outputs(
     path: Result<Path<(RunId, StepName)>, PathRejection>,
 ) -> Result<Response, ApiError> {
     let Path((run, step)) = path?;
-    let (_, view) = step_of(&state, &caller, run, step).await?;
+    let (_, view) = step_of(&state.run_of(&caller, run).await?, step).await?;
     let files = view.outputs.and_then(|outputs| outputs.files).ok_or(ApiError::NotFound("output"))?;
     let (pieces, bytes) = state.blobs.read(&files.blob).await?.ok_or(ApiError::NotFound("blob"))?;
     let headers = [(CONTENT_TYPE, "application/x-tar".to_owned()), (CONTENT_LENGTH, bytes.to_string())];
@@ -91,7 +87,7 @@ pub(super) async fn summary(
     path: Result<Path<(RunId, StepName)>, PathRejection>,
 ) -> Result<Response, ApiError> {
     let Path((run, step)) = path?;
-    let (_, view) = step_of(&state, &caller, run, step).await?;
+    let (_, view) = step_of(&state.run_of(&caller, run).await?, step).await?;
     let markdown = state.summary_of(&view).await?.ok_or(ApiError::NotFound("summary"))?;
     Ok(([(CONTENT_TYPE, "text/markdown; charset=utf-8")], markdown).into_response())
 }
@@ -107,16 +103,10 @@ impl ApiState {
     }
 }
 
-/// The stored name and the view of a step of one of the caller's runs.
-pub(super) async fn step_of(
-    state: &ApiState,
-    caller: &Caller,
-    run: RunId,
-    typed: StepName,
-) -> Result<(StepName, StepView), ApiError> {
-    state.run_of(caller, run).await?;
-    let step = known_name(&*state.store, run, typed).await?;
-    let view = state.store.step(run, &step).await?.ok_or(ApiError::NotFound("step"))?;
+/// The stored name and the view of a step.
+pub(super) async fn step_of(run: &FoundRun, typed: StepName) -> Result<(StepName, StepView), ApiError> {
+    let step = known_name(&*run.store, run.summary.run, typed).await?;
+    let view = run.store.step(run.summary.run, &step).await?.ok_or(ApiError::NotFound("step"))?;
     Ok((step, view))
 }
 
@@ -132,8 +122,8 @@ pub(super) async fn known_name(store: &dyn Store, run: RunId, typed: StepName) -
 }
 
 /// The steps that a typed name, a matrix step's name or a pattern selects; at least one.
-async fn selected_steps(state: &ApiState, run: RunId, typed: &str) -> Result<Vec<StepView>, ApiError> {
-    let view = state.store.run(run).await?.ok_or(ApiError::NotFound("run"))?.view;
+async fn selected_steps(run: &FoundRun, typed: &str) -> Result<Vec<StepView>, ApiError> {
+    let view = run.view().await?;
     let selected: Vec<bool> = select_names(typed, view.steps.iter().map(|step| step.step.as_str()));
     let steps: Vec<StepView> =
         view.steps.into_iter().zip(selected).filter_map(|(step, selected)| selected.then_some(step)).collect();

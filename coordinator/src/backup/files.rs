@@ -10,20 +10,10 @@ use longshore_protocol::BlobHash;
 use serde::Serialize;
 use tokio::io::{AsyncWriteExt as _, BufReader};
 use tokio_util::io::StreamReader;
-use walkdir::WalkDir;
 
 use super::{BLOB_DIR, Place, at};
-use crate::blobs::unless_missing;
+use crate::blobs::{HELD, OWNER, files as list, unless_missing};
 use crate::store::packed;
-
-/// Unfinished uploads, and what ties one directory to its database.
-const LEFT_OUT: [&str; 2] = ["incoming", "shared-by"];
-
-/// Second names of sources.
-const HELD: &str = "held";
-
-/// The only file whose content may change.
-pub(super) const OWNER: &str = "owner";
 
 /// One read for an upload.
 const PIECE_BYTES: usize = 256 * 1024;
@@ -111,22 +101,6 @@ pub(super) fn remove_others(dir: &Path, kept: &BTreeSet<PathBuf>) -> io::Result<
 /// Returns when all that was written to this directory's disk is on it.
 pub(super) fn sync(dir: &Path) -> io::Result<()> {
     Ok(rustix::fs::syncfs(File::open(dir)?)?)
-}
-
-/// Names and sizes, sorted: blobs come before their second names.
-fn list(dir: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
-    let is_wanted =
-        |entry: &walkdir::DirEntry| entry.depth() != 1 || !LEFT_OUT.iter().any(|name| entry.file_name() == *name);
-    let mut files = Vec::new();
-    for entry in WalkDir::new(dir).sort_by_file_name().into_iter().filter_entry(is_wanted) {
-        let found = entry.and_then(|entry| Ok((entry.metadata()?, entry.into_path())));
-        if let Some((about, path)) =
-            unless_missing(found.map_err(io::Error::from))?.filter(|(about, _)| about.is_file())
-        {
-            files.push((path.strip_prefix(dir).unwrap_or(&path).to_owned(), about.len()));
-        }
-    }
-    Ok(files)
 }
 
 fn copy(from: &Path, to: &Path, name: &Path) -> io::Result<()> {

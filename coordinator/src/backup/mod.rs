@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::files::Copied;
 pub use self::restore::{Credential, RestoreOptions, Restored, restore};
+use crate::blobs::{self};
 use crate::blobs::{Bucket, unless_missing};
 use crate::store::postgres::{PostgresAddress, PostgresStore};
 use crate::store::sqlite::SqliteStore;
@@ -101,7 +102,7 @@ pub async fn backup(from: &Place, to: &Path) -> Result<Copied, BackupError> {
     let source = Source::of(from).await?;
     // With a bucket, the directory is there too, but has no owner.
     let blobs = from.dir.join(BLOB_DIR);
-    if from.bucket.is_none() && !(if source.id.is_some() { blobs.join(files::OWNER) } else { blobs }).exists() {
+    if from.bucket.is_none() && !(if source.id.is_some() { blobs.join(blobs::OWNER) } else { blobs }).exists() {
         return Err(refused(
             format!("{} has no blobs", from.dir.display()),
             "give the coordinator's --state and --blobs",

@@ -6,11 +6,19 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use longshore_protocol::BlobHash;
+use walkdir::WalkDir;
 
+use super::incoming::INCOMING;
 use super::listed::{Listed, name};
 
 /// Second names of the sources that runs refer to. Nothing could rebuild a source that somebody deletes.
-const HELD: &str = "held";
+pub(crate) const HELD: &str = "held";
+
+/// Holds the id of the database whose runs refer to the blobs. The only file whose content may change.
+pub(crate) const OWNER: &str = "owner";
+
+/// Ties a directory to the coordinators of one database.
+pub(crate) const SHARED_BY: &str = "shared-by";
 
 /// Layers leave a tenth of the disk free, and of a large one this much.
 const RESERVE_BYTES_MAX: u64 = 4 << 30;
@@ -72,6 +80,37 @@ pub(super) fn list(dir: &Path) -> io::Result<Vec<(BlobHash, Listed)>> {
         }
     }
     Ok(blobs)
+}
+
+/// The names and sizes of the files that belong into a copy. They are sorted, so blobs come before their second names.
+pub(crate) fn files(dir: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
+    let is_wanted = |entry: &walkdir::DirEntry| {
+        entry.depth() != 1 || ![INCOMING, SHARED_BY].iter().any(|name| entry.file_name() == *name)
+    };
+    let mut files = Vec::new();
+    for entry in WalkDir::new(dir).sort_by_file_name().into_iter().filter_entry(is_wanted) {
+        let found = entry.and_then(|entry| Ok((entry.metadata()?, entry.into_path())));
+        if let Some((about, path)) =
+            unless_missing(found.map_err(io::Error::from))?.filter(|(about, _)| about.is_file())
+        {
+            files.push((path.strip_prefix(dir).unwrap_or(&path).to_owned(), about.len()));
+        }
+    }
+    Ok(files)
+}
+
+/// Gives the blobs and sealed logs of one directory their names in another, and syncs those.
+pub(super) fn link_all(from: &Path, to: &Path) -> io::Result<()> {
+    for (name, _) in files(from)?.into_iter().filter(|(name, _)| name != OWNER) {
+        let (file, place) = (from.join(&name), to.join(&name));
+        link(&file, &place);
+        if !place.exists() {
+            let draft = tempfile::NamedTempFile::new_in(to)?;
+            fs::copy(file, &draft)?;
+            draft.persist(place)?;
+        }
+    }
+    Ok(rustix::fs::syncfs(File::open(to)?)?)
 }
 
 /// Removes a blob unless it was renewed after this moment.

@@ -25,16 +25,13 @@ use tokio::sync::RwLock;
 use tokio_util::io::ReaderStream;
 
 pub use self::bucket::Bucket;
-pub(crate) use self::dir::unless_missing;
+pub(crate) use self::dir::{HELD, OWNER, SHARED_BY, files, unless_missing};
 pub(crate) use self::incoming::Incoming;
 pub use self::listed::Listed;
 
 /// Bytes read at a time. Each call hops to a thread that may wait for the disk, which costs more than a few
 /// bytes.
 const PIECE_BYTES: usize = 256 * 1024;
-
-/// Holds the id of the database whose runs refer to the blobs.
-const OWNER: &str = "owner";
 
 /// Why a blob cannot be stored or read.
 #[derive(Debug, thiserror::Error)]
@@ -103,6 +100,11 @@ impl Blobs {
     /// Opens a directory to read and remove blobs.
     pub fn without_uploads(dir: &Path) -> Self {
         Self { dir: dir.to_owned(), bucket: None, bytes_max: 0, removing: Arc::default() }
+    }
+
+    /// Adds the files of one directory to another. Blocks.
+    pub(crate) fn link_all(from: &Path, to: &Path) -> io::Result<()> {
+        dir::link_all(from, to)
     }
 
     /// A directory on the blobs' disk for files of one request.

@@ -20,7 +20,6 @@ use crate::logs::chunks::ChunkError;
 use crate::logs::parts::LogPart;
 use crate::logs::reader::LogReader;
 use crate::store::log_rows::Selection;
-use crate::store::sqlite::SqliteStore;
 use crate::store::{Store, StoreError};
 
 /// Pieces that are being read or wait for the writer. Ten thousand steps may hit the cache at once.
@@ -63,21 +62,14 @@ impl LogCopies {
     /// Starts the new copies. Call this once the batch is saved: the other log may begin in it.
     pub(super) fn start(&mut self, shared: &Shared, tasks: &TaskHandles) {
         // One pool of connections for each store, however many steps hit.
-        let mut past: BTreeMap<RunId, Arc<dyn Store>> = BTreeMap::new();
+        let mut others: BTreeMap<RunId, Option<Arc<dyn Store>>> = BTreeMap::new();
         for (follower, log, closed) in self.new.drain(..).filter(|(.., closed)| !closed.is_cancelled()) {
-            let local = shared.local_cache.as_ref().filter(|_| log.run != follower.run);
-            let store = Arc::clone(match local {
-                // The run's own store stands in for a deleted one: it has no such log, so the copy has a gap.
-                Some(local) => {
-                    past.entry(log.run).or_insert_with(|| match SqliteStore::open_to_read(&local.store(log.run)) {
-                        Ok(store) => Arc::new(store),
-                        Err(_) => Arc::clone(&shared.store),
-                    })
-                }
-                None => &shared.store,
-            });
-            let copy =
-                LogCopy { shared: shared.clone(), store, follower, log, may_retry: local.is_none(), whole: true };
+            let open = || Some(Arc::new(shared.history.as_ref()?.other_store(log.run)?) as Arc<dyn Store>);
+            let other = others.entry(log.run).or_insert_with(open).clone();
+            let may_retry = other.is_none();
+            // The own store stands in for a deleted one: it has no such log, so the copy has a gap.
+            let store = other.unwrap_or_else(|| Arc::clone(&shared.store));
+            let copy = LogCopy { shared: shared.clone(), store, follower, log, may_retry, whole: true };
             tasks
                 .tracker
                 .spawn(closed.run_until_cancelled_owned(copy.run(Arc::clone(&self.pieces), tasks.reports.clone())));
@@ -90,7 +82,7 @@ struct LogCopy {
     store: Arc<dyn Store>,
     follower: AttemptId,
     log: AttemptId,
-    /// `false` for the file of a past run, which will not get better.
+    /// `false` for the store of another process, which will not get better.
     may_retry: bool,
     /// Whether nothing was missing so far.
     whole: bool,

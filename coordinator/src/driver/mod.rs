@@ -42,10 +42,10 @@ use longshore_protocol::topology::Topology;
 pub(crate) use term::lead;
 
 use crate::blobs::Blobs;
+use crate::history::History;
 use crate::logs::chunks::ChunkFiles;
 use crate::secrets::SecretSource;
 use crate::store::Store;
-use crate::store::local_cache::LocalCache;
 
 /// Today there is one shard, with one leader.
 const SHARD: Shard = Shard(0);
@@ -58,7 +58,7 @@ pub(crate) struct Shared {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) blobs: Blobs,
     pub(crate) chunks: ChunkFiles,
-    pub(crate) local_cache: Option<LocalCache>,
+    pub(crate) history: Option<History>,
     pub(crate) secrets: Arc<SecretSource>,
     pub(crate) feed: Arc<Feed>,
     pub(crate) core: CoreConfig,

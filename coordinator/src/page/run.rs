@@ -22,11 +22,13 @@ use super::summaries::Summaries;
 use super::timeline::Timeline;
 use crate::accounts::Scope;
 use crate::api::auth::Caller;
+use crate::api::find::FoundRun;
 use crate::api::{ApiError, ApiState};
 use crate::logs::event::LogEvent;
 use crate::logs::reader::LogReader;
 use crate::logs::scan::plain;
 use crate::store::log_rows::Selection;
+use crate::store::runs::RunState;
 
 /// Failures that are shown with their last lines. More usually have one cause.
 const FAILURES_MAX: usize = 10;
@@ -61,16 +63,15 @@ pub(super) async fn show(
     run: RunPath,
 ) -> Answer {
     let Path(run) = run?;
-    state.run_of(&caller, run).await?;
-    let found = state.store.run(run).await?.ok_or(ApiError::NotFound("run"))?;
-    let Some(Entry::Submitted { pipeline, .. }) = state.store.first_entry(run).await? else {
+    let found = state.run_of(&caller, run).await?;
+    let RunState { view, done, .. } = &found.state().await?;
+    let Some(Entry::Submitted { pipeline, .. }) = found.store.first_entry(run).await? else {
         return Err(ApiError::NotFound("run").into());
     };
-    let view = &found.view;
     let has_failed = |step: &&StepView| Status::of_step(step).class <= Class::Infra;
     let mut failures = Vec::new();
     for step in view.steps.iter().filter(has_failed).take(FAILURES_MAX) {
-        let lines = last_lines(&state, run, step).await?;
+        let lines = last_lines(&state, &found, step).await?;
         failures.push(Failure { step: &step.step, status: Status::of_step(step), lines });
     }
     let summaries = Summaries::of(&state, &view.steps).await;
@@ -82,7 +83,8 @@ pub(super) async fn show(
         "run": view.summary,
         "status": Status::of_run(&view.summary),
         "took_ms": view.summary.took_ms(),
-        "done": found.done,
+        "done": *done || view.summary.interrupted,
+        "is_own": found.is_own,
         "failures": failures,
         "failed": view.steps.iter().filter(has_failed).count(),
         "summaries": summaries,
@@ -126,10 +128,11 @@ fn by_name_in_file(steps: &[StepView]) -> IndexMap<&str, Vec<&StepView>> {
     groups
 }
 
-async fn last_lines(state: &ApiState, run: RunId, step: &StepView) -> Result<Vec<LastLine>, ApiError> {
+async fn last_lines(state: &ApiState, found: &FoundRun, step: &StepView) -> Result<Vec<LastLine>, ApiError> {
     let Some(attempt) = step.attempts.last() else { return Ok(Vec::new()) };
-    let selection = Selection { run, execution: Some(step.execution), attempt: Some(attempt.attempt) };
-    let reader = LogReader::new(state.store.clone(), state.chunks.clone(), selection);
+    let selection =
+        Selection { run: found.summary.run, execution: Some(step.execution), attempt: Some(attempt.attempt) };
+    let reader = LogReader::new(found.store.clone(), state.chunks.clone(), selection);
     let lines =
         reader.tail(LAST_LINES as u64).await?.next_lines().await?.into_iter().filter_map(|(_, event)| match event {
             LogEvent::Line(line) => {

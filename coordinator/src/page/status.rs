@@ -34,6 +34,7 @@ impl Status {
 
     pub(super) fn of_run(run: &RunSummary) -> Self {
         match run.outcome {
+            None if run.interrupted => Self::new(Class::Cancelled, "interrupted"),
             None if run.cancelling => Self::new(Class::Running, "cancelling"),
             None => Self::new(Class::Running, "open"),
             Some(RunOutcome::Passed) => Self::new(Class::Passed, "passed"),

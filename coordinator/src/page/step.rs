@@ -17,6 +17,7 @@ use super::status::Status;
 use super::summaries::Summaries;
 use super::usual::{command_ms, is_flaky, is_slow, usual_ms};
 use crate::api::auth::Caller;
+use crate::api::find::FoundRun;
 use crate::api::{ApiError, ApiState};
 use crate::store::runs::{Cursor, RunFilter};
 
@@ -48,8 +49,9 @@ pub(super) async fn show(
     chosen: Result<Query<Chosen>, QueryRejection>,
 ) -> Answer {
     let (Path((run, name)), Query(chosen)) = (path?, chosen?);
-    let (summary, done) = state.run_of(&caller, run).await?;
-    let (step, why) = state.explain(&caller, run, name).await?;
+    let found = state.run_of(&caller, run).await?;
+    let (step, why) = state.explain(&found, name).await?;
+    let (done, summary) = (found.done || found.summary.interrupted, found.summary);
     let earlier = earlier(&state, &summary, &step.step).await?;
     let summaries = Summaries::of(&state, slice::from_ref(&step)).await;
     let usual = usual_ms(earlier.iter().map(|(_, step)| step));
@@ -89,8 +91,10 @@ async fn earlier(state: &ApiState, run: &RunSummary, name: &StepName) -> Result<
         ..RunFilter::default()
     };
     let mut found = Vec::new();
-    for run in state.store.list_runs(&filter, HISTORY).await? {
-        found.extend(state.store.step(run.run, name).await?.map(|step| (run, step)));
+    for run in state.list_runs(&filter, HISTORY).await? {
+        if let Some(FoundRun { store, .. }) = state.find(run.run).await? {
+            found.extend(store.step(run.run, name).await?.map(|step| (run, step)));
+        }
     }
     Ok(found)
 }

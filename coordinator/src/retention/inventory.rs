@@ -1,153 +1,136 @@
-//! What a run keeps on disks.
+//! Reads what all runs keep: those of a fleet's store, or of a machine.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
-use longshore_core::journal::{End, Entry};
 use longshore_core::view::RunSummary;
-use longshore_protocol::event::AttemptResult;
-use longshore_protocol::transfer::{Transfer, TransferEnd};
-use longshore_protocol::{BlobHash, EngineId, ExecutionId, RunId, SnapshotId, StepName, WorkerId};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use longshore_protocol::transfer::Location;
+use longshore_protocol::{BlobHash, RunId};
 
+use super::kept::{Engines, KeptRun};
+use crate::history::{History, Owner};
+use crate::store::runs::{Cursor, RunFilter};
+use crate::store::sqlite::SqliteStore;
 use crate::store::{Store, StoreError};
 
-/// A stored run.
-#[derive(Clone, Debug, PartialEq)]
-pub struct KeptRun {
-    /// The run as it was when this was read.
-    pub summary: RunSummary,
-    /// The size of its journal entries, views and logs.
-    pub bytes: u64,
-    /// Its sources, build contexts and outputs, and the layers of its cache records.
-    pub blobs: BTreeSet<BlobHash>,
-    /// The snapshots that it made or reused, and did not remove.
-    pub snapshots: BTreeMap<SnapshotId, KeptSnapshot>,
+/// Runs that are listed at a time.
+const PAGE: u32 = 1000;
+
+/// Reads what runs keep. It remembers those that are done, whose journals change only with a retry.
+#[derive(Debug, Default)]
+pub struct Inventory {
+    done: BTreeMap<RunId, KeptRun>,
 }
 
-/// Whose files a snapshot holds.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct KeptSnapshot {
-    /// The run.
-    pub run: RunId,
-    /// The step; `None` for a copy of the run's image.
-    pub step: Option<StepName>,
-    /// The Engine that committed it.
-    pub engine: EngineId,
-    /// The Engines that fetched it for the run. No heartbeat may have listed those copies yet.
-    pub copies: BTreeSet<EngineId>,
-    /// The size of its own layer, if that was reported.
-    pub bytes: Option<u64>,
-}
-
-/// The Engine of each worker that has ever joined.
-#[derive(Debug)]
-pub struct Engines(BTreeMap<WorkerId, EngineId>);
-
-impl Engines {
-    /// Reads the workers' journal.
-    pub async fn read(store: &dyn Store) -> Result<Self, StoreError> {
-        let joined =
-            |entry| if let Entry::Joined { worker, hello, .. } = entry { Some((worker, hello.engine)) } else { None };
-        Ok(Self(store.journal_of_workers().await?.into_iter().filter_map(|row| joined(row.entry)).collect()))
-    }
-}
-
-impl KeptRun {
-    /// Reads a run's journal.
-    pub async fn read(store: &dyn Store, summary: RunSummary, Engines(engines): &Engines) -> Result<Self, StoreError> {
-        let (bytes, entries) = (store.run_bytes(summary.run).await?, store.entries_of(summary.run).await?);
-        let mut kept = Self { summary, bytes, blobs: BTreeSet::new(), snapshots: BTreeMap::new() };
-        let (mut names, mut ran_on) = (BTreeMap::new(), BTreeMap::new());
-        for entry in &entries {
-            match entry {
-                Entry::Submitted { run, pipeline, .. } => {
-                    names
-                        .extend(pipeline.steps.iter().map(|step| (ExecutionId::of_step(*run, &step.name), &step.name)));
-                    let sources = pipeline.steps.iter().flat_map(|step| &step.sources);
-                    kept.blobs.extend(sources.filter_map(|source| Some(source.blob.clone()?.0)));
-                    kept.blobs.extend(pipeline.builds().filter_map(|build| Some(build.blob.clone()?.0)));
-                }
-                Entry::Evaluated { run, evaluation, .. } => {
-                    let instances = evaluation.instances().iter();
-                    names.extend(instances.map(|step| (ExecutionId::of_step(*run, &step.name), &step.name)));
-                }
-                Entry::RebuildStarted { execution, rebuild, .. } => {
-                    names.extend(names.get(execution).map(|name| (*rebuild, *name)));
-                }
-                Entry::Transferred { execution, worker, transfer, .. } if transfer.end == TransferEnd::Fetched => {
-                    if let Some(engine) = engines.get(worker) {
-                        kept.add_copy(transfer, engine, execution.is_none());
+impl Inventory {
+    /// The runs of a fleet that can be read, newest first, and whether those are all. Any blob may belong to another one.
+    pub(super) async fn of_store(&mut self, store: &dyn Store) -> Result<(Vec<KeptRun>, bool), StoreError> {
+        let mut layers: BTreeMap<RunId, Vec<BlobHash>> = BTreeMap::new();
+        for record in store.pushed_records().await? {
+            layers.entry(record.log.run).or_default().extend(record.pushed.iter().flat_map(Location::blobs));
+        }
+        let engines = Engines::read(store).await?;
+        let (mut runs, mut filter, mut all_read) = (Vec::new(), RunFilter::default(), true);
+        loop {
+            let page = store.list_runs(&filter, PAGE).await?;
+            if page.is_empty() {
+                break;
+            }
+            for summary in page {
+                let id = filter.before.insert(Cursor::at(&summary)).run;
+                match self.read(store, summary, &engines).await {
+                    Ok(mut run) => {
+                        run.blobs.extend(layers.remove(&id).unwrap_or_default());
+                        runs.push(run);
                     }
+                    Err(error @ StoreError::Unreadable { .. }) => {
+                        tracing::warn!(run = %id, %error, "no blob is deleted while this run cannot be read");
+                        all_read = false;
+                    }
+                    Err(error) => return Err(error),
                 }
-                Entry::Accepted { execution, worker, .. } => {
-                    ran_on.extend(engines.get(worker).map(|engine| (execution, engine)));
-                }
-                Entry::Ended { execution, end: End::Finished(result), .. } => {
-                    kept.add(result, names.get(execution).copied(), ran_on.get(execution).copied());
-                }
-                Entry::Reused { execution, shared, .. } => {
-                    kept.add(&shared.result, names.get(execution).copied(), Some(&shared.engine));
-                }
-                Entry::SnapshotDropped { snapshot, .. } => drop(kept.snapshots.remove(snapshot)),
-                Entry::CancelAsked { .. }
-                | Entry::StepCancelAsked { .. }
-                | Entry::RetryAsked { .. }
-                | Entry::EventsProcessed { .. }
-                | Entry::Joined { .. }
-                | Entry::WorkerReturned { .. }
-                | Entry::LeaseEnded { .. }
-                | Entry::Dispatched { .. }
-                | Entry::Started { .. }
-                | Entry::Ended { .. }
-                | Entry::Retried { .. }
-                | Entry::Settled { .. }
-                | Entry::RunSettled { .. }
-                | Entry::LogClosed { .. }
-                | Entry::Released { .. }
-                | Entry::FilesLost { .. }
-                | Entry::Transferred { .. }
-                | Entry::ImageResolved { .. }
-                | Entry::Followed { .. }
-                | Entry::Detached { .. } => {}
             }
         }
-        Ok(kept)
+        self.forget_others(&runs);
+        Ok((runs, all_read))
     }
 
-    fn add(&mut self, result: &AttemptResult, step: Option<&StepName>, engine: Option<&EngineId>) {
-        self.blobs.extend(result.outputs.iter().flat_map(|outputs| outputs.blobs()).cloned());
-        if let (Some(snapshot), step, Some(engine)) = (result.snapshot.clone(), step.cloned(), engine.cloned()) {
-            self.snapshots.insert(
-                snapshot,
-                KeptSnapshot {
-                    run: self.summary.run,
-                    step,
-                    engine,
-                    copies: BTreeSet::new(),
-                    bytes: result.snapshot_bytes,
-                },
-            );
-        }
-    }
-
-    fn add_copy(&mut self, transfer: &Transfer, engine: &EngineId, is_image: bool) {
-        if let Some(kept) = self.snapshots.get_mut(&transfer.snapshot) {
-            kept.copies.insert(engine.clone());
-        } else if is_image {
-            let kept = KeptSnapshot {
-                run: self.summary.run,
-                step: None,
-                engine: engine.clone(),
-                copies: BTreeSet::new(),
-                bytes: Some(transfer.bytes),
+    /// The same for the runs of a machine.
+    pub async fn of_history(&mut self, history: &History) -> Result<(Vec<KeptRun>, bool), StoreError> {
+        let listing = history.list(&RunFilter::default(), u32::MAX).await?;
+        let (mut runs, mut all_read, mut up) = (Vec::new(), listing.is_complete, None);
+        for summary in listing.runs {
+            let id = summary.run;
+            let run = match (self.remembered(&summary), history.owner(id)) {
+                (Some(run), _) => Ok(run),
+                (None, Owner::Run) => self.read_file(&history.run_store(id), summary).await,
+                (None, Owner::Up) => self.read_in(&mut up, &history.up_store(), summary).await,
             };
-            self.snapshots.insert(transfer.snapshot.clone(), kept);
+            match run {
+                Ok(run) => runs.push(run),
+                Err(error) => {
+                    tracing::warn!(run = %id, %error, "no blob is deleted while this run cannot be read");
+                    all_read = false;
+                }
+            }
         }
+        close(up).await;
+        self.forget_others(&runs);
+        Ok((runs, all_read))
     }
 
-    /// When something last happened to it, in milliseconds since the Unix epoch.
-    pub fn changed_at_ms(&self) -> u64 {
-        self.summary.settled_at_ms.or(self.summary.retried_at_ms).unwrap_or(self.summary.submitted_at_ms)
+    /// Reads a run that has a store for itself.
+    async fn read_file(&mut self, file: &Path, summary: RunSummary) -> Result<KeptRun, StoreError> {
+        let mut open = None;
+        let run = self.read_in(&mut open, file, summary).await;
+        close(open).await;
+        // Even a store with few rows has a page for each table and index.
+        let mut run = run?;
+        run.bytes = run.bytes.max(file.metadata().map_or(0, |file| file.len()));
+        self.done.entry(run.summary.run).and_modify(|done| done.bytes = run.bytes);
+        Ok(run)
+    }
+
+    /// Opens the file unless it is `open` already.
+    async fn read_in(
+        &mut self,
+        open: &mut Option<(SqliteStore, Engines)>,
+        file: &Path,
+        summary: RunSummary,
+    ) -> Result<KeptRun, StoreError> {
+        let (store, engines) = if let Some(open) = open {
+            open
+        } else {
+            let store = SqliteStore::open_to_read(file)?;
+            let engines = Engines::read(&store).await?;
+            open.insert((store, engines))
+        };
+        self.read(store, summary, engines).await
+    }
+
+    async fn read(&mut self, store: &dyn Store, summary: RunSummary, engines: &Engines) -> Result<KeptRun, StoreError> {
+        if let Some(run) = self.remembered(&summary) {
+            return Ok(run);
+        }
+        // Logs may still grow after a run has settled.
+        let is_done = store.summary(summary.run).await?.is_some_and(|(_, done)| done);
+        let run = KeptRun::read(store, summary, engines).await?;
+        self.done.extend(is_done.then(|| (run.summary.run, run.clone())));
+        Ok(run)
+    }
+
+    fn remembered(&self, summary: &RunSummary) -> Option<KeptRun> {
+        self.done.get(&summary.run).filter(|run| run.summary == *summary).cloned()
+    }
+
+    fn forget_others(&mut self, runs: &[KeptRun]) {
+        let listed: BTreeSet<RunId> = runs.iter().map(|run| run.summary.run).collect();
+        self.done.retain(|run, _| listed.contains(run));
+    }
+}
+
+async fn close(open: Option<(SqliteStore, Engines)>) {
+    if let Some((store, _)) = open {
+        store.close().await;
     }
 }

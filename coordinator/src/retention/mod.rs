@@ -1,13 +1,19 @@
 //! Deletes old runs, and the snapshots and blobs that nothing refers to any more (P27).
 //!
-//! [`inventory`] reads what each run keeps, and [`plan`] decides what goes. [`collector`] does that for a fleet, and
-//! deletes the [`queues`] of workers that never returned. `longshore run` uses the first two for its state directory.
+//! [`inventory`] reads what is [`kept`] for each run, and [`plan`] decides what goes. [`own_runs`] deletes a run through the
+//! writer. [`collector`] does all that for a fleet, and deletes the [`queues`] of workers that never returned. The runs
+//! of one machine have a [cleanup](SharedCleanup) of the same parts, which also needs the Engine.
 
 mod collector;
 mod inventory;
+mod kept;
+mod own_runs;
 mod plan;
 mod queues;
 
-pub(crate) use collector::{CleanupError, Collector};
-pub use inventory::{Engines, KeptRun, KeptSnapshot};
+pub(crate) use collector::Collector;
+pub use collector::SharedCleanup;
+pub use inventory::Inventory;
+pub use kept::{KeptRun, KeptSnapshot};
+pub use own_runs::{CleanupError, OwnRuns};
 pub use plan::{Garbage, Retention};

@@ -8,7 +8,7 @@ use longshore_protocol::{BlobHash, RunId, SnapshotId, WorkerId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::inventory::{KeptRun, KeptSnapshot};
+use super::kept::{KeptRun, KeptSnapshot};
 use crate::blobs::Listed;
 
 /// Longer than any upload takes until its run is submitted, and than most repairs of a host.

@@ -14,7 +14,6 @@ pub mod batch;
 pub mod contents;
 pub mod documents;
 pub mod epoch;
-pub mod local_cache;
 pub mod log_rows;
 mod migrations;
 pub mod packed;
@@ -248,6 +247,12 @@ impl From<sqlx::Error> for StoreError {
     }
 }
 
+impl From<std::io::Error> for StoreError {
+    fn from(error: std::io::Error) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
 /// Converts a number for SQL. Ours (bytes, lines, milliseconds) stay far below 2^63.
 fn sql(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
@@ -258,7 +263,7 @@ fn count(number: i64) -> u64 {
     u64::try_from(number).unwrap_or(0)
 }
 
-fn to_json<T: serde::Serialize>(value: &T) -> String {
+pub(crate) fn to_json<T: serde::Serialize>(value: &T) -> String {
     serde_json::to_string(value).expect("our types have string keys and no failing serializers")
 }
 

@@ -24,6 +24,18 @@ pub struct RunFilter {
     pub before: Option<Cursor>,
 }
 
+impl RunFilter {
+    /// What [`Store::list_runs`](super::Store::list_runs) asks the database.
+    pub(crate) fn matches(&self, run: &RunSummary) -> bool {
+        let Self { tenant, name, state, label, before } = self;
+        tenant.as_ref().is_none_or(|tenant| *tenant == run.tenant)
+            && name.as_ref().is_none_or(|name| *name == run.name)
+            && state.is_none_or(|state| state == RunPhase::of(run))
+            && label.as_ref().is_none_or(|label| run.label_texts().any(|text| text == *label))
+            && before.is_none_or(|before| Cursor::at(run) < before)
+    }
+}
+
 /// Whether a run is open, or how it ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
+use longshore_coordinator::history::History;
 use longshore_coordinator::{Coordinator, CoordinatorError, Tokens, reader};
 use longshore_core::view::RunOutcome;
 use longshore_protocol::control::Control;
@@ -363,6 +364,18 @@ async fn health_says_what_is_missing() {
     );
 }
 
+/// A state directory with a copy of the fleet's store as that of this run.
+fn as_local_run(fleet: &Fleet, run: RunId) -> History {
+    let history = History::new(&fleet.dir.path().join("copy"));
+    std::fs::create_dir_all(history.runs_dir()).unwrap();
+    std::fs::copy(fleet.file(), history.run_store(run)).unwrap();
+    let wal = fleet.file().with_extension("db-wal");
+    if wal.exists() {
+        std::fs::copy(wal, history.run_store(run).with_extension("db-wal")).unwrap();
+    }
+    history
+}
+
 /// For `longshore ls`, `show` and `logs`, once the run's process has ended.
 #[tokio::test]
 async fn a_past_runs_file_can_be_read_and_not_written() {
@@ -373,13 +386,14 @@ async fn a_past_runs_file_can_be_read_and_not_written() {
     worker.run_job(&job).await;
     fleet.settled(run).await;
     fleet.stop().await;
-    fleet.router = reader(&fleet.file(), &fleet.blob_dir()).unwrap();
+    let history = as_local_run(&fleet, run);
+    fleet.router = reader(&history, run).unwrap();
     assert_eq!(fleet.get("/v1/runs").await.1["runs"][0]["outcome"], "passed");
     assert_eq!(fleet.show(run).await.summary.outcome, Some(RunOutcome::Passed));
     assert_eq!(fleet.text(&format!("/v1/runs/{run}/logs?follow=true")).await, b"build | output of build\n");
     let (status, body) = fleet.submit(RunId::new(), &pipeline(ONE_STEP)).await;
     assert_eq!((status, body["error"]["code"].as_str()), (StatusCode::METHOD_NOT_ALLOWED, Some("read_only")));
-    assert!(reader(&fleet.dir.path().join("none.db"), &fleet.blob_dir()).is_err());
+    assert!(reader(&history, RunId::new()).is_err());
 }
 
 /// After `kill -9`, the write-ahead log is not in the file yet.
@@ -387,12 +401,7 @@ async fn a_past_runs_file_can_be_read_and_not_written() {
 async fn the_file_of_a_killed_run_can_be_read() {
     let mut fleet = Fleet::start().await;
     let run = fleet.submitted(ONE_STEP).await;
-    let copy = fleet.dir.path().join("copy");
-    std::fs::create_dir(&copy).unwrap();
-    for name in ["state.db", "state.db-wal"] {
-        std::fs::copy(fleet.dir.path().join(name), copy.join(name)).unwrap();
-    }
-    fleet.router = reader(&copy.join("state.db"), &fleet.blob_dir()).unwrap();
+    fleet.router = reader(&as_local_run(&fleet, run), run).unwrap();
     let view = fleet.show(run).await;
     assert_eq!((view.summary.outcome, view.steps.len()), (None, 1));
     assert_eq!(fleet.text(&format!("/v1/runs/{run}/logs?follow=true")).await, b"");

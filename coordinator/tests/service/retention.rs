@@ -21,12 +21,7 @@ fn run(settled_at_ms: u64, source: &str) -> KeptRun {
         "run": RunId::new(), "name": "p", "tenant": "t", "submitted_at_ms": 0, "settled_at_ms": settled_at_ms,
         "outcome": "passed", "cancelling": false, "steps_total": 1, "steps_settled": 1,
     });
-    KeptRun {
-        summary: serde_json::from_value(summary).unwrap(),
-        bytes: 10,
-        blobs: [hash(source)].into(),
-        snapshots: BTreeMap::new(),
-    }
+    KeptRun { bytes: 10, blobs: [hash(source)].into(), ..KeptRun::new(serde_json::from_value(summary).unwrap()) }
 }
 
 /// Blobs of 100 bytes, each with the time of its upload.

@@ -26,7 +26,7 @@ async fn cancel_run(client: &Client, run: RunId, output: Output) -> Result<(), F
     // A run that was settled before keeps its outcome.
     let summary = client.run(run).await?.summary;
     let text = match (output, summary.outcome) {
-        (Output::Json, _) => json::run(&summary, false),
+        (Output::Json, _) => json::run(&summary),
         (Output::Text, Some(outcome)) => format!("{run} is settled: {outcome}\n"),
         (Output::Text, None) => format!("{run} is being cancelled\n"),
     };

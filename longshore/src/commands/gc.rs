@@ -1,8 +1,10 @@
 //! `longshore gc`: deletes old runs, and what nothing refers to any more.
 
+use longshore_coordinator::retention::Inventory;
+
 use crate::cli::{GcArgs, Output};
 use crate::embedded::cleanup;
-use crate::embedded::retention::{self, Collected};
+use crate::embedded::retention::{Cleanup, Collected, Scope};
 use crate::failure::Failure;
 use crate::render::format::{bytes, counted, local_time};
 use crate::render::table::{Align, Table};
@@ -25,9 +27,14 @@ pub(super) async fn run(args: &GcArgs, output: Output) -> Result<u8, Failure> {
                 screen::note(&format!("longshore: the containers of interrupted runs stay: {reason}"));
                 Vec::new()
             });
-            Collected { interrupted, ..retention::collect(&state, args.keep, docker, None, args.dry_run).await? }
+            let cleanup = Cleanup { state: &state, keep: args.keep, docker, scope: Scope::All };
+            Collected { interrupted, ..cleanup.collect(&mut Inventory::default(), args.dry_run).await? }
         }
     };
+    if collected.held_by_up > 0 {
+        let runs = counted(collected.held_by_up as u64, "run");
+        screen::note(&format!("longshore: `longshore up` keeps {runs} by its own limits; stop it to apply these"));
+    }
     let text = match output {
         Output::Json => json::line_with("gc", &collected, "dry_run", args.dry_run),
         Output::Text => text(&collected, if args.dry_run { "would delete" } else { "deleted" }),
@@ -36,7 +43,7 @@ pub(super) async fn run(args: &GcArgs, output: Output) -> Result<u8, Failure> {
     Ok(0)
 }
 
-fn text(Collected { garbage, caches, built_images, interrupted }: &Collected, verb: &str) -> String {
+fn text(Collected { garbage, caches, built_images, interrupted, .. }: &Collected, verb: &str) -> String {
     let mut table =
         Table::new([("run", Align::Left), ("name", Align::Left), ("submitted", Align::Left), ("cleanup", Align::Left)]);
     let runs: Vec<_> =

@@ -1,17 +1,19 @@
 //! `longshore ls`: lists runs, newest first.
 
+use longshore_core::view::RunSummary;
+
 use crate::cli::{LsArgs, Output};
 use crate::failure::Failure;
 use crate::render::format::{duration, local_time};
 use crate::render::style::Style;
 use crate::render::table::{Align, Table};
 use crate::render::{json, screen};
-use crate::runs::{self, ListedRun};
+use crate::runs::Runs;
 
 pub(super) async fn run(args: &LsArgs, output: Output) -> Result<u8, Failure> {
-    let listed = runs::list(&args.remote, args.limit).await?;
+    let listed = Runs::open(&args.remote)?.list(args.limit).await?;
     let text = match output {
-        Output::Json => listed.iter().map(|run| json::run(&run.summary, run.interrupted)).collect(),
+        Output::Json => listed.iter().map(json::run).collect(),
         Output::Text if listed.is_empty() => "no runs yet; start one with `longshore run FILE`\n".to_owned(),
         Output::Text => table(&listed, Style::detect()),
     };
@@ -19,7 +21,7 @@ pub(super) async fn run(args: &LsArgs, output: Output) -> Result<u8, Failure> {
     Ok(0)
 }
 
-fn table(listed: &[ListedRun], style: Style) -> String {
+fn table(listed: &[RunSummary], style: Style) -> String {
     let mut table = Table::new([
         ("run", Align::Left),
         ("name", Align::Left),
@@ -28,11 +30,11 @@ fn table(listed: &[ListedRun], style: Style) -> String {
         ("submitted", Align::Left),
         ("duration", Align::Right),
     ]);
-    for ListedRun { summary, interrupted } in listed {
+    for summary in listed {
         table.row([
             summary.run.to_string(),
             summary.name.clone(),
-            style.run_state(summary, *interrupted),
+            style.run_state(summary),
             format!("{}/{}", summary.steps_settled, summary.steps),
             local_time(summary.submitted_at_ms),
             summary.took_ms().map(duration).unwrap_or_default(),

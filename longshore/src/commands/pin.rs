@@ -1,5 +1,6 @@
 //! `longshore pin RUN`, `longshore unpin RUN`: keeps a run from being deleted, or no longer.
 
+use longshore_coordinator::history::Owner;
 use serde_json::json;
 
 use crate::cli::{Output, PinArgs};
@@ -13,7 +14,14 @@ pub(super) async fn run(args: &PinArgs, pinned: bool, output: Output) -> Result<
     let client = runs.client(run)?;
     match &runs {
         Runs::OnFleet(_) => client.pin(run, pinned).await?,
-        Runs::OnThisMachine(state) => state.pin(run, pinned).map_err(|error| unusable(state.root(), &error))?,
+        Runs::OnThisMachine(state) => {
+            if state.history().owner(run) == Owner::Up {
+                client.run(run).await?;
+                // Before format 6 its pins were in its store.
+                state.up().lock().await?;
+            }
+            state.history().pin(run, pinned).map_err(|error| unusable(state.root(), &error))?;
+        }
     }
     match output {
         Output::Text => screen::print(format!("run {run} is {}pinned\n", if pinned { "" } else { "not " }).as_bytes())?,

@@ -3,6 +3,8 @@
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
+use longshore_coordinator::backup::SQLITE_FILE;
+use longshore_coordinator::history::History;
 use longshore_coordinator::replay::{Replay, Replayed, Verdict};
 use longshore_coordinator::store::StoreError;
 use longshore_protocol::RunId;
@@ -12,7 +14,7 @@ use crate::failure::Failure;
 use crate::render::style::{Colour, Style};
 use crate::render::{json, screen};
 use crate::runs::pick;
-use crate::state_dir::StateDir;
+use crate::state_dir::{StateDir, unusable};
 
 /// Something differs from its journal.
 const EXIT_DIFFERS: u8 = 1;
@@ -41,9 +43,10 @@ pub(super) async fn run(args: &ReplayArgs, output: Output) -> Result<u8, Failure
 /// The stores below a directory: a coordinator has one, a run on this machine has its own. With a name only those that
 /// may hold this run.
 fn stores(dir: &Path, run: Option<&str>) -> Result<Vec<PathBuf>, Failure> {
-    let coordinators = ["", "coordinator", "up"].map(|below| dir.join(below).join("coordinator.db"));
+    let history = History::new(dir);
+    let coordinators = [dir.join(SQLITE_FILE), dir.join("coordinator").join(SQLITE_FILE), history.up_store()];
     let mut found: Vec<PathBuf> = coordinators.into_iter().filter(|store| store.is_file()).collect();
-    let runs = runs_with_store(dir);
+    let runs = history.runs_with_store().map_err(|error| unusable(dir, &error))?;
     let is_empty = found.is_empty() && runs.is_empty();
     if let Some(marker) = POSTGRES_MARKERS.iter().map(|marker| dir.join(marker)).find(|marker| marker.is_file()) {
         let coordinator = marker.ancestors().nth(2).unwrap_or(dir).display();
@@ -57,7 +60,7 @@ fn stores(dir: &Path, run: Option<&str>) -> Result<Vec<PathBuf>, Failure> {
         return Err(Failure::input(format!("there is no journal in {}", dir.display()))
             .hint("name the directory of a coordinator, or a state directory, with --state"));
     }
-    let store_of = |run: &RunId| dir.join("runs").join(format!("{run}.db"));
+    let store_of = |run: &RunId| history.run_store(*run);
     let Some(name) = run else {
         found.extend(runs.iter().map(store_of));
         return Ok(found);
@@ -68,17 +71,6 @@ fn stores(dir: &Path, run: Option<&str>) -> Result<Vec<PathBuf>, Failure> {
         Err(_) if !found.is_empty() => Ok(found),
         Err(failure) => Err(failure),
     }
-}
-
-/// Newest first.
-fn runs_with_store(dir: &Path) -> Vec<RunId> {
-    let mut runs: Vec<RunId> = std::fs::read_dir(dir.join("runs"))
-        .into_iter()
-        .flatten()
-        .filter_map(|entry| entry.ok()?.file_name().to_str()?.strip_suffix(".db")?.parse().ok())
-        .collect();
-    runs.sort_unstable_by(|a, b| b.cmp(a));
-    runs
 }
 
 async fn replay_store(replay: &Replay, run: Option<&str>, report: &mut Report) -> Result<(), Failure> {

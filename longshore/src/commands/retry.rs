@@ -1,6 +1,7 @@
 //! `longshore retry RUN`: retries the steps of a run that did not pass, or resumes an interrupted run.
 
 use longshore_coordinator::api::types::RunEvent;
+use longshore_coordinator::history::Owner;
 use longshore_core::journal::NotPassed;
 use longshore_core::view::RunOutcome;
 use longshore_protocol::RunId;
@@ -43,7 +44,7 @@ async fn retry_on_fleet(client: &Client, run: RunId, args: &RetryArgs, output: O
         return follow(run, Host::Fleet(client), Some(baseline), output, &mut Interrupts::catch()?).await;
     }
     let text = match output {
-        Output::Json => json::run(&summary, false),
+        Output::Json => json::run(&summary),
         Output::Text => {
             let steps = counted(u64::from(summary.steps - summary.steps_settled), "step");
             format!("{run} retries {steps}; follow it with `longshore watch {run}`\n")
@@ -62,14 +63,18 @@ async fn retry_here(
     output: Output,
 ) -> Result<u8, Failure> {
     // Refuses before anything is started.
-    if state.is_running(run) {
+    if state.history().owner(run) == Owner::Up {
+        reader.run(run).await?;
+        return Err(Failure::input(format!("run {run} is one of `longshore up`, which does not run")).hint("start it"));
+    }
+    if state.history().is_attended(run) {
         return Err(still_running(run));
     }
     let baseline = Baseline::now(reader, run).await?;
     if baseline.run.summary.outcome == Some(RunOutcome::Passed) {
         return Err(Failure::input(format!("nothing to retry: every step of run {run} passed")));
     }
-    let (store, worker) = (state.store(run), state.owner(run));
+    let (store, worker) = (state.history().run_store(run), state.owner(run));
     let past = longshore_coordinator::past(&store, run, &worker);
     let (found, past) = tokio::join!(find_engine(args.docker.as_deref()), past);
     let unreadable = |reason: String| Failure::infra(format!("the store of run {run} cannot be read: {reason}"));

@@ -4,7 +4,8 @@ use longshore_pipeline::Pipeline;
 use longshore_protocol::RunId;
 
 use crate::cli::{Output, RunArgs};
-use crate::embedded::{Embedded, Session, Settings, find_engine, retention};
+use crate::embedded::retention::{Cleanup, Scope};
+use crate::embedded::{Embedded, Session, Settings, find_engine};
 use crate::failure::{EXIT_CANCELLED, Failure};
 use crate::follow::{Host, close, follow};
 use crate::pipeline_file::{self, Prepared};
@@ -28,8 +29,10 @@ pub(super) async fn run(args: RunArgs, output: Output) -> Result<u8, Failure> {
     let done = submit_and_follow(&mut embedded, run, prepared, output, &mut interrupts).await;
     close(embedded, &mut interrupts).await;
     if !matches!(done, Ok(EXIT_CANCELLED)) {
+        let scope = Scope::OfRun { spared: run };
+        let cleanup = Cleanup { state: &state, keep: args.keep, docker: args.docker.as_deref(), scope };
         tokio::select! {
-            () = retention::collect_if_due(&state, args.keep, args.docker.as_deref(), run) => {}
+            () = cleanup.collect_if_due() => {}
             () = interrupts.next() => {}
         }
     }

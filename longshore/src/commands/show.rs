@@ -22,17 +22,17 @@ pub(super) async fn run(args: &ShowArgs, output: Output) -> Result<u8, Failure> 
     let (runs, run) = runs::find(&args.remote, &args.run).await?;
     let client = runs.client(run)?;
     let view = client.run(run).await?;
-    let interrupted = runs.is_interrupted(&view.summary);
+    let interrupted = view.summary.interrupted;
     if output == Output::Json {
         screen::print(json::line_with("run", &view, "interrupted", interrupted).as_bytes())?;
         return Ok(0);
     }
     let style = Style::detect();
     // First what is known: logs may be slow to read.
-    screen::print(page(&view, interrupted, style).as_bytes())?;
+    screen::print(page(&view, style).as_bytes())?;
     print_failures(&client, &view, style).await?;
     if interrupted {
-        let hint = format!("its process is gone; resume the run with `longshore retry {run}`");
+        let hint = format!("its process is gone; resume the run with `{}`", runs.how_to_resume(run));
         screen::print(format!("\n{}\n", style.paint(Colour::Yellow, &hint)).as_bytes())?;
     }
     Ok(0)
@@ -48,10 +48,10 @@ async fn print_failures(client: &Client, run: &RunView, style: Style) -> Result<
     Ok(())
 }
 
-fn page(run: &RunView, interrupted: bool, style: Style) -> String {
+fn page(run: &RunView, style: Style) -> String {
     let summary = &run.summary;
     let mut text = format!("{}  {}\n", style.paint(Colour::Bold, &summary.name), summary.run);
-    text.push_str(&style.run_state(summary, interrupted));
+    text.push_str(&style.run_state(summary));
     if let Some(took) = summary.took_ms() {
         let _ = write!(text, " in {}", duration(took));
     }
@@ -219,8 +219,9 @@ mod tests {
             steps: 1,
             steps_settled: 1,
             detached: false,
+            interrupted: false,
         };
-        let page = page(&RunView { summary, steps: vec![build] }, false, Style::PLAIN);
+        let page = page(&RunView { summary, steps: vec![build] }, Style::PLAIN);
         let expected = "
 build
   attempt 1 on east: passed

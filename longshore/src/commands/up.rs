@@ -15,7 +15,7 @@ pub(super) async fn run(args: UpArgs, output: Output) -> Result<u8, Failure> {
     let hurry = CancellationToken::new();
     let shutdown = daemon::shutdown_on_signals(Some(hurry.clone()))?;
     let engine = find_engine(args.docker.as_deref()).await?.engine;
-    let mut service = Service::start(&StateDir::open()?.up(), &args, engine).await?;
+    let mut service = Service::start(&StateDir::open()?, &args, engine).await?;
     let serving = async {
         let url = service.ready().await?;
         match output {

@@ -26,7 +26,7 @@ pub(super) async fn run(args: &WhyArgs, output: Output) -> Result<u8, Failure> {
     let (runs, run) = runs::find(&args.remote, &args.run).await?;
     let client = runs.client(run)?;
     let view = client.run(run).await?;
-    let interrupted = runs.is_interrupted(&view.summary);
+    let interrupted = view.summary.interrupted.then(|| runs.how_to_resume(run));
     let (steps, more) = match &args.step {
         Some(name) => (vec![find_step(name, &view)?], 0),
         None => steps_to_explain(&view),
@@ -49,7 +49,7 @@ pub(super) async fn run(args: &WhyArgs, output: Output) -> Result<u8, Failure> {
         screen::print(text.as_bytes())?;
     }
     if output == Output::Text {
-        screen::print(hints(&view, steps.is_empty(), more, interrupted, style).as_bytes())?;
+        screen::print(hints(&view, steps.is_empty(), more, interrupted.as_deref(), style).as_bytes())?;
     }
     Ok(0)
 }
@@ -69,7 +69,7 @@ fn steps_to_explain(run: &RunView) -> (Vec<&StepView>, usize) {
 }
 
 /// What to type next.
-fn hints(run: &RunView, all_passed: bool, more: usize, interrupted: bool, style: Style) -> String {
+fn hints(run: &RunView, all_passed: bool, more: usize, resume: Option<&str>, style: Style) -> String {
     let run = run.summary.run;
     let mut text = String::new();
     if all_passed {
@@ -80,8 +80,8 @@ fn hints(run: &RunView, all_passed: bool, more: usize, interrupted: bool, style:
         let hint = format!("{more} did not pass; `longshore why {run} STEP` explains one");
         let _ = writeln!(text, "\n{}", style.paint(Colour::Dim, &hint));
     }
-    if interrupted {
-        let hint = format!("the run was interrupted: its process is gone; resume it with `longshore retry {run}`");
+    if let Some(command) = resume {
+        let hint = format!("the run was interrupted: its process is gone; resume it with `{command}`");
         let _ = writeln!(text, "\n{}", style.paint(Colour::Yellow, &hint));
     }
     text

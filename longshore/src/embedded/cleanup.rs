@@ -116,13 +116,13 @@ async fn temporary<'a>(state: &StateDir, run: RunId, note: &LockNote, all: &'a [
     let owner = state.owner(run);
     let repository = format!("longshore/{owner}:");
     let mut temporary: Vec<_> = all.iter().filter(|snapshot| snapshot.as_str().starts_with(&repository)).collect();
-    leave_out(&mut temporary, &note.keeps);
+    leave_out(&mut temporary, &note.lasting);
     if temporary.is_empty() {
         return temporary;
     }
     // The lock was written before any matrix was computed.
-    match longshore_coordinator::past(&state.store(run), run, &owner).await {
-        Ok(Some(past)) => leave_out(&mut temporary, &past.kept),
+    match longshore_coordinator::past(&state.history().run_store(run), run, &owner).await {
+        Ok(Some(past)) => leave_out(&mut temporary, &past.lasting),
         Ok(None) | Err(StoreError::Missing(_)) => {}
         Err(error) => {
             tracing::warn!(%run, %error, "cannot read a run, so its snapshots stay until it is deleted");

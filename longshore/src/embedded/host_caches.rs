@@ -3,15 +3,12 @@
 use std::collections::BTreeSet;
 
 use longshore_coordinator::retention::KeptRun;
-use longshore_coordinator::store::StoreError;
-use longshore_core::view::RunSummary;
 use longshore_engine::HostCache;
 use longshore_engine::prelude::*;
 use longshore_protocol::RunId;
 
 use super::engine::{engine_failure, find_engine};
 use crate::failure::Failure;
-use crate::state_dir::StateDir;
 
 /// What only expired runs name.
 pub(super) struct Unused {
@@ -20,42 +17,22 @@ pub(super) struct Unused {
     pub(super) caches: BTreeSet<HostCache>,
 }
 
-/// Reads what the runs name. A run that cannot be read may name anything, so then nothing is unused, and the runs that
-/// would take something with them are taken out of `expired`.
-pub(super) async fn unused(
-    state: &StateDir,
-    runs: &[KeptRun],
-    mut all_read: bool,
-    expired: &mut BTreeSet<RunId>,
-) -> Unused {
-    let (going, staying): (Vec<_>, Vec<_>) =
-        runs.iter().map(|run| &run.summary).partition(|run| expired.contains(&run.run));
-    let mut named = Vec::new();
-    for run in going {
-        if let Some(caches) = read(state, run).await {
-            named.push((run.run, caches));
-        } else {
-            expired.remove(&run.run);
-            all_read = false;
-        }
-    }
-    let mut unused: BTreeSet<HostCache> = named.iter().flat_map(|(_, caches)| caches).cloned().collect();
-    for run in staying {
-        if !unused.is_empty() {
-            let caches = read(state, run).await;
-            all_read &= caches.is_some();
-            unused = &unused - &caches.unwrap_or_default();
-        }
-    }
-    let mut unused = Unused { named, caches: unused };
-    if !all_read {
-        unused.spare_runs(expired);
-        unused.caches.clear();
-    }
-    unused
-}
-
 impl Unused {
+    /// A run that cannot be read may name anything. So unless `all_read`, nothing is unused, and the runs that would take
+    /// something with them are taken out of `expired`.
+    pub(super) fn among(runs: &[KeptRun], all_read: bool, expired: &mut BTreeSet<RunId>) -> Self {
+        let (going, staying): (Vec<_>, Vec<_>) = runs.iter().partition(|run| expired.contains(&run.summary.run));
+        let needed: BTreeSet<HostCache> = staying.into_iter().flat_map(named_by).collect();
+        let named: Vec<(_, BTreeSet<_>)> = going.iter().map(|run| (run.summary.run, named_by(run).collect())).collect();
+        let caches = named.iter().flat_map(|(_, caches)| caches - &needed).collect();
+        let mut unused = Self { named, caches };
+        if !all_read {
+            unused.spare_runs(expired);
+            unused.caches.clear();
+        }
+        unused
+    }
+
     /// Returns what it removed. Runs of which something stays are taken out of `expired`. Needs the Engine only if
     /// something goes.
     pub(super) async fn remove(mut self, expired: &mut BTreeSet<RunId>, docker: Option<&str>) -> BTreeSet<HostCache> {
@@ -70,7 +47,7 @@ impl Unused {
         removed
     }
 
-    /// Leaves in `kept` what is still on the Engine.
+    /// Leaves in `caches` what is still on the Engine.
     async fn remove_from_engine(&mut self, docker: Option<&str>) -> Result<BTreeSet<HostCache>, Failure> {
         let engine = find_engine(docker).await?.engine;
         // A step that never started has made nothing.
@@ -88,7 +65,7 @@ impl Unused {
         Ok(removed)
     }
 
-    /// Keeps the runs that name something of `kept`, because nothing else knows that it is ours.
+    /// Keeps the runs that name something of `caches`, because nothing else knows that it is ours.
     fn spare_runs(&self, expired: &mut BTreeSet<RunId>) {
         for (run, _) in self.named.iter().filter(|(_, named)| !named.is_disjoint(&self.caches)) {
             tracing::warn!(%run, "a run stays until its caches and built images can be removed");
@@ -97,19 +74,7 @@ impl Unused {
     }
 }
 
-async fn read(state: &StateDir, run: &RunSummary) -> Option<BTreeSet<HostCache>> {
-    let warn = |error: StoreError| tracing::warn!(run = %run.run, %error, "no cache or built image is removed while this cannot be read");
-    named_by(state, run).await.map_err(warn).ok()
-}
-
-async fn named_by(
-    state: &StateDir,
-    RunSummary { run, tenant, .. }: &RunSummary,
-) -> Result<BTreeSet<HostCache>, StoreError> {
-    let Some(past) = longshore_coordinator::past(&state.store(*run), *run, &state.owner(*run)).await? else {
-        return Ok(BTreeSet::new());
-    };
-    let caches = past.pipeline.steps.iter().flat_map(|step| &step.spec.extras.shape.caches);
-    let images = past.pipeline.builds().map(|build| HostCache::Image(build.reference(tenant)));
-    Ok(caches.map(|cache| HostCache::volume(tenant, &cache.key)).chain(images).collect())
+fn named_by(run: &KeptRun) -> impl Iterator<Item = HostCache> {
+    let volumes = run.cache_keys.iter().map(|key| HostCache::volume(&run.summary.tenant, key));
+    volumes.chain(run.built_images.iter().cloned().map(HostCache::Image))
 }

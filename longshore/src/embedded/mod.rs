@@ -13,7 +13,7 @@ use std::num::NonZero;
 use std::sync::Arc;
 use std::time::Duration;
 
-use longshore_coordinator::{Config as CoordinatorConfig, Coordinator, CoordinatorError, SecretSource, StateLocation};
+use longshore_coordinator::{Config as CoordinatorConfig, Coordinator, CoordinatorError, SecretSource};
 use longshore_pipeline::Pipeline;
 use longshore_protocol::RunId;
 use longshore_protocol::broker::Broker;
@@ -148,11 +148,8 @@ impl Embedded {
 }
 
 fn coordinator_config(state: &StateDir, run: RunId, secrets: SecretSource) -> CoordinatorConfig {
-    CoordinatorConfig {
-        secrets,
-        local_cache: Some(state.cache()),
-        ..CoordinatorConfig::new(PREFIX, StateLocation::Sqlite(state.store(run)), state.blobs())
-    }
+    let history = state.history();
+    CoordinatorConfig { secrets, ..CoordinatorConfig::in_history(PREFIX, history, history.run_store(run)) }
 }
 
 fn worker_config(state: &StateDir, run: RunId, slots: u32, starts_before: u64) -> WorkerConfig {
@@ -166,7 +163,7 @@ fn worker_config(state: &StateDir, run: RunId, slots: u32, starts_before: u64) -
         drain: Duration::ZERO,
         // No other host could take its steps, and it does not know what other runs need. Snapshots go with their runs.
         watches_disk: false,
-        ..WorkerConfig::new(PREFIX, state.worker_dir(run), BlobSource::Dir(state.blobs()))
+        ..WorkerConfig::new(PREFIX, state.worker_dir(run), BlobSource::Dir(state.history().blobs()))
     }
 }
 

@@ -1,14 +1,13 @@
-//! What runs on this machine keep, and its cleanup: by the same rules as on a fleet (P27), with a store for each run.
+//! The cleanup of this machine's runs, by the same rules as on a fleet (P27).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use longshore_coordinator::api::types::ListedSnapshot;
 use longshore_coordinator::blobs::Blobs;
+use longshore_coordinator::history::Owner;
 use longshore_coordinator::logs::chunks::ChunkFiles;
-use longshore_coordinator::retention::{Engines, Garbage, KeptRun, Retention};
-use longshore_coordinator::store::sqlite::SqliteStore;
-use longshore_coordinator::store::{Store, StoreError};
+use longshore_coordinator::retention::{Garbage, Inventory, KeptRun, OwnRuns, Retention};
 use longshore_core::view::{RunSummary, SnapshotView};
 use longshore_engine::HostCache;
 use longshore_engine::prelude::*;
@@ -17,17 +16,36 @@ use longshore_protocol::process::wall_ms;
 use serde::Serialize;
 
 use super::engine::{engine_failure, find_engine};
-use super::host_caches;
+use super::host_caches::Unused;
 use crate::cli::KeepArgs;
 use crate::failure::Failure;
-use crate::state_dir::{StateDir, unusable};
+use crate::state_dir::{StateDir, UpLock, unusable};
 
 /// A month covers a holiday.
-pub(super) const KEEP_MS: u64 = 30 * 24 * 60 * 60 * 1000;
+const KEEP_MS: u64 = 30 * 24 * 60 * 60 * 1000;
 /// A hundred versions of large sources, or ten of a large cached build.
-pub(super) const KEEP_BYTES: u64 = 10 << 30;
-/// A cleanup opens every store, about a millisecond each.
+const KEEP_BYTES: u64 = 10 << 30;
+/// A cleanup reads every store, about a millisecond each.
 const INTERVAL_MS: u64 = 60 * 60 * 1000;
+
+/// One cleanup. Whatever its scope, what another run of the machine needs stays.
+pub(crate) struct Cleanup<'a> {
+    pub(crate) state: &'a StateDir,
+    pub(crate) keep: KeepArgs,
+    pub(crate) docker: Option<&'a str>,
+    pub(crate) scope: Scope<'a>,
+}
+
+/// The runs to which the limits apply. A command that cleans up unasked must not apply its own to those of another.
+#[derive(Clone, Copy)]
+pub(crate) enum Scope<'a> {
+    /// Those of `longshore run`, but the one that has just ended.
+    OfRun { spared: RunId },
+    /// Those of the `longshore up` in this process.
+    OfUp(&'a OwnRuns),
+    /// All that have no process.
+    All,
+}
 
 /// What a cleanup deleted, or would delete. On a fleet the lists are empty: workers remove these themselves.
 #[derive(Default, Serialize)]
@@ -39,64 +57,98 @@ pub(crate) struct Collected {
     pub(crate) built_images: Vec<String>,
     /// The runs whose process was killed, and had left containers.
     pub(crate) interrupted: Vec<RunId>,
+    /// How many runs would go if `longshore up` did not have their store.
+    #[serde(skip)]
+    pub(crate) held_by_up: usize,
 }
 
-impl Collected {
-    fn new(garbage: Garbage, caches: BTreeSet<HostCache>) -> Self {
-        let mut collected = Self { garbage, ..Self::default() };
+pub(super) fn limits(keep: KeepArgs) -> Retention {
+    Retention {
+        keep_ms: keep.keep.or(Some(KEEP_MS)),
+        keep_bytes: keep.keep_bytes.or(Some(KEEP_BYTES)),
+        count_snapshots: true,
+        ..Retention::default()
+    }
+}
+
+impl Cleanup<'_> {
+    /// Cleans up, unless that was done within the last hour.
+    pub(crate) async fn collect_if_due(&self) {
+        let interval = Duration::from_millis(self.keep.keep.unwrap_or(KEEP_MS).min(INTERVAL_MS));
+        if self.state.is_cleanup_due(interval)
+            && let Err(error) = self.collect(&mut Inventory::default(), false).await
+        {
+            tracing::warn!(error = error.into_text_and_hint().0, "cannot clean up the state directory");
+        }
+    }
+
+    /// Cleans up now, or only says what that would delete. Needs the Engine only if something on it goes.
+    pub(crate) async fn collect(&self, inventory: &mut Inventory, dry_run: bool) -> Result<Collected, Failure> {
+        let (history, retention, now) = (self.state.history(), limits(self.keep), wall_ms());
+        let (blobs, before) = (Blobs::without_uploads(&history.blobs()), retention.uploaded_before(now));
+        let mut listed = blobs.list().await.map_err(|error| self.failed(&error))?;
+        let (runs, all_read) = inventory.of_history(history).await.map_err(|error| self.failed(&error))?;
+        let pins = history.pins().await.map_err(|error| self.failed(&error))?;
+        let is_protected = |run: &RunSummary| pins.contains(&run.run) || !self.applies_to(run);
+        let mut expired: BTreeSet<RunId> = retention.expired(&runs, is_protected, &listed, now).into_iter().collect();
+        let (up, held_by_up) = self.lock_up(&mut expired, dry_run).await?;
+        listed.retain(|_, _| all_read);
+        let caches = if dry_run {
+            Unused::among(&runs, all_read, &mut expired).caches
+        } else {
+            // First, because only their runs know that they are ours.
+            self.remove_snapshots(&runs, &mut expired).await?;
+            let caches = Unused::among(&runs, all_read, &mut expired).remove(&mut expired, self.docker).await;
+            self.delete(&runs, &mut expired, up).await?;
+            caches
+        };
+        let (garbage, unused) = Garbage::of(&runs, &expired, listed, before);
+        for blob in unused.iter().filter(|_| !dry_run) {
+            blobs.remove(blob, before).await.map_err(|error| self.failed(&error))?;
+        }
+        let pinned = runs.into_iter().map(|run| run.summary).filter(|run| pins.contains(&run.run)).collect();
+        let mut collected = Collected { garbage: Garbage { pinned, ..garbage }, held_by_up, ..Collected::default() };
         for cache in caches {
             match cache {
                 HostCache::Volume(name) => collected.caches.push(name),
                 HostCache::Image(name) => collected.built_images.push(name),
             }
         }
-        collected
+        Ok(collected)
     }
-}
 
-/// Cleans up after a run, which stays, unless that was done within the last hour.
-pub(crate) async fn collect_if_due(state: &StateDir, keep: KeepArgs, docker: Option<&str>, run: RunId) {
-    let interval = Duration::from_millis(keep.keep.unwrap_or(KEEP_MS).min(INTERVAL_MS));
-    if state.is_cleanup_due(interval)
-        && let Err(error) = collect(state, keep, docker, Some(run), false).await
-    {
-        tracing::warn!(error = error.into_text_and_hint().0, "cannot clean up the state directory");
+    fn applies_to(&self, run: &RunSummary) -> bool {
+        match (self.state.history().owner(run.run), self.scope) {
+            (Owner::Run, Scope::OfRun { spared }) => run.run != spared && !self.state.is_locked(run.run),
+            (Owner::Run, Scope::All) => !self.state.is_locked(run.run),
+            // Its next start continues an open run.
+            (Owner::Up, Scope::OfUp(_) | Scope::All) => run.outcome.is_some() && !run.detached,
+            (Owner::Run, Scope::OfUp(_)) | (Owner::Up, Scope::OfRun { .. }) => false,
+        }
     }
-}
 
-/// Cleans up now, or only says what that would delete. Needs the Engine only if something on it goes.
-pub(crate) async fn collect(
-    state: &StateDir,
-    keep: KeepArgs,
-    docker: Option<&str>,
-    spared: Option<RunId>,
-    dry_run: bool,
-) -> Result<Collected, Failure> {
-    let retention = Retention {
-        keep_ms: keep.keep.or(Some(KEEP_MS)),
-        keep_bytes: keep.keep_bytes.or(Some(KEEP_BYTES)),
-        count_snapshots: true,
-        ..Retention::default()
-    };
-    let (now, store) = (wall_ms(), Blobs::without_uploads(&state.blobs()));
-    let before = retention.uploaded_before(now);
-    let mut listed = store.list().await.map_err(|error| Failure::infra(error.to_string()))?;
-    let (runs, all_read) = inventory(state).await?;
-    let is_protected =
-        |run: &RunSummary| state.is_pinned(run.run) || state.is_locked(run.run) || spared == Some(run.run);
-    let mut expired: BTreeSet<RunId> = retention.expired(&runs, is_protected, &listed, now).into_iter().collect();
-    listed.retain(|_, _| all_read);
-    let pinned = runs.iter().map(|run| run.summary.clone()).filter(|run| state.is_pinned(run.run)).collect();
-    if dry_run {
-        let unused = host_caches::unused(state, &runs, all_read, &mut expired).await;
-        let (planned, _) = Garbage::of(&runs, &expired, listed, before);
-        return Ok(Collected::new(Garbage { pinned, ..planned }, unused.caches));
+    /// Locks the store of `longshore up` if runs go from it. If another process has it, they stay, and are counted.
+    async fn lock_up(&self, expired: &mut BTreeSet<RunId>, dry_run: bool) -> Result<(Option<UpLock>, usize), Failure> {
+        let history = self.state.history();
+        let of_up: BTreeSet<RunId> = expired.iter().copied().filter(|run| history.owner(*run) == Owner::Up).collect();
+        if of_up.is_empty() || matches!(self.scope, Scope::OfUp(_)) || (dry_run && history.up_address().is_none()) {
+            return Ok((None, 0));
+        }
+        if !dry_run && let Some(lock) = self.state.up().try_lock().await? {
+            return Ok((Some(lock), 0));
+        }
+        expired.retain(|run| !of_up.contains(run));
+        Ok((None, of_up.len()))
     }
-    let (planned, _) = Garbage::of(&runs, &expired, listed.clone(), before);
-    // First, because only their runs know that they are ours.
-    if !planned.snapshots.is_empty() {
-        let found = find_engine(docker).await?;
-        for (snapshot, kept) in &planned.snapshots {
+
+    /// A run whose snapshot cannot be removed is taken out of `expired`.
+    async fn remove_snapshots(&self, runs: &[KeptRun], expired: &mut BTreeSet<RunId>) -> Result<(), Failure> {
+        let (Garbage { snapshots, .. }, _) = Garbage::of(runs, expired, BTreeMap::new(), 0);
+        if snapshots.is_empty() {
+            return Ok(());
+        }
+        let found = find_engine(self.docker).await?;
+        for (snapshot, kept) in &snapshots {
             if let Err(error) = found.engine.remove_snapshot(snapshot).await {
                 tracing::warn!(%snapshot, %error, "cannot remove a snapshot, so its run stays");
                 expired.remove(&kept.run);
@@ -104,62 +156,46 @@ pub(crate) async fn collect(
                 tracing::warn!(%snapshot, engine = %kept.engine, "a snapshot may be left on another Engine");
             }
         }
+        Ok(())
     }
-    let removed = host_caches::unused(state, &runs, all_read, &mut expired).await.remove(&mut expired, docker).await;
-    let deleted = delete(state, expired).await.map_err(|error| unusable(state.root(), &error))?;
-    let (garbage, blobs) = Garbage::of(&runs, &deleted, listed, before);
-    for blob in blobs {
-        store.remove(&blob, before).await.map_err(|error| Failure::infra(error.to_string()))?;
-    }
-    Ok(Collected::new(Garbage { pinned, ..garbage }, removed))
-}
 
-/// Returns the runs that are gone.
-async fn delete(state: &StateDir, runs: BTreeSet<RunId>) -> std::io::Result<BTreeSet<RunId>> {
-    let mut deleted = BTreeSet::new();
-    for run in runs {
-        if state.delete(run)? {
-            ChunkFiles::in_blobs(&state.blobs()).remove(run).await?;
-            deleted.insert(run);
+    /// Leaves in `expired` the runs that are gone.
+    async fn delete(&self, runs: &[KeptRun], expired: &mut BTreeSet<RunId>, up: Option<UpLock>) -> Result<(), Failure> {
+        let (history, planned) = (self.state.history(), std::mem::take(expired));
+        for summary @ RunSummary { run, .. } in
+            runs.iter().map(|run| &run.summary).filter(|run| planned.contains(&run.run))
+        {
+            let is_gone = match (history.owner(*run), self.scope, &up) {
+                (Owner::Run, ..) => self.state.delete(*run).map_err(|error| self.failed(&error))?,
+                (Owner::Up, Scope::OfUp(own), _) => own.delete(summary).await.map_err(|error| self.failed(&error))?,
+                (Owner::Up, _, Some(up)) => up.store.delete(*run).await.map_err(|error| self.failed(&error))?,
+                (Owner::Up, _, None) => false,
+            };
+            if is_gone {
+                ChunkFiles::in_blobs(&history.blobs()).remove(*run).await.map_err(|error| self.failed(&error))?;
+                expired.insert(*run);
+            }
         }
+        history.remove_unusable_records().await.map_err(|error| self.failed(&error))
     }
-    state.cache().remove_unusable()?;
-    Ok(deleted)
+
+    fn failed(&self, error: &impl std::fmt::Display) -> Failure {
+        unusable(self.state.root(), error)
+    }
 }
 
 /// All snapshots on the Engine, also those of fleets and of other state directories.
 pub(crate) async fn snapshots(state: &StateDir, docker: Option<&str>) -> Result<Vec<ListedSnapshot>, Failure> {
     let here = find_engine(docker).await?.engine.snapshots().await.map_err(|error| engine_failure(&error))?;
-    let mut kept: BTreeMap<_, _> = inventory(state).await?.0.into_iter().rev().flat_map(|run| run.snapshots).collect();
+    let inventory = Inventory::default().of_history(state.history()).await;
+    let (runs, _) = inventory.map_err(|error| unusable(state.root(), &error))?;
+    let is_at_work = |run: &&KeptRun| run.summary.outcome.is_none() && !run.summary.interrupted;
+    let at_work: BTreeSet<RunId> = runs.iter().filter(is_at_work).map(|run| run.summary.run).collect();
+    let mut kept: BTreeMap<_, _> = runs.into_iter().rev().flat_map(|run| run.snapshots).collect();
     let listed = here.into_iter().map(|snapshot| {
         let kept_by = kept.remove(&snapshot);
-        let needed = kept_by.as_ref().is_some_and(|kept| state.is_running(kept.run));
+        let needed = kept_by.as_ref().is_some_and(|kept| at_work.contains(&kept.run));
         ListedSnapshot { view: SnapshotView { snapshot, workers: Vec::new(), needed }, kept_by }
     });
     Ok(listed.collect())
-}
-
-/// The runs that can be read, newest first, and whether those are all. Any blob may belong to another one.
-async fn inventory(state: &StateDir) -> Result<(Vec<KeptRun>, bool), Failure> {
-    let (mut runs, mut all_read) = (Vec::new(), true);
-    for run in state.runs().map_err(|error| unusable(state.root(), &error))? {
-        match read(state, run).await {
-            Ok(kept) => runs.extend(kept),
-            Err(error) => {
-                tracing::warn!(store = %state.store(run).display(), %error, "no blob is deleted while this cannot be read");
-                all_read = false;
-            }
-        }
-    }
-    Ok((runs, all_read))
-}
-
-async fn read(state: &StateDir, run: RunId) -> Result<Option<KeptRun>, StoreError> {
-    let store = SqliteStore::open_to_read(&state.store(run))?;
-    let Some((summary, _)) = store.summary(run).await? else { return Ok(None) };
-    let kept = KeptRun::read(&store, summary, &Engines::read(&store).await?).await?;
-    store.close().await;
-    // Even a store with few rows has a page for each table and index.
-    let file_bytes = std::fs::metadata(state.store(run)).map_or(0, |file| file.len());
-    Ok(Some(KeptRun { bytes: kept.bytes.max(file_bytes), ..kept }))
 }

@@ -6,8 +6,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use longshore_coordinator::retention::Retention;
-use longshore_coordinator::{Config as CoordinatorConfig, Coordinator, CoordinatorError, StateLocation, Tokens};
+use futures_util::FutureExt as _;
+use longshore_coordinator::retention::{CleanupError, SharedCleanup};
+use longshore_coordinator::{Config as CoordinatorConfig, Coordinator, CoordinatorError, Tokens};
 use longshore_protocol::broker::Broker as _;
 use longshore_protocol::broker::memory::MemoryBroker;
 use longshore_protocol::process::watch;
@@ -16,13 +17,13 @@ use longshore_worker::{BlobSource, Config as WorkerConfig, Relay, Worker, Worker
 use longshore_worker_docker::DockerEngine;
 use tokio_util::sync::CancellationToken;
 
-use super::retention::{KEEP_BYTES, KEEP_MS};
+use super::retention::{Cleanup, Scope, limits};
 use super::{PREFIX, Part, default_slots, first_failure};
 use crate::cli::UpArgs;
 use crate::daemon::{coordinator_failure, metrics, worker_failure};
 use crate::failure::Failure;
 use crate::secrets;
-use crate::state_dir::{UpDir, UpLock};
+use crate::state_dir::{StateDir, UpLock};
 
 pub(crate) struct Service {
     url: String,
@@ -37,16 +38,16 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    pub(crate) async fn start(dir: &UpDir, args: &UpArgs, engine: DockerEngine) -> Result<Self, Failure> {
-        let mut lock = dir.lock()?;
+    pub(crate) async fn start(state: &StateDir, args: &UpArgs, engine: DockerEngine) -> Result<Self, Failure> {
+        let mut lock = state.up().lock().await?;
         let broker = MemoryBroker::new();
-        let coordinator = Coordinator::open(coordinator_config(dir, args)?, Arc::new(broker.another())).await;
+        let coordinator = Coordinator::open(coordinator_config(state, &lock, args)?, Arc::new(broker.another())).await;
         let coordinator = coordinator.map_err(|error| match error {
             CoordinatorError::Listen { .. } => coordinator_failure(&error).hint("name another address with --listen"),
             _ => coordinator_failure(&error),
         })?;
         let url = url_of(coordinator.local_addr().unwrap_or(args.listen));
-        let worker = Worker::open(worker_config(dir, args, &url), Arc::new(broker.another()), engine).await;
+        let worker = Worker::open(worker_config(state, args, &url), Arc::new(broker.another()), engine).await;
         let worker = worker.map_err(|error| worker_failure(&error))?;
         lock.publish(&url)?;
         Ok(Self {
@@ -99,25 +100,34 @@ impl Service {
     }
 }
 
-fn coordinator_config(dir: &UpDir, args: &UpArgs) -> Result<CoordinatorConfig, Failure> {
+fn coordinator_config(state: &StateDir, lock: &UpLock, args: &UpArgs) -> Result<CoordinatorConfig, Failure> {
     let described = [longshore_coordinator::metrics::METRICS, longshore_worker::METRICS].concat();
     Ok(CoordinatorConfig {
         listen: Some(args.listen),
         tokens: Tokens::default().with_admin(args.token.as_deref().unwrap_or_default()),
         deliver_webhooks: true,
-        secrets: secrets::stored(Some(&dir.secrets_key()?))?,
+        secrets: secrets::stored(Some(&lock.secrets_key()?))?,
         metrics: Some(metrics::install(&described, longshore_worker::BUCKETS)?),
-        retention: Some(Retention {
-            keep_ms: Some(args.keep.keep.unwrap_or(KEEP_MS)),
-            keep_bytes: Some(args.keep.keep_bytes.unwrap_or(KEEP_BYTES)),
-            count_snapshots: true,
-            ..Retention::default()
-        }),
-        ..CoordinatorConfig::new(PREFIX, StateLocation::Sqlite(dir.store()), dir.blobs())
+        retention: Some(limits(args.keep)),
+        shared_cleanup: Some(shared_cleanup(state, args)),
+        ..CoordinatorConfig::in_history(PREFIX, state.history(), state.history().up_store())
     })
 }
 
-fn worker_config(dir: &UpDir, args: &UpArgs, url: &str) -> WorkerConfig {
+fn shared_cleanup(state: &StateDir, args: &UpArgs) -> SharedCleanup {
+    let (state, keep, docker) = (state.clone(), args.keep, args.docker.clone());
+    SharedCleanup(Arc::new(move |own, inventory, dry_run| {
+        let (state, docker) = (state.clone(), docker.clone());
+        let collect = async move {
+            let cleanup = Cleanup { state: &state, keep, docker: docker.as_deref(), scope: Scope::OfUp(own) };
+            let collected = cleanup.collect(inventory, dry_run).await;
+            Ok(collected.map_err(|failure| CleanupError::Machine(failure.into_text_and_hint().0))?.garbage)
+        };
+        collect.boxed()
+    }))
+}
+
+fn worker_config(state: &StateDir, args: &UpArgs, url: &str) -> WorkerConfig {
     WorkerConfig {
         slots: args.slots.unwrap_or_else(default_slots),
         allow_privileged: args.allow_privileged,
@@ -125,7 +135,7 @@ fn worker_config(dir: &UpDir, args: &UpArgs, url: &str) -> WorkerConfig {
         relay: Some(Relay { url: url.to_owned(), token: args.token.clone().map(SecretValue) }),
         // No other host could take its steps, and the Engine has the snapshots of `longshore run` too.
         watches_disk: false,
-        ..WorkerConfig::new(PREFIX, dir.worker(), BlobSource::Dir(dir.blobs()))
+        ..WorkerConfig::new(PREFIX, state.up().worker(), BlobSource::Dir(state.history().blobs()))
     }
 }
 

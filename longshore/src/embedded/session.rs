@@ -21,7 +21,7 @@ pub(crate) struct Session {
 impl Session {
     /// Takes the lock of a new run.
     pub(crate) fn first(state: &StateDir, run: RunId, pipeline: &Pipeline, engine: &EngineId) -> Result<Self, Failure> {
-        let note = LockNote { engine: engine.clone(), keeps: kept_executions(run, pipeline, |_| 0) };
+        let note = LockNote { engine: engine.clone(), lasting: lasting_executions(run, pipeline, |_| 0) };
         let lock = state.lock(run, &note).map_err(|error| unusable(state.root(), &error))?;
         Ok(Self { lock, note, starts_before: 0 })
     }
@@ -35,8 +35,8 @@ impl Session {
     ) -> Result<Self, Failure> {
         let run = view.summary.run;
         let rebuilds = |step: usize| view.steps.get(step).map_or(0, |step| step.rebuilds.len());
-        let keeps = kept_executions(run, &past.pipeline, rebuilds);
-        let mut note = LockNote { engine: found.info.id.clone(), keeps };
+        let lasting = lasting_executions(run, &past.pipeline, rebuilds);
+        let mut note = LockNote { engine: found.info.id.clone(), lasting };
         let take = |note: &LockNote| state.take_over(run, note).map_err(|error| unusable(state.root(), &error));
         let mut takeover = take(&note)?;
         if let Takeover::OnAnotherEngine(before) = &takeover
@@ -64,9 +64,9 @@ pub(crate) fn still_running(run: RunId) -> Failure {
 
 /// The executions whose snapshots outlive the run: steps with `snapshot: always`, and their rebuilds (P20), those that
 /// this session may add included. Only the journal will know the instances of a computed matrix.
-fn kept_executions(run: RunId, pipeline: &Pipeline, rebuilds: impl Fn(usize) -> usize) -> Vec<ExecutionId> {
-    let kept = pipeline.steps.iter().enumerate().filter(|(_, step)| step.snapshot == SnapshotRule::Always);
-    kept.flat_map(|(index, step)| with_rebuilds(ExecutionId::of_step(run, &step.name), rebuilds(index))).collect()
+fn lasting_executions(run: RunId, pipeline: &Pipeline, rebuilds: impl Fn(usize) -> usize) -> Vec<ExecutionId> {
+    let lasting = pipeline.steps.iter().enumerate().filter(|(_, step)| step.snapshot == SnapshotRule::Always);
+    lasting.flat_map(|(index, step)| with_rebuilds(ExecutionId::of_step(run, &step.name), rebuilds(index))).collect()
 }
 
 fn with_rebuilds(execution: ExecutionId, so_far: usize) -> impl Iterator<Item = ExecutionId> {

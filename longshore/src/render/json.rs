@@ -38,8 +38,8 @@ pub(crate) fn line_with(kind: &str, value: &impl Serialize, name: &str, field: i
 }
 
 /// A run in a list, or alone.
-pub(crate) fn run(summary: &RunSummary, interrupted: bool) -> String {
-    line_with("run", summary, "interrupted", interrupted)
+pub(crate) fn run(summary: &RunSummary) -> String {
+    line_with("run", summary, "interrupted", summary.interrupted)
 }
 
 /// Adds part of a log to `out`: an object for each line.

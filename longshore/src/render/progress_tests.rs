@@ -64,6 +64,7 @@ fn run_view(steps: Vec<StepView>) -> RunView {
         steps: u32::try_from(steps.len()).unwrap(),
         steps_settled: 0,
         detached: false,
+        interrupted: false,
     };
     RunView { summary, steps }
 }

@@ -72,10 +72,10 @@ impl Style {
     }
 
     /// A run's outcome, or what it does now.
-    pub(crate) fn run_state(self, run: &RunSummary, interrupted: bool) -> String {
+    pub(crate) fn run_state(self, run: &RunSummary) -> String {
         match run.outcome {
             Some(outcome) => self.run_outcome(outcome),
-            None if interrupted => self.paint(Colour::Yellow, "interrupted"),
+            None if run.interrupted => self.paint(Colour::Yellow, "interrupted"),
             None if run.cancelling => self.paint(Colour::Yellow, "cancelling"),
             None => self.paint(Colour::Cyan, "running"),
         }

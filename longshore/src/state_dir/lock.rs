@@ -19,7 +19,8 @@ pub(crate) struct LockNote {
     /// Where its containers are.
     pub(crate) engine: EngineId,
     /// The executions whose snapshots outlive the run (`snapshot: always`).
-    pub(crate) keeps: Vec<ExecutionId>,
+    #[serde(rename = "keeps")]
+    pub(crate) lasting: Vec<ExecutionId>,
 }
 
 /// Released when dropped. The file stays, so that others clean up.
@@ -55,11 +56,6 @@ impl RunLock {
         let mut content = String::new();
         (&file).take(LOCK_BYTES_MAX).read_to_string(&mut content)?;
         Ok(serde_json::from_str(&content).ok().map(|note| (Self { file, path }, note)))
-    }
-
-    pub(super) fn is_held(path: &Path) -> bool {
-        // A shared lock: several who check at once do not take each other for the owner.
-        File::open(path).is_ok_and(|file| flock(&file, FlockOperation::NonBlockingLockShared).is_err())
     }
 
     /// Removes the file: nothing of its process is left to clean up.

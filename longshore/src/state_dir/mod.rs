@@ -1,16 +1,13 @@
 //! The state directory of runs on this machine: `$LONGSHORE_STATE`, else `$XDG_STATE_HOME/longshore`, else
 //! `~/.local/state/longshore`.
 //!
+//! Beside the files of its [`History`] it has:
+//!
 //! ```text
 //! id              16 hex digits, written once: part of every container's name
-//! runs/RUN.db     the store of one run
-//! runs/RUN.pin    exists while the run is pinned
-//! cache/KEY.json  cache records, shared by all runs
-//! cleaned         its time is that of the last cleanup
-//! blobs/          sources and logs, shared by all runs
-//! locks/RUN       the run's lock; holds the Engine's id
-//! workers/RUN/    what the run's worker keeps on disk
-//! up/             everything of `longshore up`
+//! cleaned         its time is that of the last cleanup by `longshore run`
+//! workers/RUN/    what the run's worker has on disk
+//! up/             what only `longshore up` needs
 //! ```
 //!
 //! Containers are cleaned up only if a [lock](RunLock) proves that their process is dead. Where no lock can be seen,
@@ -26,7 +23,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use longshore_coordinator::store::local_cache::LocalCache;
+use longshore_coordinator::history::History;
 use longshore_protocol::{EngineId, RunId, WorkerId};
 
 pub(crate) use self::lock::{LockNote, RunLock};
@@ -38,6 +35,7 @@ use crate::failure::Failure;
 pub(crate) struct StateDir {
     root: PathBuf,
     id: String,
+    history: History,
 }
 
 /// The result of taking the lock of a past run.
@@ -78,37 +76,24 @@ impl StateDir {
     }
 
     fn open_at(root: &Path) -> io::Result<Self> {
-        for dir in [root.to_owned(), root.join("runs"), root.join("blobs"), root.join("locks"), root.join("workers")] {
+        let history = History::new(root);
+        for dir in [root.to_owned(), history.runs_dir(), history.blobs(), history.locks_dir(), root.join("workers")] {
             create_private_dir(&dir)?;
         }
         let id = directory_id(root)?;
-        Ok(Self { root: root.to_owned(), id })
+        Ok(Self { root: root.to_owned(), id, history })
     }
 
     pub(crate) fn root(&self) -> &Path {
         &self.root
     }
 
-    pub(crate) fn blobs(&self) -> PathBuf {
-        self.root.join("blobs")
+    pub(crate) fn history(&self) -> &History {
+        &self.history
     }
 
     pub(crate) fn up(&self) -> UpDir {
-        Self::up_in(&self.root)
-    }
-
-    /// The same without creating anything.
-    pub(crate) fn up_in(root: &Path) -> UpDir {
-        UpDir(root.join("up"))
-    }
-
-    /// The store of one run.
-    pub(crate) fn store(&self, run: RunId) -> PathBuf {
-        self.cache().store(run)
-    }
-
-    pub(crate) fn cache(&self) -> LocalCache {
-        LocalCache { records: self.root.join("cache"), stores: self.root.join("runs") }
+        UpDir(self.history.clone())
     }
 
     /// What a run's worker keeps on disk.
@@ -122,23 +107,14 @@ impl StateDir {
         format!("e{}-{}", self.id, lock_name(run)).parse().expect("hex digits and a dash make a worker id")
     }
 
-    /// The runs that have a store, newest first: a run's id begins with its time.
-    pub(crate) fn runs(&self) -> io::Result<Vec<RunId>> {
-        let mut runs: Vec<RunId> = names(&self.root.join("runs"))?
-            .filter_map(|name| name.strip_suffix(".db").and_then(|run| run.parse().ok()))
-            .collect();
-        runs.sort_unstable_by(|a, b| b.cmp(a));
-        Ok(runs)
-    }
-
     /// Takes the lock of a new run.
     pub(crate) fn lock(&self, run: RunId, note: &LockNote) -> io::Result<RunLock> {
-        RunLock::create(&self.locks(), &lock_name(run), note)
+        RunLock::create(&self.history.locks_dir(), &lock_name(run), note)
     }
 
     /// Takes the lock of a past run, also from a dead process.
     pub(crate) fn take_over(&self, run: RunId, note: &LockNote) -> io::Result<Takeover> {
-        let path = self.locks().join(lock_name(run));
+        let path = self.history.run_lock(run);
         if let Some((lock, found)) = RunLock::take_dead(path.clone())? {
             if found.engine != note.engine {
                 return Ok(Takeover::OnAnotherEngine(found.engine));
@@ -156,11 +132,6 @@ impl StateDir {
         }
     }
 
-    /// Whether a living process runs it.
-    pub(crate) fn is_running(&self, run: RunId) -> bool {
-        RunLock::is_held(&self.locks().join(lock_name(run)))
-    }
-
     /// The dead runs whose containers are on this Engine.
     pub(crate) fn dead_runs(&self, engine: &EngineId) -> io::Result<Vec<DeadRun>> {
         self.dead_runs_where(|note| note.engine == *engine)
@@ -173,9 +144,9 @@ impl StateDir {
 
     pub(crate) fn dead_runs_where(&self, is_wanted: impl Fn(&LockNote) -> bool) -> io::Result<Vec<DeadRun>> {
         let mut dead = Vec::new();
-        for name in names(&self.locks())? {
+        for name in names(&self.history.locks_dir())? {
             let Some(run) = run_of(&name) else { continue };
-            if let Some((lock, note)) = RunLock::take_dead(self.locks().join(name))?
+            if let Some((lock, note)) = RunLock::take_dead(self.history.locks_dir().join(name))?
                 && is_wanted(&note)
             {
                 dead.push(DeadRun { run, note, lock });
@@ -189,7 +160,7 @@ impl StateDir {
     pub(crate) fn has_ended(&self, owner: &WorkerId) -> bool {
         let lock = owner.as_str().strip_prefix('e').and_then(|owner| owner.strip_prefix(self.id.as_str()));
         let lock = lock.and_then(|lock| lock.strip_prefix('-')).filter(|lock| run_of(lock).is_some());
-        lock.is_some_and(|lock| self.locks().join(lock).try_exists().is_ok_and(|exists| !exists))
+        lock.is_some_and(|lock| self.history.locks_dir().join(lock).try_exists().is_ok_and(|exists| !exists))
     }
 
     /// Removes the lock and the worker's files of a dead run once its Engine is clean. Keeps the store.
@@ -203,10 +174,6 @@ impl StateDir {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
         }
-    }
-
-    fn locks(&self) -> PathBuf {
-        self.root.join("locks")
     }
 }
 
@@ -252,7 +219,7 @@ pub(crate) fn create_private_dir(dir: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)
 }
 
-pub(crate) fn unusable(dir: &Path, error: &io::Error) -> Failure {
+pub(crate) fn unusable(dir: &Path, error: &impl std::fmt::Display) -> Failure {
     Failure::infra(format!("the state directory {} cannot be used: {error}", dir.display()))
         .hint("fix its permissions, or name another one in LONGSHORE_STATE")
 }
@@ -267,8 +234,13 @@ mod tests {
         EngineId::from("engine-1")
     }
 
+    fn is_running(state: &StateDir, run: RunId) -> bool {
+        fs::write(state.history().run_store(run), "").unwrap();
+        state.history().is_attended(run)
+    }
+
     fn note() -> LockNote {
-        LockNote { engine: engine(), keeps: vec![ExecutionId::of_step(RunId::new(), &"kept".into())] }
+        LockNote { engine: engine(), lasting: vec![ExecutionId::of_step(RunId::new(), &"kept".into())] }
     }
 
     #[test]
@@ -290,12 +262,12 @@ mod tests {
         let (alive, killed) = (RunId::new(), RunId::new());
         let held = state.lock(alive, &note()).unwrap();
         drop(state.lock(killed, &note()).unwrap());
-        assert!(state.is_running(alive));
-        assert!(!state.is_running(killed));
+        assert!(is_running(&state, alive));
+        assert!(!is_running(&state, killed));
 
         let dead = state.dead_runs(&engine()).unwrap();
         assert_eq!(dead.iter().map(|dead| dead.run).collect::<Vec<_>>(), [killed]);
-        assert_eq!(dead[0].note.keeps.len(), 1);
+        assert_eq!(dead[0].note.lasting.len(), 1);
         // While one process cleans up, another finds nothing to do.
         assert!(state.dead_runs(&engine()).unwrap().is_empty());
         for dead in dead {
@@ -303,7 +275,7 @@ mod tests {
         }
         assert_eq!(names(&dir.path().join("locks")).unwrap().count(), 1);
         held.remove().unwrap();
-        assert!(!state.is_running(alive));
+        assert!(!is_running(&state, alive));
         assert!(state.dead_runs(&engine()).unwrap().is_empty());
     }
 
@@ -320,7 +292,7 @@ mod tests {
             matches!(state.take_over(run, &elsewhere).unwrap(), Takeover::OnAnotherEngine(other) if other == engine())
         );
         let Takeover::Taken(taken) = state.take_over(run, &note()).unwrap() else { panic!("nobody holds it") };
-        assert!(state.is_running(run) && state.dead_runs(&engine()).unwrap().is_empty());
+        assert!(is_running(&state, run) && state.dead_runs(&engine()).unwrap().is_empty());
         // It ended normally: there is no lock, and any Engine will do.
         taken.remove().unwrap();
         assert!(matches!(state.take_over(run, &elsewhere).unwrap(), Takeover::Taken(_)));

@@ -1,93 +1,89 @@
-//! The directory of `longshore up`.
+//! What only `longshore up` needs, beside its store and its address.
 //!
 //! ```text
-//! lock            held while it runs
-//! address         its URL; valid while that file is locked too
-//! coordinator.db  the store of all its runs
-//! secrets.key     encrypts the secrets in that store
-//! blobs/          sources, outputs and logs
-//! worker/         what its worker keeps on disk
+//! lock         held by the process that may change the directory
+//! secrets.key  encrypts the secrets in the store
+//! worker/      what its worker has on disk
 //! ```
 
-use std::fs::{self, File, TryLockError};
+use std::fs::{File, TryLockError};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
+use longshore_coordinator::history::{History, StoppedUp};
 use longshore_coordinator::random;
 use tempfile::NamedTempFile;
 
-use super::lock::RunLock;
 use super::{create_private_dir, unusable};
 use crate::failure::Failure;
 
 /// It need not exist.
-pub(crate) struct UpDir(pub(super) PathBuf);
+pub(crate) struct UpDir(pub(super) History);
 
-/// Proves that no other `longshore up` has the directory.
+/// Proves that no other process has the directory.
 pub(crate) struct UpLock {
-    dir: PathBuf,
-    /// Both are released when the process ends, however it ends.
+    history: History,
+    pub(crate) store: StoppedUp,
+    /// Released when the process ends, however it ends.
     held: Vec<File>,
 }
 
 impl UpDir {
-    pub(crate) fn store(&self) -> PathBuf {
-        self.0.join("coordinator.db")
-    }
-
-    pub(crate) fn blobs(&self) -> PathBuf {
-        self.0.join("blobs")
-    }
-
     pub(crate) fn worker(&self) -> PathBuf {
-        self.0.join("worker")
+        self.0.up_dir().join("worker")
     }
 
-    /// The URL of the `longshore up` that runs now.
-    pub(crate) fn address(&self) -> Option<String> {
-        let file = self.0.join("address");
-        RunLock::is_held(&file).then(|| fs::read_to_string(&file).ok())?
-    }
-
-    /// Creates the directory and locks it.
-    pub(crate) fn lock(&self) -> Result<UpLock, Failure> {
-        let file = create_private_dir(&self.0).and_then(|()| File::create(self.0.join("lock")));
-        let file = file.map_err(|error| unusable(&self.0, &error))?;
+    /// Creates the directory, locks it, and brings it to today's format. `None` if another process has it.
+    pub(crate) async fn try_lock(&self) -> Result<Option<UpLock>, Failure> {
+        let dir = self.0.up_dir();
+        let file = create_private_dir(&dir).and_then(|()| File::create(dir.join("lock")));
+        let file = file.map_err(|error| unusable(&dir, &error))?;
         match file.try_lock() {
-            Ok(()) => Ok(UpLock { dir: self.0.clone(), held: vec![file] }),
-            Err(TryLockError::Error(error)) => Err(unusable(&self.0, &error)),
-            Err(TryLockError::WouldBlock) => {
-                let at = self.address().map(|url| format!(" at {url}")).unwrap_or_default();
-                Err(Failure::input(format!("`longshore up` is running already{at}"))
-                    .hint("use that one, or name another state directory in LONGSHORE_STATE"))
-            }
+            Ok(()) => {}
+            Err(TryLockError::WouldBlock) => return Ok(None),
+            Err(TryLockError::Error(error)) => return Err(unusable(&dir, &error)),
         }
+        let store = StoppedUp::open(&self.0).await.map_err(|error| unusable(&dir, &error))?;
+        Ok(Some(UpLock { history: self.0.clone(), store, held: vec![file] }))
     }
 
-    /// The file of the secrets' key, which the first start creates. The caller has the lock.
-    pub(crate) fn secrets_key(&self) -> Result<PathBuf, Failure> {
-        let file = self.0.join("secrets.key");
-        if !file.exists() {
-            write_locked(&self.0, &file, &random::hex::<32>()).map_err(|error| unusable(&self.0, &error))?;
-        }
-        Ok(file)
+    pub(crate) async fn lock(&self) -> Result<UpLock, Failure> {
+        self.try_lock().await?.ok_or_else(|| match self.0.up_address() {
+            Some(url) => Failure::input(format!("`longshore up` is running already at {url}"))
+                .hint("use that one, or name another state directory in LONGSHORE_STATE"),
+            None => Failure::input("`longshore up` is starting already, or `longshore gc` deletes its runs")
+                .hint("try again in a moment"),
+        })
     }
 }
 
 impl UpLock {
+    /// The file of the secrets' key, which the first start creates.
+    pub(crate) fn secrets_key(&self) -> Result<PathBuf, Failure> {
+        let file = self.history.up_dir().join("secrets.key");
+        if !file.exists() {
+            self.write_locked(&file, &random::hex::<32>())?;
+        }
+        Ok(file)
+    }
+
     /// Tells commands where to connect. In a file of its own, since their looks at its lock must not fail a start.
     pub(crate) fn publish(&mut self, url: &str) -> Result<(), Failure> {
-        let file = write_locked(&self.dir, &self.dir.join("address"), url);
-        self.held.push(file.map_err(|error| unusable(&self.dir, &error))?);
+        let file = self.write_locked(&self.history.up_address_file(), url)?;
+        self.held.push(file);
         Ok(())
     }
-}
 
-/// The file is whole and locked before it has its name, and only its owner can read it.
-fn write_locked(dir: &Path, path: &Path, text: &str) -> io::Result<File> {
-    let mut file = NamedTempFile::new_in(dir)?;
-    file.as_file().lock()?;
-    file.write_all(text.as_bytes())?;
-    file.as_file().sync_all()?;
-    file.persist(path).map_err(|error| error.error)
+    /// The file is whole and locked before it has its name, and only its owner can read it.
+    fn write_locked(&self, path: &Path, text: &str) -> Result<File, Failure> {
+        let dir = self.history.up_dir();
+        let write = || -> io::Result<File> {
+            let mut file = NamedTempFile::new_in(&dir)?;
+            file.as_file().lock()?;
+            file.write_all(text.as_bytes())?;
+            file.as_file().sync_all()?;
+            file.persist(path).map_err(|error| error.error)
+        };
+        write().map_err(|error| unusable(&dir, &error))
+    }
 }

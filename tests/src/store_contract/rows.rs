@@ -64,6 +64,7 @@ pub fn summary(run: RunId, submitted_at_ms: u64) -> RunSummary {
         steps: 1,
         steps_settled: 0,
         detached: false,
+        interrupted: false,
     }
 }
 

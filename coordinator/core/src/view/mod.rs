@@ -51,6 +51,9 @@ pub struct RunSummary {
     /// It is settled, but a command of it still runs for equal steps of other runs (P26). Streams do not wait for that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub detached: bool,
+    /// It is not settled, and the `longshore run` or `longshore up` that worked on it has ended.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub interrupted: bool,
     /// The number of its steps. In JSON not `steps`, which a [`RunView`] has beside it.
     #[serde(rename = "steps_total")]
     pub steps: u32,

@@ -107,6 +107,7 @@ fn summary(id: RunId, run: &Run) -> RunSummary {
         outcome: run.outcome,
         cancelling: run.ended_by().is_some() && run.outcome.is_none(),
         detached: run.is_detached(),
+        interrupted: false,
         steps: u32::try_from(run.users_count()).unwrap_or(u32::MAX),
         steps_settled: run.tally.settled,
     }

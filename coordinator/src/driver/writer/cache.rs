@@ -79,8 +79,8 @@ impl Writer {
         if keys.is_empty() {
             return Ok(BTreeMap::new());
         }
-        let records = match self.shared.local_cache.clone() {
-            Some(local) => blocking(move || keys.iter().filter_map(|key| local.read(key)).collect()).await,
+        let records = match &self.shared.history {
+            Some(history) => history.cache_records(keys).await,
             None => self.shared.store.cache_records(&keys).await?,
         };
         Ok(records.into_iter().map(|record| (record.key.clone(), record)).collect())
@@ -88,11 +88,12 @@ impl Writer {
 
     /// Shows the records of a saved batch to the other runs on this machine.
     pub(super) async fn share_records(&self, changes: &mut Changes) {
-        let Some(local) = self.shared.local_cache.as_ref().filter(|_| !changes.batch.cache.is_empty()).cloned() else {
+        let Some(history) = self.shared.history.as_ref().filter(|_| !changes.batch.cache.is_empty()).cloned() else {
             return;
         };
         let records = std::mem::take(&mut changes.batch.cache);
-        if let Err(error) = blocking(move || records.values().try_for_each(|record| local.write(record))).await {
+        if let Err(error) = blocking(move || records.values().try_for_each(|record| history.write_record(record))).await
+        {
             tracing::warn!(%error, "cannot write a cache record; its step will run again");
         }
     }

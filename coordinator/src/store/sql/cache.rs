@@ -26,6 +26,11 @@ impl SqlStore {
     pub(super) async fn pushed_records(&self) -> Result<Vec<CacheRecord>, StoreError> {
         Ok(readable(&sqlx::query_as("SELECT record FROM cache WHERE pushed").fetch_all(&self.readers).await?))
     }
+
+    #[allow(dead_code, reason = "only `longshore up` is asked, which has no Postgres")]
+    pub(crate) async fn all_cache_records(&self) -> Result<Vec<CacheRecord>, StoreError> {
+        Ok(readable(&sqlx::query_as("SELECT record FROM cache").fetch_all(&self.readers).await?))
+    }
 }
 
 /// A damaged record is a miss: its step runs and replaces it.

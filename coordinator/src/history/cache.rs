@@ -1,0 +1,82 @@
+//! The cache records of a machine: files that all its runs share.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use longshore_core::journal::{CacheKey, CacheRecord};
+use longshore_protocol::RunId;
+use longshore_protocol::process::blocking;
+
+use super::{History, Owner};
+use crate::blobs::unless_missing;
+use crate::store::sqlite::SqliteStore;
+use crate::store::{Store as _, to_json};
+
+impl History {
+    /// The records of those keys that have one, and whose logs are still there.
+    pub(crate) async fn cache_records(&self, keys: Vec<CacheKey>) -> Vec<CacheRecord> {
+        let history = self.clone();
+        let read = move || keys.iter().filter_map(|key| read(&history.record_file(key))).collect();
+        let mut records: Vec<CacheRecord> = blocking(read).await;
+        let gone = self.deleted_among(records.iter().map(|record| record.log.run).collect()).await;
+        records.retain(|record| !gone.contains(&record.log.run));
+        records
+    }
+
+    /// Readers see the old record or the new one. Nothing is synced: a record that a crash damages is a miss. Blocks.
+    pub(crate) fn write_record(&self, record: &CacheRecord) -> io::Result<()> {
+        fs::create_dir_all(self.records_dir())?;
+        let draft = self.records_dir().join(format!(".{}", uuid::Uuid::new_v4()));
+        fs::write(&draft, to_json(record))?;
+        fs::rename(draft, self.record_file(&record.key))
+    }
+
+    /// Removes the records that are damaged, or whose runs were deleted.
+    pub async fn remove_unusable_records(&self) -> io::Result<()> {
+        let dir = self.records_dir();
+        let runs = blocking(move || runs_by_file(&dir)).await?;
+        let gone = self.deleted_among(runs.values().flatten().copied().collect()).await;
+        let mut unusable = runs.into_iter().filter(move |(_, run)| run.is_none_or(|run| gone.contains(&run)));
+        blocking(move || unusable.try_for_each(|(file, _)| unless_missing(fs::remove_file(file)).map(drop))).await
+    }
+
+    pub(super) fn record_file(&self, key: &CacheKey) -> PathBuf {
+        self.records_dir().join(format!("{key}.json"))
+    }
+
+    fn records_dir(&self) -> PathBuf {
+        self.root.join("cache")
+    }
+
+    /// Those of these runs that no store has. One that cannot be asked may have them.
+    async fn deleted_among(&self, mut runs: BTreeSet<RunId>) -> BTreeSet<RunId> {
+        runs.retain(|run| self.owner(*run) == Owner::Up);
+        let Ok(store) = SqliteStore::open_to_read(&self.up_store()) else { return runs };
+        let mut deleted = BTreeSet::new();
+        for run in runs {
+            if matches!(store.is_known(run).await, Ok(false)) {
+                deleted.insert(run);
+            }
+        }
+        store.close().await;
+        deleted
+    }
+}
+
+fn read(file: &Path) -> Option<CacheRecord> {
+    serde_json::from_slice(&fs::read(file).ok()?).ok()
+}
+
+/// Each record's file, and the run that has its log unless it is damaged.
+fn runs_by_file(dir: &Path) -> io::Result<BTreeMap<PathBuf, Option<RunId>>> {
+    let mut runs = BTreeMap::new();
+    for entry in unless_missing(fs::read_dir(dir))?.into_iter().flatten() {
+        let file = entry?.path();
+        if file.extension().is_some_and(|extension| extension == "json") {
+            let run = read(&file).map(|record| record.log.run);
+            runs.insert(file, run);
+        }
+    }
+    Ok(runs)
+}

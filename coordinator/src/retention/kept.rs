@@ -1,0 +1,168 @@
+//! What one run keeps on disks.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use longshore_core::journal::{End, Entry};
+use longshore_core::view::RunSummary;
+use longshore_protocol::event::AttemptResult;
+use longshore_protocol::transfer::{Transfer, TransferEnd};
+use longshore_protocol::{BlobHash, EngineId, ExecutionId, RunId, SnapshotId, StepName, WorkerId};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::store::{Store, StoreError};
+
+/// A stored run.
+#[derive(Clone, Debug, PartialEq)]
+pub struct KeptRun {
+    /// The run as it was when this was read.
+    pub summary: RunSummary,
+    /// The size of its journal entries, views and logs.
+    pub bytes: u64,
+    /// Its sources, build contexts and outputs, and the layers of its cache records.
+    pub blobs: BTreeSet<BlobHash>,
+    /// The snapshots that it made or reused, and did not remove.
+    pub snapshots: BTreeMap<SnapshotId, KeptSnapshot>,
+    /// The keys of its cache directories.
+    pub cache_keys: BTreeSet<String>,
+    /// The references of the images that it builds.
+    pub built_images: BTreeSet<String>,
+}
+
+/// Whose files a snapshot holds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct KeptSnapshot {
+    /// The run.
+    pub run: RunId,
+    /// The step; `None` for a copy of the run's image.
+    pub step: Option<StepName>,
+    /// The Engine that committed it.
+    pub engine: EngineId,
+    /// The Engines that fetched it for the run. No heartbeat may have listed those copies yet.
+    pub copies: BTreeSet<EngineId>,
+    /// The size of its own layer, if that was reported.
+    pub bytes: Option<u64>,
+}
+
+/// The Engine of each worker that has ever joined.
+pub(super) struct Engines(BTreeMap<WorkerId, EngineId>);
+
+impl Engines {
+    pub(super) async fn read(store: &dyn Store) -> Result<Self, StoreError> {
+        let joined =
+            |entry| if let Entry::Joined { worker, hello, .. } = entry { Some((worker, hello.engine)) } else { None };
+        Ok(Self(store.journal_of_workers().await?.into_iter().filter_map(|row| joined(row.entry)).collect()))
+    }
+}
+
+impl KeptRun {
+    /// A run that keeps nothing.
+    pub fn new(summary: RunSummary) -> Self {
+        let (blobs, snapshots, cache_keys, built_images) = Default::default();
+        Self { summary, bytes: 0, blobs, snapshots, cache_keys, built_images }
+    }
+
+    /// Reads a run's journal.
+    pub(super) async fn read(
+        store: &dyn Store,
+        summary: RunSummary,
+        Engines(engines): &Engines,
+    ) -> Result<Self, StoreError> {
+        let (bytes, entries) = (store.run_bytes(summary.run).await?, store.entries_of(summary.run).await?);
+        let mut kept = Self { bytes, ..Self::new(summary) };
+        let (mut names, mut ran_on) = (BTreeMap::new(), BTreeMap::new());
+        for entry in &entries {
+            match entry {
+                Entry::Submitted { run, pipeline, .. } => {
+                    names
+                        .extend(pipeline.steps.iter().map(|step| (ExecutionId::of_step(*run, &step.name), &step.name)));
+                    let sources = pipeline.steps.iter().flat_map(|step| &step.sources);
+                    kept.blobs.extend(sources.filter_map(|source| Some(source.blob.clone()?.0)));
+                    kept.blobs.extend(pipeline.builds().filter_map(|build| Some(build.blob.clone()?.0)));
+                    let caches = pipeline.steps.iter().flat_map(|step| &step.spec.extras.shape.caches);
+                    kept.cache_keys.extend(caches.map(|cache| cache.key.clone()));
+                    kept.built_images.extend(pipeline.builds().map(|build| build.reference(&kept.summary.tenant)));
+                }
+                Entry::Evaluated { run, evaluation, .. } => {
+                    let instances = evaluation.instances().iter();
+                    names.extend(instances.map(|step| (ExecutionId::of_step(*run, &step.name), &step.name)));
+                }
+                Entry::RebuildStarted { execution, rebuild, .. } => {
+                    names.extend(names.get(execution).map(|name| (*rebuild, *name)));
+                }
+                Entry::Transferred { execution, worker, transfer, .. } if transfer.end == TransferEnd::Fetched => {
+                    if let Some(engine) = engines.get(worker) {
+                        kept.add_copy(transfer, engine, execution.is_none());
+                    }
+                }
+                Entry::Accepted { execution, worker, .. } => {
+                    ran_on.extend(engines.get(worker).map(|engine| (execution, engine)));
+                }
+                Entry::Ended { execution, end: End::Finished(result), .. } => {
+                    kept.add(result, names.get(execution).copied(), ran_on.get(execution).copied());
+                }
+                Entry::Reused { execution, shared, .. } => {
+                    kept.add(&shared.result, names.get(execution).copied(), Some(&shared.engine));
+                }
+                Entry::SnapshotDropped { snapshot, .. } => drop(kept.snapshots.remove(snapshot)),
+                Entry::CancelAsked { .. }
+                | Entry::StepCancelAsked { .. }
+                | Entry::RetryAsked { .. }
+                | Entry::EventsProcessed { .. }
+                | Entry::Joined { .. }
+                | Entry::WorkerReturned { .. }
+                | Entry::LeaseEnded { .. }
+                | Entry::Dispatched { .. }
+                | Entry::Started { .. }
+                | Entry::Ended { .. }
+                | Entry::Retried { .. }
+                | Entry::Settled { .. }
+                | Entry::RunSettled { .. }
+                | Entry::LogClosed { .. }
+                | Entry::Released { .. }
+                | Entry::FilesLost { .. }
+                | Entry::Transferred { .. }
+                | Entry::ImageResolved { .. }
+                | Entry::Followed { .. }
+                | Entry::Detached { .. } => {}
+            }
+        }
+        Ok(kept)
+    }
+
+    fn add(&mut self, result: &AttemptResult, step: Option<&StepName>, engine: Option<&EngineId>) {
+        self.blobs.extend(result.outputs.iter().flat_map(|outputs| outputs.blobs()).cloned());
+        if let (Some(snapshot), step, Some(engine)) = (result.snapshot.clone(), step.cloned(), engine.cloned()) {
+            self.snapshots.insert(
+                snapshot,
+                KeptSnapshot {
+                    run: self.summary.run,
+                    step,
+                    engine,
+                    copies: BTreeSet::new(),
+                    bytes: result.snapshot_bytes,
+                },
+            );
+        }
+    }
+
+    fn add_copy(&mut self, transfer: &Transfer, engine: &EngineId, is_image: bool) {
+        if let Some(kept) = self.snapshots.get_mut(&transfer.snapshot) {
+            kept.copies.insert(engine.clone());
+        } else if is_image {
+            let kept = KeptSnapshot {
+                run: self.summary.run,
+                step: None,
+                engine: engine.clone(),
+                copies: BTreeSet::new(),
+                bytes: Some(transfer.bytes),
+            };
+            self.snapshots.insert(transfer.snapshot.clone(), kept);
+        }
+    }
+
+    /// When something last happened to it, in milliseconds since the Unix epoch.
+    pub fn changed_at_ms(&self) -> u64 {
+        self.summary.settled_at_ms.or(self.summary.retried_at_ms).unwrap_or(self.summary.submitted_at_ms)
+    }
+}
