@@ -15,7 +15,7 @@ pub const METRICS: &[MetricDoc] = &[
         &[("outcome", &["passed", "failed", "timed_out", "infra", "cancelled"])],
     ),
     gauge("longshore_runs_open", "Runs that are not settled.", &[]),
-    counter("longshore_steps_total", "Steps settled, by outcome.", &[("outcome", &Outcome::WORDS)]),
+    counter("longshore_steps_total", "Steps settled, by outcome.", &[("outcome", Outcome::WORDS)]),
     gauge("longshore_steps_open", "Steps that are not settled, by phase.", &[("phase", &PHASES)]),
     gauge(
         "longshore_steps_ready",

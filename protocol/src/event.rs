@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::ids::AttemptId;
 
+use crate::capabilities::{Capabilities, Capability};
 use crate::features::{ImageContents, Outputs};
 use crate::hashes::ImageHash;
 use crate::ids::{EngineId, Incarnation, PoolName, RunId, WorkerId};
@@ -81,12 +82,22 @@ pub struct Hello {
     /// Whether it understands `push`, `fetch`, `resolve` and `evict`. Workers of 0.1.0 do not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub transfers: bool,
-    /// The key to which this incarnation's secrets are sealed (P29). A worker that has one also runs steps with
-    /// [`Extras`](crate::features::Extras) (P28). Workers of 0.1.0 have none.
+    /// The key to which this incarnation's secrets are sealed (P29). Workers of 0.1.0 have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<PublicKey>,
+    /// What it can do (P28). Workers before 0.3.0 send no list.
+    #[serde(default, skip_serializing_if = "Capabilities::is_empty")]
+    pub capabilities: Capabilities,
     /// The attempts that it adopted from its last incarnation, and those that had ended but were not settled.
     pub records: Vec<AttemptRecord>,
+}
+
+impl Hello {
+    /// What the worker can do: its list, and what workers of 0.2.0 say by other fields.
+    pub fn all_capabilities(&self) -> Capabilities {
+        let said = self.capabilities.with_if(self.transfers, Capability::Transfers);
+        said.with_if(self.key.is_some(), Capability::Features)
+    }
 }
 
 /// The command's process has started.
@@ -201,8 +212,9 @@ pub struct AttemptRecord {
 }
 
 /// The phase of an attempt on its worker.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::IntoStaticStr)]
 #[serde(tag = "phase", rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum Phase {
     /// The job is claimed. The worker prepares the container.
     Preparing,
@@ -217,11 +229,6 @@ pub enum Phase {
 impl Phase {
     /// The phase as `longshore workers` shows it.
     pub fn word(&self) -> &'static str {
-        match self {
-            Self::Preparing => "preparing",
-            Self::Running => "running",
-            Self::Snapshotting => "snapshotting",
-            Self::Finished(_) => "finished",
-        }
+        self.into()
     }
 }

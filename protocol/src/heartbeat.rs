@@ -5,6 +5,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::capabilities::Capabilities;
 use crate::event::AttemptRecord;
 use crate::ids::{AttemptId, EngineId, Epoch, Incarnation, PoolName, WorkerId};
 use crate::secret::PublicKey;
@@ -84,6 +85,9 @@ pub struct Heartbeat {
     /// As in its [`Hello`](crate::event::Hello::key), which may be lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<PublicKey>,
+    /// Likewise.
+    #[serde(default, skip_serializing_if = "Capabilities::is_empty")]
+    pub capabilities: Capabilities,
     /// Attempts whose secrets it lacks. The coordinator sends them (again) (P29).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub needs_secrets: Vec<AttemptId>,

@@ -4,6 +4,7 @@ use indexmap::IndexMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::capabilities::Capabilities;
 use crate::features::Extras;
 use crate::hashes::{BlobHash, ImageHash};
 use crate::ids::{Attempt, Epoch, ExecutionId, PoolName, RunId, Shard, StepName};
@@ -39,6 +40,9 @@ pub struct Job {
     /// the attempt's ephemeral name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep_failed: bool,
+    /// What its run needs of a worker, if that is more than the pool's second queue stands for (P28).
+    #[serde(default, skip_serializing_if = "Capabilities::is_empty")]
+    pub needs: Capabilities,
     /// When the coordinator dispatched it, ms since the Unix epoch, for the latency from queue to start.
     pub dispatched_at_ms: u64,
 }

@@ -27,12 +27,14 @@
 
 pub mod broker;
 pub mod cache;
+pub mod capabilities;
 pub mod control;
 pub mod debug;
 pub mod dockerfile;
 pub mod encoding;
 pub mod event;
 pub mod features;
+pub mod fit;
 pub mod hashes;
 pub mod heartbeat;
 pub mod http;

@@ -5,10 +5,14 @@ use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
+use strum::VariantArray as _;
 
 /// How an attempt ended. The last attempt's outcome is the step's.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::IntoStaticStr, strum::VariantNames,
+)]
 #[serde(tag = "kind", rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum Outcome {
     /// Exit status 0, or the cached snapshot was found.
     Passed,
@@ -92,8 +96,21 @@ fn known_cause<'de, D: Deserializer<'de>>(from: D) -> Result<Option<InfraCause>,
 }
 
 /// A cause of `infra` that the coordinator handles specially. Any other is charged to the fleet's retries.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    Hash,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    strum::IntoStaticStr,
+    strum::VariantArray,
+)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum InfraCause {
     /// The Engine does not have the parent's files: the parent is rebuilt (P20).
     SnapshotLost,
@@ -120,16 +137,6 @@ pub struct InfraReason {
 }
 
 impl InfraCause {
-    const ALL: [Self; 7] = [
-        Self::SnapshotLost,
-        Self::ImageMissing,
-        Self::Lineage,
-        Self::HandedBack,
-        Self::GoVoid,
-        Self::ReservedNames,
-        Self::Poison,
-    ];
-
     /// This cause with details for people.
     pub fn with(self, details: impl fmt::Display) -> InfraReason {
         InfraReason { text: format!("{self}: {details}"), cause: Some(self) }
@@ -138,19 +145,11 @@ impl InfraCause {
     /// Reads the cause from the reason's text, for workers and journals of 0.1.0, which have no `cause` field.
     fn of_text(reason: &str) -> Option<Self> {
         let word = reason.split_once(':').map_or(reason, |(word, _)| word);
-        Self::ALL.into_iter().find(|cause| cause.word() == word)
+        Self::VARIANTS.iter().copied().find(|cause| cause.word() == word)
     }
 
     fn word(self) -> &'static str {
-        match self {
-            Self::SnapshotLost => "snapshot_lost",
-            Self::ImageMissing => "image_missing",
-            Self::Lineage => "lineage",
-            Self::HandedBack => "handed_back",
-            Self::GoVoid => "go_void",
-            Self::ReservedNames => "reserved_names",
-            Self::Poison => "poison",
-        }
+        self.into()
     }
 }
 
@@ -210,22 +209,11 @@ impl Outcome {
 
     /// The outcome in one word, as in `kind`, for metrics labels and tables.
     pub fn word(&self) -> &'static str {
-        match self {
-            Self::Passed => "passed",
-            Self::Failed { .. } => "failed",
-            Self::Signaled { .. } => "signaled",
-            Self::TimedOut => "timed_out",
-            Self::OomKilled => "oom_killed",
-            Self::Error { .. } => "error",
-            Self::Cancelled { .. } => "cancelled",
-            Self::Skipped { .. } => "skipped",
-            Self::Infra { .. } => "infra",
-        }
+        self.into()
     }
 
     /// Every word that [`word`](Self::word) returns.
-    pub const WORDS: [&'static str; 9] =
-        ["passed", "failed", "signaled", "timed_out", "oom_killed", "error", "cancelled", "skipped", "infra"];
+    pub const WORDS: &[&str] = <Self as strum::VariantNames>::VARIANTS;
 
     /// An `infra` outcome.
     pub fn infra(stage: InfraStage, reason: impl Into<InfraReason>) -> Self {
@@ -283,7 +271,7 @@ mod tests {
 
     #[test]
     fn a_cause_is_known_by_its_field_or_by_the_reason_that_released_versions_wrote() {
-        for cause in InfraCause::ALL {
+        for cause in InfraCause::VARIANTS.iter().copied() {
             let outcome = Outcome::infra(InfraStage::Exec, cause.with("details"));
             assert_eq!(read(&serde_json::to_string(&outcome).unwrap()), outcome);
             for reason in [cause.to_string(), format!("{cause}: details")] {

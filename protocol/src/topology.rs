@@ -75,13 +75,14 @@ impl Topology {
         self.queue("jobs", format!("{shard}.pool.{pool}"), kind)
     }
 
-    /// The same for runs with [`Extras`](crate::features::Extras). Workers of 0.1.0 do not read it (P28).
+    /// The same for jobs that need [what 0.2.0 can do](crate::capabilities::Capabilities::of_second_queue). Workers of
+    /// 0.1.0 do not read it (P28).
     pub fn pool2_jobs(&self, shard: Shard, pool: &PoolName) -> Queue {
         let kind = QueueKind::Quorum { delivery_limit: Some(JOB_DELIVERY_LIMIT) };
         self.queue("jobs", format!("{shard}.pool2.{pool}"), kind)
     }
 
-    /// Jobs that need the host of this worker.
+    /// Jobs that need the host of this worker, or more than a shared queue stands for.
     pub fn worker_jobs(&self, shard: Shard, worker: &WorkerId) -> Queue {
         let kind = QueueKind::Quorum { delivery_limit: Some(JOB_DELIVERY_LIMIT) };
         self.queue("jobs", format!("{shard}.worker.{worker}"), kind)

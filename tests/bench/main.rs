@@ -55,7 +55,7 @@ async fn main() -> ExitCode {
 }
 
 fn list() {
-    for name in Name::ALL {
+    for &name in Name::ALL {
         for figure in name.figures() {
             println!("{:<14} {:<28} {}; compared with {}", name.as_str(), figure.name, figure.title, figure.baseline);
         }

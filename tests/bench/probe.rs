@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use longshore_protocol::broker::amqp::AmqpBroker;
 use longshore_protocol::broker::{Broker, Consumer, Outgoing};
+use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::control::{Control, ControlMessage};
 use longshore_protocol::event::{AttemptId, AttemptRecord, AttemptResult, Event, EventMessage, Finished, Hello, Phase};
 use longshore_protocol::heartbeat::{Heartbeat, HeartbeatMessage};
@@ -59,6 +60,7 @@ impl Probe {
         let hello = Hello {
             key: None,
             transfers: false,
+            capabilities: Capabilities::NONE,
             engine: EngineId::from("none"),
             pool,
             slots: 1,
@@ -118,6 +120,7 @@ impl Probe {
             draining: false,
             evictable: Vec::new(),
             transfers: false,
+            capabilities: Capabilities::NONE,
             worker: self.worker.clone(),
             incarnation: self.incarnation,
             engine: EngineId::from("none"),

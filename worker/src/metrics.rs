@@ -101,7 +101,7 @@ pub const METRICS: &[MetricDoc] = &[
         name: STEPS,
         kind: MetricKind::Counter,
         help: "Attempts that finished on this worker, by outcome; abandoned ones are not counted.",
-        labels: &[("outcome", &Outcome::WORDS)],
+        labels: &[("outcome", Outcome::WORDS)],
     },
     MetricDoc { name: SLOTS, kind: MetricKind::Gauge, help: "How many steps the worker runs at once.", labels: &[] },
     MetricDoc {
@@ -174,7 +174,7 @@ pub const METRICS: &[MetricDoc] = &[
         name: COMMITS,
         kind: MetricKind::Counter,
         help: "Commits, by cause.",
-        labels: &[("cause", &Cause::WORDS)],
+        labels: &[("cause", Cause::WORDS)],
     },
     MetricDoc {
         name: COMMITS_AVOIDED,

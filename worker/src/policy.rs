@@ -2,7 +2,7 @@
 //!
 //! | question | answer |
 //! |---|---|
-//! | May a step reuse it? | [`misfit`] |
+//! | May a step reuse it? | [`MadeWith::misfit`](longshore_protocol::fit::MadeWith::misfit), which the coordinator asks too |
 //! | Is it committed after its command? | [`commit_cause`] |
 //! | Does it wait for another step then, or is it removed? | [`fate`] |
 //!
@@ -18,43 +18,13 @@
 use std::time::Duration;
 
 use longshore_protocol::Outcome;
-use longshore_protocol::features::Shape;
-use longshore_protocol::job::{Job, Keep, Network};
-use serde::{Deserialize, Serialize};
+use longshore_protocol::job::{Job, Keep};
 
 use crate::chain::Chain;
 use crate::costs::Costs;
 
 /// How long a spare container waits. A queued sibling comes within milliseconds, and a later one loses little.
 pub(crate) const SPARE_FOR: Duration = Duration::from_secs(5);
-
-/// What a container is made with for life. Its limits are not among these: they change with each step.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct MadeWith {
-    pub(crate) tenant: String,
-    pub(crate) network: Network,
-    #[serde(default, skip_serializing_if = "Shape::is_empty")]
-    pub(crate) shape: Shape,
-}
-
-impl MadeWith {
-    pub(crate) fn of(job: &Job) -> Self {
-        Self { tenant: job.tenant.clone(), network: job.spec.network, shape: job.spec.extras.shape.clone() }
-    }
-}
-
-/// Why a step cannot run in a container that has its parent's files, for its log.
-pub(crate) fn misfit(container: &MadeWith, job: &Job) -> Option<&'static str> {
-    let MadeWith { tenant, network, shape } = MadeWith::of(job);
-    let misfits = [
-        (container.tenant != tenant, "it belongs to another tenant"),
-        (container.network != network, "it has another network"),
-        (container.shape != shape, "it has other `caches`, `shm`, `tmpfs` or `ulimits`"),
-        (!job.spec.extras.shares_containers(), "it does not know the step's services"),
-        (job.spec.extras.entrypoint, "only an image or a snapshot says what the entrypoint is"),
-    ];
-    misfits.into_iter().find_map(|(is_so, because)| is_so.then_some(because))
-}
 
 /// What is known when a command has ended, and nothing of it runs any more.
 #[derive(Clone, Copy, Debug)]
@@ -140,7 +110,8 @@ pub(crate) fn leaves_container_to_sibling(job: &Job) -> bool {
 }
 
 /// Why a container is committed: the values of the label `cause`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, strum::VariantNames)]
+#[strum(serialize_all = "snake_case")]
 pub(crate) enum Cause {
     /// The job asks for it: several children need the files, or one child may need them twice.
     Asked,
@@ -165,22 +136,11 @@ pub(crate) enum Cause {
 impl Cause {
     /// The label's value.
     pub(crate) fn word(self) -> &'static str {
-        match self {
-            Self::Asked => "asked",
-            Self::Key => "key",
-            Self::Always => "always",
-            Self::Checkpoint => "checkpoint",
-            Self::Direct => "direct",
-            Self::Evicted => "evicted",
-            Self::Unfit => "unfit",
-            Self::Shared => "shared",
-            Self::Leaving => "leaving",
-        }
+        self.into()
     }
 
     /// Every word that [`word`](Self::word) returns.
-    pub(crate) const WORDS: [&'static str; 9] =
-        ["asked", "key", "always", "checkpoint", "direct", "evicted", "unfit", "shared", "leaving"];
+    pub(crate) const WORDS: &[&str] = <Self as strum::VariantNames>::VARIANTS;
 }
 
 #[cfg(test)]

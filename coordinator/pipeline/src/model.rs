@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use longshore_protocol::capabilities::{Capabilities, Capability};
 use longshore_protocol::features::Build;
 use longshore_protocol::job::StepSpec;
 use longshore_protocol::{BlobHash, StepName};
@@ -204,6 +205,13 @@ impl Pipeline {
     /// Whether it has something that 0.1.0 does not know. No worker or coordinator of that version may get it (P28).
     pub fn is_extended(&self) -> bool {
         self.concurrency.is_some() || self.steps.iter().any(|step| step.is_evaluated() || !step.spec.extras.is_empty())
+    }
+
+    /// What a worker must be able to do for any of its steps. A parent must not leave its files on a host that cannot run
+    /// the child, so all steps need the same.
+    pub fn needs(&self) -> Capabilities {
+        let of_run = Capabilities::NONE.with_if(self.is_extended(), Capability::Features);
+        self.steps.iter().fold(of_run, |needs, step| needs.and(step.spec.extras.needs()))
     }
 
     /// The size of its commands, environments and uploaded directories. Each directory counts once.

@@ -6,10 +6,25 @@ use std::str::FromStr;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use strum::VariantArray as _;
 
 /// One thing that a token may allow.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    strum::IntoStaticStr,
+    strum::VariantArray,
+)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum Scope {
     /// See the tenant's runs, logs and outputs, the workers and the metrics; sign in to the page.
     Read,
@@ -28,20 +43,9 @@ pub enum Scope {
 }
 
 impl Scope {
-    const ALL: [Self; 7] =
-        [Self::Read, Self::Submit, Self::Cancel, Self::Secrets, Self::Debug, Self::Worker, Self::Admin];
-
     /// As in JSON.
     pub fn word(self) -> &'static str {
-        match self {
-            Self::Read => "read",
-            Self::Submit => "submit",
-            Self::Cancel => "cancel",
-            Self::Secrets => "secrets",
-            Self::Debug => "debug",
-            Self::Worker => "worker",
-            Self::Admin => "admin",
-        }
+        self.into()
     }
 }
 
@@ -55,8 +59,9 @@ impl FromStr for Scope {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let found = Self::ALL.into_iter().find(|scope| scope.word() == text.trim());
-        found.ok_or_else(|| format!("the scopes are {}", Self::ALL.map(Self::word).join(", ")))
+        let all = || Self::VARIANTS.iter().copied();
+        let found = all().find(|scope| scope.word() == text.trim());
+        found.ok_or_else(|| format!("the scopes are {}", all().map(Self::word).collect::<Vec<_>>().join(", ")))
     }
 }
 

@@ -13,6 +13,7 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use longshore_core::lineage::lineage;
 use longshore_core::view::{SnapshotView, WorkerView};
+use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::debug::{
     BATCH_MAX, DATA_BYTES_MAX, DebugInput, DebugOrder, DebugOutput, DebugRequest, Lineage, MEDIA_TYPE, PastStep, lines,
 };
@@ -99,7 +100,9 @@ fn candidates(lineage: &Lineage, workers: &[WorkerView], snapshots: &[SnapshotVi
         let nearest = lineage.nearest_first().position(holds).unwrap_or(usize::MAX);
         (nearest != 0, !ran_it || step.passed, nearest, !ran_it)
     };
-    let serving = workers.iter().filter(|view| view.pool == step.spec.pool && !view.draining && !view.disk_full);
+    let needs = lineage.nearest_first().fold(Capabilities::NONE, |needs, past| needs.and(past.spec.extras.needs()));
+    let able = workers.iter().filter(|view| view.pool == step.spec.pool && view.capabilities.covers(needs));
+    let serving = able.filter(|view| !view.draining && !view.disk_full);
     let mut serving: Vec<WorkerId> = serving.map(|view| view.worker.clone()).collect();
     serving.sort_by_cached_key(rank);
     serving

@@ -27,6 +27,7 @@ mod log_stream;
 mod logs;
 pub(crate) mod openapi;
 pub(crate) mod origin;
+mod paging;
 pub(crate) mod pipelines;
 mod relay;
 mod retry;

@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
+use crate::accounts::Usage;
 use axum::body::Bytes;
 use axum::extract::rejection::{BytesRejection, QueryRejection};
 use axum::extract::{Query, State};
@@ -127,7 +128,7 @@ impl ApiState {
         .await?;
         // Before its packs take room.
         validate(&planned.pipeline).map_err(ApiError::InvalidPipeline)?;
-        self.admit(&ticket.tenant, &planned.pipeline)?;
+        self.admit(&ticket.tenant, Usage::of(&planned.pipeline))?;
         for packed in sources.into_packs() {
             let pieces = ReaderStream::with_capacity(tokio::fs::File::from_std(packed.file), PIECE_BYTES);
             self.blobs.put(&packed.hash, BlobKind::Source, pieces).await?;

@@ -14,17 +14,12 @@ use serde::Deserialize;
 
 use super::auth::Caller;
 use super::error::ApiError;
+use super::paging::page;
 use super::state::ApiState;
 use super::types::RunList;
 use super::warnings::Warnings;
 use crate::driver::request::Request;
 use crate::store::runs::{Cursor, RunFilter, RunPhase};
-
-/// Runs on a page by default: more than a screen.
-const PAGE: u32 = 50;
-
-/// Most runs on a page: half a MiB of JSON.
-const PAGE_MAX: u32 = 1_000;
 
 /// Which runs the client wants.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
@@ -43,11 +38,6 @@ pub(crate) struct Wanted {
     pub(crate) before: Option<RunId>,
 }
 
-/// The size of a page that was asked for with this `limit`.
-pub(super) fn page_size(limit: Option<u32>) -> u32 {
-    limit.unwrap_or(PAGE).clamp(1, PAGE_MAX)
-}
-
 impl ApiState {
     /// The caller's runs, newest first.
     pub(crate) async fn runs(&self, caller: &Caller, wanted: Wanted) -> Result<RunList, ApiError> {
@@ -61,11 +51,7 @@ impl ApiState {
             (None, None) => None,
         };
         let filter = RunFilter { tenant: caller.only().map(str::to_owned), name, state, label, before };
-        let limit = page_size(limit);
-        let mut runs = self.list_runs(&filter, limit + 1).await?;
-        let more = runs.len() > limit as usize;
-        runs.truncate(limit as usize);
-        let last = runs.last().filter(|_| more).map(Cursor::at);
+        let (runs, last) = page(limit, |limit| self.list_runs(&filter, limit), Cursor::at).await?;
         let (next, next_cursor) = (last.map(|last| last.run), last.map(|last| last.to_string()));
         Ok(RunList { runs, next, next_cursor, warnings: Vec::new() })
     }

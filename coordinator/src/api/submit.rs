@@ -1,6 +1,6 @@
 //! Takes a run, once per id and per idempotency key.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::State;
@@ -69,14 +69,15 @@ impl ApiState {
         let (tenant, run) = (&ticket.tenant, ticket.run);
         // Clients other than ours may send anything.
         validate(&pipeline).map_err(ApiError::InvalidPipeline)?;
-        let limits = self.limits.of(tenant);
+        let (limits, usage) = (self.limits.of(tenant), Usage::of(&pipeline));
         // A repeat succeeds even if the run's blobs are gone.
         if self.repeated(&ticket).await?.is_none() {
-            self.admit(tenant, &pipeline)?;
+            self.admit(tenant, usage)?;
             check_blobs(self, &pipeline).await?;
         }
         let (key, hash) = (ticket.key.clone(), pipeline_hash.clone());
-        let submit = Box::new(Submit { run, key, tenant: tenant.clone(), pipeline, pipeline_hash: hash, limits });
+        let submit =
+            Box::new(Submit { run, key, tenant: tenant.clone(), pipeline, pipeline_hash: hash, usage, limits });
         let (is_new, taken) = match self.command(|reply| Request::Submit { submit, reply }).await? {
             SubmitReply::New => (true, run),
             SubmitReply::Known(known) => (false, known),
@@ -87,24 +88,10 @@ impl ApiState {
         Ok((is_new, self.summary_if_same(&ticket, taken, pipeline_hash).await?))
     }
 
-    /// Refuses a run that could never run as it should.
-    pub(super) fn admit(&self, tenant: &str, pipeline: &Pipeline) -> Result<(), ApiError> {
-        // Waiting would not help, so this is no 429.
+    /// Refuses a run that could never be within its tenant's limits. Waiting would not help, so this is no 429.
+    pub(super) fn admit(&self, tenant: &str, usage: Usage) -> Result<(), ApiError> {
         let alone = |exceeded| ApiError::TooLarge(format!("this run alone gives tenant {tenant} {exceeded}"));
-        self.limits.of(tenant).check(Usage::of(pipeline)).map_err(alone)?;
-        let linked = pipeline.steps.iter().filter(|step| step.spec.extras.builds().any(|build| !build.from.is_empty()));
-        let pools: BTreeSet<_> = linked.map(|step| &step.spec.pool).collect();
-        if pools.is_empty() {
-            return Ok(());
-        }
-        // Both releases call themselves 0.1.0. They would pull an image of that name.
-        match self.workers().iter().find(|it| it.alive && it.version.starts_with("0.1.") && pools.contains(&it.pool)) {
-            Some(old) => Err(ApiError::InvalidPipeline(format!(
-                "an image begins with another built image, which worker {} is too old for; upgrade it",
-                old.worker
-            ))),
-            None => Ok(()),
-        }
+        self.limits.of(tenant).check(usage).map_err(alone)
     }
 
     /// The run that has this key or id already.

@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::error::ApiError;
-use super::runs::page_size;
+use super::paging;
 use super::state::ApiState;
 use super::types::{DeliveryList, NewWebhook, WebhookList, WebhookRequest};
 use crate::random;
@@ -64,12 +64,10 @@ pub(super) async fn deliveries(
     page: Result<Query<Page>, QueryRejection>,
 ) -> Result<Json<DeliveryList>, ApiError> {
     let (Path(id), Query(Page { limit, cursor })) = (id?, page?);
-    let (prefix, after, limit) = (find(&state, &id).await?.prefix(), cursor.unwrap_or_default(), page_size(limit));
-    let range = DocumentRange { kind: Kind::Delivery, prefix: &prefix, after: &after, limit: limit + 1 };
-    let mut deliveries: Vec<Delivery> = state.store.read_all(range).await?;
-    let more = deliveries.len() > limit as usize;
-    deliveries.truncate(limit as usize);
-    let next_cursor = deliveries.last().filter(|_| more).map(|last| last.id.clone());
+    let (prefix, after) = (find(&state, &id).await?.prefix(), cursor.unwrap_or_default());
+    let read =
+        |limit| state.store.read_all(DocumentRange { kind: Kind::Delivery, prefix: &prefix, after: &after, limit });
+    let (deliveries, next_cursor) = paging::page(limit, read, |last: &Delivery| last.id.clone()).await?;
     Ok(Json(DeliveryList { deliveries, next_cursor }))
 }
 

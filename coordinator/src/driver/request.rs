@@ -13,7 +13,7 @@ use longshore_protocol::secret::Sealed;
 use longshore_protocol::{BlobHash, EngineId, ExecutionId, RunId, SnapshotId, WorkerId};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::accounts::{Exceeded, Limits};
+use crate::accounts::{Exceeded, Limits, Usage};
 use crate::store::documents::DocumentChanges;
 
 /// Commands that wait for the next transaction, which takes milliseconds. Further callers wait to send theirs.
@@ -67,6 +67,7 @@ pub(crate) struct Submit {
     pub(crate) tenant: String,
     pub(crate) pipeline: Pipeline,
     pub(crate) pipeline_hash: String,
+    pub(crate) usage: Usage,
     /// Those of the tenant.
     pub(crate) limits: Limits,
 }

@@ -26,13 +26,19 @@ impl TenantUsage {
     /// Takes each journal entry that the core appends or replays.
     pub(super) fn note(&mut self, entry: &Entry) {
         if let Entry::Submitted { run, tenant, pipeline } = entry {
-            self.runs.insert(*run, CountedRun { tenant: tenant.clone(), usage: Usage::of(pipeline), is_open: false });
+            self.add(*run, tenant, || Usage::of(pipeline));
         }
         if let Entry::Submitted { run, .. } | Entry::RetryAsked { run, .. } = entry {
             self.set_open(*run, true);
         } else if let Entry::RunSettled { run, .. } = entry {
             self.set_open(*run, false);
         }
+    }
+
+    /// Makes a run known. The API has measured a new one, so that the writer need not.
+    pub(super) fn add(&mut self, run: RunId, tenant: &str, usage: impl FnOnce() -> Usage) {
+        let counted = || CountedRun { tenant: tenant.to_owned(), usage: usage(), is_open: false };
+        self.runs.entry(run).or_insert_with(counted);
     }
 
     pub(super) fn forget(&mut self, run: RunId) {

@@ -10,6 +10,7 @@ use longshore_core::journal::Millis;
 use longshore_core::view::{RunOutcome, RunSummary};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use strum::VariantArray as _;
 
 use super::render::{Answer, page};
 use super::status::{Class, Status};
@@ -65,13 +66,13 @@ pub(super) async fn list(
     let Query(filter) = filter?;
     let given = |text: &str| Some(text.trim().to_owned()).filter(|text| !text.is_empty());
     let of_pipelines = || Wanted { name: given(&filter.name), label: given(&filter.label), ..Wanted::default() };
-    let phase = RunPhase::ALL.into_iter().find(|phase| phase.word() == filter.state);
+    let phase = RunPhase::VARIANTS.iter().copied().find(|phase| phase.word() == filter.state);
     let listed = state.runs(&caller, Wanted { state: phase, cursor: given(&filter.cursor), ..of_pipelines() }).await?;
     let recent = state.runs(&caller, Wanted { limit: Some(RECENT), ..of_pipelines() }).await?.runs;
     let rows: Vec<_> =
         listed.runs.iter().map(|run| Row { run, status: Status::of_run(run), took_ms: run.took_ms() }).collect();
     let shown = json!({
-        "filter": filter, "states": RunPhase::ALL, "rows": rows, "older": listed.next_cursor, "pipelines": pipelines(&recent),
+        "filter": filter, "states": RunPhase::VARIANTS, "rows": rows, "older": listed.next_cursor, "pipelines": pipelines(&recent),
     });
     Ok(page("runs.html", Some(&caller), &shown))
 }

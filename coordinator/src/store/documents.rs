@@ -7,7 +7,8 @@ use longshore_core::journal::Millis;
 use serde::Serialize;
 
 /// What a document is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Kind {
     /// A token that was added through the API.
     Token,
@@ -26,14 +27,7 @@ pub enum Kind {
 impl Kind {
     /// Its name in the store.
     pub fn word(self) -> &'static str {
-        match self {
-            Self::Token => "token",
-            Self::Session => "session",
-            Self::SubmitKey => "submit_key",
-            Self::Webhook => "webhook",
-            Self::Delivery => "delivery",
-            Self::DueDelivery => "due_delivery",
-        }
+        self.into()
     }
 }
 

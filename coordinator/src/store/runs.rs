@@ -37,8 +37,11 @@ impl RunFilter {
 }
 
 /// Whether a run is open, or how it ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::IntoStaticStr, strum::VariantArray,
+)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum RunPhase {
     /// It is not settled.
     Open,
@@ -55,9 +58,6 @@ pub enum RunPhase {
 }
 
 impl RunPhase {
-    /// Every state.
-    pub const ALL: [Self; 6] = [Self::Open, Self::Passed, Self::Failed, Self::TimedOut, Self::Infra, Self::Cancelled];
-
     /// The state of a run.
     pub fn of(run: &RunSummary) -> Self {
         match run.outcome {
@@ -72,14 +72,7 @@ impl RunPhase {
 
     /// As in JSON, and in the store.
     pub fn word(self) -> &'static str {
-        match self {
-            Self::Open => "open",
-            Self::Passed => "passed",
-            Self::Failed => "failed",
-            Self::TimedOut => "timed_out",
-            Self::Infra => "infra",
-            Self::Cancelled => "cancelled",
-        }
+        self.into()
     }
 }
 

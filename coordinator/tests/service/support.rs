@@ -21,6 +21,7 @@ use longshore_core::view::RunView;
 use longshore_pipeline::{Pipeline, parse};
 use longshore_protocol::broker::memory::MemoryBroker;
 use longshore_protocol::broker::{Broker, Consumer, Outgoing};
+use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::control::{Control, ControlMessage};
 use longshore_protocol::event::{AttemptId, AttemptResult, Event, EventMessage, Finished, Hello, Phases, Started};
 use longshore_protocol::job::{Base, Job, Keep};
@@ -217,8 +218,17 @@ impl Fleet {
         let (worker, pool): (WorkerId, PoolName) = (id.parse().unwrap(), PoolName::default());
         broker.declare(&topology.of_worker(&worker, &pool)).await.unwrap();
         let (version, host, engine) = ("0".to_owned(), "host".to_owned(), EngineId::from(format!("engine-{id}")));
-        let event =
-            Event::Hello(Hello { engine, pool, slots, version, host, records: vec![], transfers: false, key: None });
+        let event = Event::Hello(Hello {
+            engine,
+            pool,
+            slots,
+            version,
+            host,
+            records: vec![],
+            transfers: false,
+            capabilities: Capabilities::NONE,
+            key: None,
+        });
         let incarnation = Incarnation { start: 1, nonce: 7 };
         let body = wire::encode(&EventMessage { worker, incarnation, number: 1, event });
         broker.publish(vec![Outgoing::new(topology.events(SHARD).address(), body)]).await.unwrap();
@@ -340,6 +350,7 @@ impl<B: Broker> ScriptedWorker<B> {
                 host,
                 records: vec![],
                 transfers: false,
+                capabilities: Capabilities::NONE,
                 key: Some(worker_key().public()),
             }))
             .await;

@@ -1,6 +1,6 @@
 //! What a step has beside its command, one module for each feature. A job carries them in its field `extras`.
 //!
-//! Workers of 0.1.0 know none of this and would ignore it, so they never get such a job (P28).
+//! A worker would ignore one that it does not know, so each [needs](Extras::needs) a capability (P28).
 
 mod builds;
 mod caches;
@@ -22,6 +22,7 @@ pub use self::secrets::SecretUse;
 pub use self::services::{Probe, Service};
 pub use self::shape::Shape;
 pub use self::values::{SUMMARY_BYTES_MAX, SUMMARY_VARIABLE, VALUES_BYTES_MAX, VALUES_VARIABLE};
+use crate::capabilities::{Capabilities, Capability};
 
 /// What a step has beside its command.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -60,7 +61,14 @@ pub struct Extras {
 }
 
 impl Extras {
-    /// Whether a worker of 0.1.0 can run the step.
+    /// What a worker must be able to do for the step.
+    pub fn needs(&self) -> Capabilities {
+        Capabilities::NONE
+            .with_if(!self.is_empty(), Capability::Features)
+            .with_if(self.builds().any(|build| !build.from.is_empty()), Capability::ChainedBuilds)
+    }
+
+    /// Whether the step has only its command.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

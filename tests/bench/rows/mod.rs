@@ -27,7 +27,8 @@ use crate::measure::{Row, measure};
 use crate::testbed::Testbed;
 
 /// A row by its name on the command line.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, strum::VariantArray)]
+#[strum(serialize_all = "kebab-case")]
 pub(crate) enum Name {
     Chain10,
     Chain10Keys,
@@ -56,62 +57,14 @@ pub(crate) enum Name {
 
 impl Name {
     /// All rows, in the table's order.
-    pub(crate) const ALL: [Self; 23] = [
-        Self::Chain10,
-        Self::Chain10Keys,
-        Self::Handover,
-        Self::Start,
-        Self::Fan64,
-        Self::Move300,
-        Self::Move1,
-        Self::Outputs,
-        Self::Rerun,
-        Self::Commits,
-        Self::Noop,
-        Self::Output,
-        Self::Logs,
-        Self::Noisy,
-        Self::Inject,
-        Self::InjectMemory,
-        Self::Commit100,
-        Self::Idle,
-        Self::Core,
-        Self::Scale,
-        Self::Page,
-        Self::Followers,
-        Self::Submits,
-    ];
+    pub(crate) const ALL: &[Self] = <Self as strum::VariantArray>::VARIANTS;
 
     pub(crate) fn as_str(self) -> &'static str {
-        match self {
-            Self::Chain10 => "chain10",
-            Self::Chain10Keys => "chain10-keys",
-            Self::Handover => "handover",
-            Self::Start => "start",
-            Self::Fan64 => "fan64",
-            Self::Move300 => "move300",
-            Self::Move1 => "move1",
-            Self::Outputs => "outputs",
-            Self::Rerun => "rerun",
-            Self::Commits => "commits",
-            Self::Noop => "noop",
-            Self::Output => "output",
-            Self::Logs => "logs",
-            Self::Noisy => "noisy",
-            Self::Inject => "inject",
-            Self::InjectMemory => "inject-memory",
-            Self::Commit100 => "commit100",
-            Self::Idle => "idle",
-            Self::Core => "core",
-            Self::Scale => "scale",
-            Self::Page => "page",
-            Self::Followers => "followers",
-            Self::Submits => "submits",
-        }
+        self.into()
     }
 
     pub(crate) fn parse(word: &str) -> std::result::Result<Self, String> {
-        let found = Self::ALL.into_iter().find(|name| name.as_str() == word);
+        let found = Self::ALL.iter().copied().find(|name| name.as_str() == word);
         found.ok_or_else(|| format!("there is no row {word}; --list lists them"))
     }
 

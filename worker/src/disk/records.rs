@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use longshore_engine::ContainerName;
 use longshore_protocol::event::{AttemptId, AttemptRecord, Finished, Phase, Usage};
 use longshore_protocol::features::Outputs;
+use longshore_protocol::fit::MadeWith;
 use longshore_protocol::job::Job;
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::{Attempt, ExecutionId, ImageHash, Outcome, SnapshotId};
 use serde::{Deserialize, Serialize};
 
 use crate::chain::Chain;
-use crate::policy::MadeWith;
 
 /// Identifies an attempt within one worker: its fence without the owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -284,6 +284,7 @@ mod container_name {
 pub(crate) mod tests {
     use longshore_protocol::event::AttemptResult;
     use longshore_protocol::features::Shape;
+    use longshore_protocol::fit::MadeWith;
     use longshore_protocol::job::Network;
     use longshore_protocol::job::{Base, Command, Keep, Resources, StepSpec};
     use longshore_protocol::output::Offsets;
@@ -341,6 +342,7 @@ pub(crate) mod tests {
             base: Base::Image { reference: "i".to_owned(), pinned: None },
             keep: Keep::Live,
             keep_failed: false,
+            needs: longshore_protocol::capabilities::Capabilities::NONE,
             dispatched_at_ms: 1,
         };
         Entry::Claimed { job: Box::new(job) }

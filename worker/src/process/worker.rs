@@ -10,6 +10,7 @@ use futures_util::future::BoxFuture;
 use longshore_engine::BootTime;
 use longshore_engine::{Engine, WorkerSetup};
 use longshore_protocol::broker::{Broker, BrokerError};
+use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::debug::{DebugInput, DebugOrder, DebugOutput};
 use longshore_protocol::event::{Event, Hello};
 use longshore_protocol::process::{Tasks, blocking, watch};
@@ -264,6 +265,7 @@ fn hello<E: Engine>(context: &Context<E>) -> Hello {
         host,
         transfers: true,
         key: Some(context.keys.public.clone()),
+        capabilities: Capabilities::of_this_version(),
         records: context.attempts.records(),
     }
 }

@@ -50,6 +50,7 @@ async fn end_phase<T>(task: &mut Task, began: Instant, prepared: Result<T, End>)
 
 async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<Prepared, End> {
     check_stop(&task.attempt.stop)?;
+    support::check_needs(context, &task.job)?;
     exclusive::check_supported(context, &task.job).await?;
     if !task.job.spec.extras.is_empty() {
         Box::pin(prepare_extras(context, task)).await?;

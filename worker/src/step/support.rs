@@ -2,11 +2,25 @@
 
 use longshore_engine::{Engine, ExecMode, StepFile};
 use longshore_protocol::InfraStage;
+use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::features::Extras;
+use longshore_protocol::job::Job;
 
 use super::secrets;
 use super::task::{End, Task};
 use crate::state::context::Context;
+
+/// P28: the job may have been on its queue before this worker replaced a newer one.
+pub(super) fn check_needs<E: Engine>(context: &Context<E>, job: &Job) -> Result<(), End> {
+    let lacking = job.needs.without(Capabilities::of_this_version());
+    if lacking.is_empty() {
+        return Ok(());
+    }
+    Err(End::infra(
+        InfraStage::Prepare,
+        format!("the pipeline has {lacking}, which worker {} does not know", context.id),
+    ))
+}
 
 /// Call before anything is created or taken, so that a step that cannot run leaves its parent's container alone.
 pub(super) async fn prepare<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {

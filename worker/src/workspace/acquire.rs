@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use longshore_engine::clock::now_ms;
 use longshore_engine::{CommandSpec, ContainerSpec, Created, Engine, EngineError, ErrorClass};
+use longshore_protocol::fit::MadeWith;
 use longshore_protocol::job::Job;
 use longshore_protocol::{Fence, SnapshotId};
 use tokio::time::timeout;
@@ -17,7 +18,7 @@ use super::{Workspace, container};
 use crate::disk::records::{AttemptKey, ParkedContainer};
 use crate::metrics::{COMMITS_AVOIDED, PARENTS};
 use crate::output::writer::SpoolWriter;
-use crate::policy::{self, Cause, MadeWith};
+use crate::policy::{self, Cause};
 use crate::state::context::Context;
 use crate::state::handle::AttemptHandle;
 use crate::state::parked::ParkedState;
@@ -46,7 +47,7 @@ impl Workspace {
         log: &mut SpoolWriter,
     ) -> Result<Inherited, TakeError> {
         let key = AttemptKey::new(parent.execution, parent.attempt);
-        let fork_of = |snapshot| Fork { parent: key, snapshot, made_with: MadeWith::of(job) };
+        let fork_of = |snapshot| Fork { parent: key, snapshot, made_with: MadeWith::of(&job.tenant, &job.spec) };
         let found = |what: &'static str, inherited| {
             metrics::counter!(PARENTS, "found" => what).increment(1);
             Ok(inherited)
@@ -117,7 +118,7 @@ impl Workspace {
         job: &Job,
         fork: &Fork,
     ) -> std::io::Result<bool> {
-        if policy::misfit(&fork.made_with, job).is_some() {
+        if fork.made_with.misfit(&job.tenant, &job.spec).is_some() {
             return Ok(false);
         }
         let Ok(Some(spare)) = timeout(RESET_WAIT, context.parked.spares.take(fork)).await else { return Ok(false) };
@@ -237,7 +238,7 @@ async fn misfit<E: Engine>(
     job: &Job,
     parked: &ParkedContainer,
 ) -> Result<Option<String>, TakeError> {
-    if let Some(because) = policy::misfit(&parked.made_with, job) {
+    if let Some(because) = parked.made_with.misfit(&job.tenant, &job.spec) {
         return Ok(Some(because.to_owned()));
     }
     match context.retrying("fit", || context.engine.set_limits(&parked.container, &job.spec.resources)).await {

@@ -19,13 +19,14 @@ mod release;
 pub(crate) mod retired;
 
 use longshore_engine::{ContainerName, Engine};
+use longshore_protocol::fit::MadeWith;
 use longshore_protocol::job::Job;
 use longshore_protocol::{Fence, Outcome};
 
 pub(crate) use self::acquire::Inherited;
 use crate::chain::Chain;
 use crate::disk::records::ParkedContainer;
-use crate::policy::{self, Cause, Facts, Fate, MadeWith};
+use crate::policy::{self, Cause, Facts, Fate};
 use crate::state::context::Context;
 use crate::state::parked::spare::Spare;
 
@@ -59,7 +60,7 @@ impl Workspace {
     pub(crate) fn new(job: &Job, fence: &Fence, taken: Option<&ParkedContainer>, supervised: bool) -> Self {
         Self {
             container: taken.map_or_else(|| ContainerName::of(fence), |taken| taken.container.clone()),
-            made_with: MadeWith::of(job),
+            made_with: MadeWith::of(&job.tenant, &job.spec),
             supervised,
             condition: Condition::Used,
             chain: taken.map(|taken| taken.chain).unwrap_or_default(),

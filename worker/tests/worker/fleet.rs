@@ -174,6 +174,7 @@ impl Fleet {
             base: Base::Image { reference: "base".to_owned(), pinned: None },
             keep: Keep::Nothing,
             keep_failed: false,
+            needs: longshore_protocol::capabilities::Capabilities::NONE,
             dispatched_at_ms: 0,
         }
     }

@@ -79,7 +79,7 @@ impl Core {
         let run = &self.state.runs[&id];
         let planned = run.planned(index);
         let pool = &planned.spec.pool;
-        let slots = self.slots.of_pool(pool);
+        let (slots, lacking) = (self.slots.of_pool(pool), self.lacking(run, index).unwrap_or_default());
         let (because, hint) = match group_member(run, id, index) {
             _ if self.run_before(id).is_some() => {
                 ("an older run of its concurrency group had not ended".to_owned(), "raise the timeout")
@@ -90,9 +90,10 @@ impl Core {
             _ if slots.workers == 0 => {
                 (format!("pool {pool} has no live worker"), "start one with `--pool`, or name another pool")
             }
-            _ if self.lacks_newer_worker(run, index) => {
-                (format!("the workers of pool {pool} are too old for this pipeline"), "upgrade one of them")
-            }
+            _ if !lacking.is_empty() => (
+                format!("the workers of pool {pool} are too old for this pipeline, which has {lacking}"),
+                "upgrade one of them",
+            ),
             _ => (
                 format!("all {} slots of pool {pool} were busy or its workers take no steps", slots.slots),
                 "add workers, or raise the step's priority or the timeout",

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use longshore_pipeline::SnapshotRule;
+use longshore_protocol::capabilities::Capabilities;
+use longshore_protocol::fit::MadeWith;
 use longshore_protocol::job::{Job, Keep, Source, StepSpec};
 use longshore_protocol::{RunId, Shard, WorkerId};
 
@@ -19,9 +21,8 @@ impl Core {
         let step = &run.steps[index];
         let (execution, attempt) = (step.execution, step.last().next());
         let pool = &run.planned(index).spec.pool;
-        let pools_queue = if run.pipeline.is_extended { JobQueue::Pool2 } else { JobQueue::Pool }; // P28
         let placed = match self.place(run, index) {
-            Placement::Pool(base) if self.pool_has_room(pool) => Some((pools_queue(pool.clone()), base)),
+            Placement::Pool(base) => self.queue_anywhere(run, index).map(|queue| (queue, base)),
             Placement::Beside(beside) => {
                 self.choose(pool, &beside).map(|worker| (JobQueue::Worker(worker), beside.base))
             }
@@ -49,6 +50,7 @@ impl Core {
             base,
             keep: keep_of(run, index),
             keep_failed: run.keeps_failed_files(index),
+            needs: run.pipeline.needs.without(Capabilities::of_second_queue()),
             dispatched_at_ms: now,
         });
         let cache = self.who_has_cache(run, index);
@@ -104,16 +106,16 @@ fn keep_of(run: &Run, index: usize) -> Keep {
 }
 
 /// Whether a step's one child can continue in its parked container. Not if it may go to another worker (another pool), does
-/// not fit the container (another network or shape, services), stands for several, or may need the files again (a `retry`
+/// not fit the container, stands for several, or may need the files again (a `retry`
 /// rule). Other limits are changed in place.
 fn only_child_can_continue(run: &Run, parent: usize) -> bool {
     let mut children = run.children_of(parent).filter(|child| run.steps[*child].stage != Stage::Settled);
     let Some(child) = children.next() else { return false };
     let (from, to) = (run.planned(parent), run.planned(child));
     let once = to.retry.max == 0 || run.steps[child].rebuild_of.is_some();
-    let (made, wanted) = (&from.spec.extras, &to.spec.extras);
-    let fits = made.shares_containers() && wanted.shares_containers() && made.shape == wanted.shape;
-    once && fits && !to.is_placeholder() && from.spec.pool == to.spec.pool && from.spec.network == to.spec.network
+    let misfit = MadeWith::of(&run.tenant, &from.spec).misfit(&run.tenant, &to.spec);
+    let fits = from.spec.extras.shares_containers() && misfit.is_none();
+    once && fits && !to.is_placeholder() && from.spec.pool == to.spec.pool
 }
 
 /// The step with its packed sources, and what it took from other steps. The error is for people.

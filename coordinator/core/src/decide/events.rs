@@ -86,6 +86,12 @@ impl Core {
         let hello = Hello { records: Vec::new(), ..hello.clone() };
         self.append(Entry::Joined { worker: worker.clone(), incarnation, hello }, now, out);
         self.append_heard(sender, now, out);
+        // P28: an older version may have replaced it. Its claim of such a job is stale then.
+        for key in self.fleet.queues.of_worker(worker) {
+            if !self.can_run(worker, &self.state.runs[&key.run]) {
+                self.job_gone(key, "its worker was replaced by one that cannot run it", now, out);
+            }
+        }
         self.on_all_records(sender, records, now, out);
         self.tell_stored_again(worker, out);
         self.end_transfers(worker, "the worker was restarted", now, out);
@@ -102,6 +108,7 @@ impl Core {
             host: sender.worker.to_string(),
             transfers: heartbeat.transfers,
             key: heartbeat.key.clone(),
+            capabilities: heartbeat.capabilities,
             records: Vec::new(),
         })
     }

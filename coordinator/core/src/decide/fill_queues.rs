@@ -70,46 +70,53 @@ impl Core {
         if !self.changed.is_empty() {
             self.ready.mark_changed(lane.clone());
         }
-        if matches!(lane, Lane::Pool(_)) && (dispatched || self.ready.len(&lane) == 0) {
+        if matches!(lane, Lane::Pool(_) | Lane::Able(..)) && (dispatched || self.ready.len(&lane) == 0) {
             self.stop_yielding(lane.pool());
         }
         true
     }
 
-    /// The pool's lane moved on: the lanes that waited for it are looked at again.
+    /// A lane of the whole pool moved on: the lanes that waited for it are looked at again.
     fn stop_yielding(&mut self, pool: &PoolName) {
         for lane in self.yielding.remove(pool).unwrap_or_default() {
             self.ready.mark_changed(lane);
         }
     }
 
-    /// Whether a step for a worker's own queue lets a step of the pool's lane go first. Both want the same slots, and a
+    /// Whether a step for a worker's own queue lets a step of the whole pool go first. Both want the same slots, and a
     /// worker takes jobs from its own queue first, so the fair order must be kept here.
     fn yields(&mut self, lane: &Lane, step: &ReadyStep) -> bool {
         if matches!(lane, Lane::Pool(_)) {
             return false;
         }
         let pool = lane.pool();
-        let pools_lane = Lane::Pool(pool.clone());
-        if let Some(first) = self.ready.first(&pools_lane, &self.shares)
+        // One without room does not want these slots: its steps need other workers.
+        let mut others = self.ready.able_lanes(pool);
+        others.retain(|other| other != lane && self.lane_has_room(other));
+        others.iter().chain([&Lane::Pool(pool.clone())]).any(|other| self.goes_before(other, step))
+            || self.shares.less_is_queued(pool, &step.tenant, step.run)
+    }
+
+    /// Whether a step of a lane has its turn before this one.
+    fn goes_before(&mut self, lane: &Lane, step: &ReadyStep) -> bool {
+        let pool = lane.pool();
+        if let Some(first) = self.ready.first(lane, &self.shares)
             && self.shares.of_tenant(pool, &first.tenant) < self.shares.of_tenant(pool, &step.tenant)
         {
             return true;
         }
-        if let Some(first) = self.ready.first_of(&pools_lane, &step.tenant, &self.shares) {
+        self.ready.first_of(lane, &step.tenant, &self.shares).is_some_and(|first| {
             let received = self.shares.of_runs(pool, &step.tenant);
             let behind = first.priority == step.priority && is_behind(received(first.run), received(step.run));
-            if first.priority > step.priority || behind {
-                return true;
-            }
-        }
-        self.shares.less_is_queued(pool, &step.tenant, step.run)
+            first.priority > step.priority || behind
+        })
     }
 
     pub(super) fn has_free_slot(&self, lane: &Lane) -> bool {
         let free = |worker: &WorkerId| self.slots.of_worker(worker).is_some_and(|slots| slots.free() > slots.queued);
         match lane {
             Lane::Pool(pool) => self.slots.of_pool(pool).spare > 0,
+            Lane::Able(pool, needs) => self.slots.able(pool, *needs).next().is_some_and(|(worker, _)| free(worker)),
             Lane::Engine(_, engine) => self.slots.beside(engine).any(free),
             Lane::Worker(_, worker) => free(worker),
         }
@@ -118,6 +125,7 @@ impl Core {
     fn lane_has_room(&self, lane: &Lane) -> bool {
         match lane {
             Lane::Pool(pool) => self.pool_has_room(pool),
+            Lane::Able(pool, needs) => self.slots.able_with_room(pool, *needs, self.queued_in(pool)).next().is_some(),
             // P23: a queued job cannot move any more. So steps that idle hosts could take are not queued ahead.
             Lane::Engine(pool, _)
                 if self.slots.idle(pool).next().is_some()
@@ -134,9 +142,8 @@ impl Core {
     /// The unclaimed jobs in a pool's queues. P28: those for newer workers count only up to these workers' slots, so that
     /// they do not keep older workers idle.
     pub(crate) fn queued_in(&self, pool: &PoolName) -> usize {
-        let extended =
-            self.fleet.queues.len(&JobQueue::Pool2(pool.clone())).min(self.slots.of_pool(pool).extended_slots);
-        extended + self.fleet.queues.len(&JobQueue::Pool(pool.clone()))
+        let second = self.fleet.queues.len(&JobQueue::Pool2(pool.clone())).min(self.slots.of_pool(pool).pool2_slots);
+        second + self.fleet.queues.len(&JobQueue::Pool(pool.clone()))
     }
 
     pub(super) fn pool_has_room(&self, pool: &PoolName) -> bool {
@@ -157,7 +164,7 @@ impl Core {
     pub(super) fn queue_changed(&mut self, queue: &JobQueue) {
         match queue {
             JobQueue::Pool(pool) | JobQueue::Pool2(pool) => {
-                self.ready.mark_changed(Lane::Pool(pool.clone()));
+                self.ready.mark_pool_changed(pool);
                 self.stop_yielding(pool);
             }
             JobQueue::Worker(worker) => self.update_slots(worker),
@@ -201,8 +208,7 @@ impl Core {
             engine: worker.hello.engine.clone(),
             slots: if closed { 0 } else { worker.hello.slots as usize },
             owned: worker.owned.len(),
-            transfers: worker.hello.transfers,
-            extended: worker.hello.key.is_some(),
+            capabilities: worker.hello.all_capabilities(),
             queued: self.fleet.queues.len(&JobQueue::Worker(id.clone())),
         });
         let before = self.slots.set(id, now.clone());
@@ -219,7 +225,7 @@ impl Core {
         if let Some(WorkerSlots { pool, engine, .. }) = now {
             self.ready.mark_changed(Lane::Worker(pool.clone(), id.clone()));
             self.ready.mark_changed(Lane::Engine(pool.clone(), engine));
-            self.ready.mark_changed(Lane::Pool(pool));
+            self.ready.mark_pool_changed(&pool);
         }
     }
 }

@@ -114,7 +114,7 @@ impl Core {
         for question in self.resolving.keys().cloned().collect::<Vec<_>>() {
             let Some(resolving) = self.resolving.get_mut(&question) else { continue };
             let serves = |worker: &WorkerId| {
-                self.slots.of_worker(worker).is_some_and(|slots| slots.transfers && slots.pool == question.1.pool)
+                self.slots.of_worker(worker).is_some_and(|slots| slots.transfers() && slots.pool == question.1.pool)
             };
             resolving.silent.retain(serves);
             let waited = self.fleet.tick - resolving.since;

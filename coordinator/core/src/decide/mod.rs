@@ -103,7 +103,8 @@ pub struct Decision {
 }
 
 /// A stale message that was dropped.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Fenced {
     /// A claim of an attempt that has another owner or has ended (P5).
     Accepted,
@@ -120,13 +121,7 @@ pub enum Fenced {
 impl Fenced {
     /// The label of the metric.
     pub fn word(self) -> &'static str {
-        match self {
-            Self::Accepted => "accepted",
-            Self::Started => "started",
-            Self::Finished => "finished",
-            Self::Record => "record",
-            Self::Incarnation => "incarnation",
-        }
+        self.into()
     }
 }
 

@@ -3,18 +3,19 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::job::Base;
 use longshore_protocol::outcome::{InfraCause, InfraReason};
 use longshore_protocol::{EngineId, PoolName, RunId, WorkerId};
 
 use super::{Core, Decision};
-use crate::journal::{Entry, Millis};
+use crate::journal::{Entry, JobQueue, Millis};
 use crate::schedule::Lane;
 use crate::state::{Run, StartSnapshot, StepFiles};
 
 /// Where a step's next attempt can go.
 pub(super) enum Placement {
-    /// To any worker of its pool.
+    /// To any worker of its pool that has what the run needs.
     Pool(Base),
     /// To workers whose Engines have the files.
     Beside(Beside),
@@ -23,7 +24,7 @@ pub(super) enum Placement {
     /// Nowhere, because no host can get the image that the run has resolved (P24).
     ImageLost,
     /// Nowhere yet: the files are with workers that are away, and no live one could rebuild them; or the pool's
-    /// workers are too old for the run (P28).
+    /// workers lack what the run needs (P28).
     Stranded,
     /// Nowhere, because the files are lost. With the reason, if the state still counts on them.
     FilesLost(Option<String>),
@@ -44,7 +45,7 @@ impl Core {
     pub(super) fn lane(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) -> Option<Lane> {
         let run = &self.state.runs[&id];
         match self.place(run, index) {
-            Placement::Pool(_) => return Some(Lane::Pool(run.planned(index).spec.pool.clone())),
+            Placement::Pool(_) => return Some(Lane::anywhere(&run.planned(index).spec.pool, run.pipeline.needs)),
             Placement::Beside(Beside { lane, .. }) => return Some(lane),
             Placement::Transfer => self.add_demand(id, index, None, now),
             Placement::ImageLost => {
@@ -60,19 +61,39 @@ impl Core {
         None
     }
 
-    /// P28: whether a step's pool has workers, but none that knows all keys of its pipeline.
-    pub(crate) fn lacks_newer_worker(&self, run: &Run, index: usize) -> bool {
-        let slots = || self.slots.of_pool(&run.planned(index).spec.pool);
-        run.pipeline.is_extended && slots().workers > 0 && slots().extended == 0
+    /// P28: what the workers of a step's pool lack for its run: the least that one lacks. `None` if one has all, or if
+    /// the pool has no workers.
+    pub(crate) fn lacking(&self, run: &Run, index: usize) -> Option<Capabilities> {
+        let (pool, needs) = (&run.planned(index).spec.pool, run.pipeline.needs);
+        if needs.is_empty() || self.slots.able(pool, needs).next().is_some() {
+            return None;
+        }
+        let lacking = self.slots.able(pool, Capabilities::NONE).map(|(_, slots)| needs.without(slots.capabilities));
+        lacking.min_by_key(|lacking| lacking.each().count())
     }
 
     /// P28: whether a worker may get the steps of a run.
     pub(super) fn can_run(&self, worker: &WorkerId, run: &Run) -> bool {
-        !run.pipeline.is_extended || self.slots.of_worker(worker).is_some_and(|slots| slots.extended)
+        let has = self.slots.of_worker(worker).map(|slots| slots.capabilities);
+        has.unwrap_or_default().covers(run.pipeline.needs)
+    }
+
+    /// P28: the queue for a step that may run on any host, if one has room. A shared queue cannot filter, so a job that
+    /// needs more than one stands for goes to a worker's own.
+    pub(super) fn queue_anywhere(&self, run: &Run, index: usize) -> Option<JobQueue> {
+        let (pool, needs) = (&run.planned(index).spec.pool, run.pipeline.needs);
+        if let Lane::Pool(pool) = Lane::anywhere(pool, needs) {
+            let shared = if needs.is_empty() { JobQueue::Pool } else { JobQueue::Pool2 };
+            return self.pool_has_room(&pool).then(|| shared(pool));
+        }
+        // A broken host ends its attempts at once, so it is always the freest.
+        let before = run.steps[index].attempts.last().and_then(|attempt| attempt.queue.as_ref());
+        let open = self.slots.able_with_room(pool, needs, self.queued_in(pool));
+        open.take(2).map(|worker| JobQueue::Worker(worker.clone())).min_by_key(|queue| Some(queue) == before)
     }
 
     pub(super) fn place(&self, run: &Run, index: usize) -> Placement {
-        if self.lacks_newer_worker(run, index) {
+        if self.lacking(run, index).is_some() {
             return Placement::Stranded;
         }
         match (run.parent(index), &run.planned(index).image) {
@@ -149,14 +170,14 @@ impl Core {
         let mut workers = self.workers_beside(pool, self.engines_with(start));
         let beside = workers.len();
         workers.retain(|worker| self.can_run(worker, run));
-        let has_older = workers.len() < beside;
+        let has_unable = workers.len() < beside;
         if workers.iter().any(|worker| self.takes_steps(worker)) {
             workers.retain(|worker| self.takes_steps(worker));
-        } else if self.can_transfer(pool, start) {
+        } else if self.can_transfer(pool, run.pipeline.needs, start) {
             return Some(Placement::Transfer);
         }
         // An Engine's lane has room whenever any of its workers has.
-        let lane = if has_older {
+        let lane = if has_unable {
             Lane::Worker(pool.clone(), self.freest(workers.iter())?)
         } else {
             self.lane_beside(pool, &workers)?

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::control::Control;
 use longshore_protocol::transfer::{Fetch, Push};
 use longshore_protocol::{EngineId, PoolName, RunId, WorkerId};
@@ -12,7 +13,7 @@ use super::fill_queues::ready_step;
 use super::placement::Placement;
 use super::{Core, Decision};
 use crate::journal::Millis;
-use crate::schedule::{Demand, DemandKey, Lane};
+use crate::schedule::{Demand, DemandKey, Lane, WorkerSlots};
 use crate::state::{Run, StartSnapshot};
 
 /// Transfers of one worker at a time. An idle host must not fetch every snapshot that has steps waiting.
@@ -35,7 +36,7 @@ impl Core {
     pub(super) fn demand_key(&self, id: RunId, index: usize) -> Option<DemandKey> {
         let run = &self.state.runs[&id];
         let start = run.start_snapshot(index)?;
-        Some(Arc::new((run.planned(index).spec.pool.clone(), start.id, start.home.clone())))
+        Some(Arc::new((run.planned(index).spec.pool.clone(), start.id, start.home.clone(), run.pipeline.needs)))
     }
 
     /// Looks at the steps of one snapshot that still wait when the queues are full. `false` once nothing is left to do.
@@ -134,11 +135,12 @@ impl Core {
         holders: &[WorkerId],
         now: Millis,
     ) -> Vec<WorkerId> {
-        let (pool, snapshot, _) = &**key;
+        let (pool, snapshot, _, needs) = &**key;
         let (Some(demand), Some(copies)) = (self.demands.get(key), self.fleet.transfers.get(snapshot)) else {
             return Vec::new();
         };
-        let of_pool = |worker| self.slots.of_worker(worker).filter(|slots| slots.pool == *pool);
+        let is_able = |slots: &WorkerSlots| slots.pool == *pool && slots.capabilities.covers(*needs);
+        let of_pool = |worker| self.slots.of_worker(worker).filter(|slots| is_able(slots));
         let held: usize = holders.iter().filter_map(of_pool).map(|slots| slots.slots).sum();
         let mut coming: usize = copies.fetching.iter().filter_map(of_pool).map(|slots| slots.slots).sum();
         let mut served = self.engines_with(start);
@@ -150,7 +152,7 @@ impl Core {
         // Without any host, a busy one is better than none.
         let busy = (held + coming == 0).then(|| self.slots.transferring(pool)).into_iter().flatten();
         let mut receivers = Vec::new();
-        for (worker, slots) in self.slots.idle(pool).chain(busy) {
+        for (worker, slots) in self.slots.idle(pool).chain(busy).filter(|(_, slots)| is_able(slots)) {
             let enough = coming >= demand.len() || copies.fetching.len() + receivers.len() >= FETCHES_MAX;
             let wait_ms = demand.wait_ms(held + coming, now);
             if enough || wait_ms <= least_ms || (coming > 0 && slots.spare() == 0) {
@@ -174,16 +176,19 @@ impl Core {
     /// The live workers of any pool that could push a snapshot.
     pub(super) fn senders<'a>(&'a self, start: &StartSnapshot<'a>) -> Vec<&'a WorkerId> {
         let beside = self.engines_with(start).into_iter().flat_map(|engine| self.slots.beside(engine));
-        beside.filter(|worker| self.slots.of_worker(worker).is_some_and(|slots| slots.transfers)).collect()
+        beside.filter(|worker| self.slots.of_worker(worker).is_some_and(WorkerSlots::transfers)).collect()
     }
 
-    /// Whether a snapshot can get to a host of this pool that lacks it.
-    pub(super) fn can_transfer(&self, pool: &PoolName, start: &StartSnapshot) -> bool {
+    /// Whether a snapshot can get to a host of this pool that lacks it, and has what a run needs.
+    pub(super) fn can_transfer(&self, pool: &PoolName, needs: Capabilities, start: &StartSnapshot) -> bool {
         let Some(copies) = self.fleet.transfers.get(&start.id) else { return false };
         let engines = self.engines_with(start);
         copies.given_up(self.fleet.tick).is_none()
             && (copies.pushed.is_some() || !self.senders(start).is_empty())
-            && self.slots.transferring(pool).any(|(_, slots)| !engines.contains(&slots.engine))
+            && self
+                .slots
+                .transferring(pool)
+                .any(|(_, slots)| slots.capabilities.covers(needs) && !engines.contains(&slots.engine))
     }
 
     /// The Engines that have a snapshot, as far as is known.

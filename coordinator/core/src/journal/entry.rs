@@ -14,8 +14,9 @@ use super::evaluation::Evaluation;
 use super::outcome::{NotPassed, RunOutcome};
 
 /// One entry of the journal. The state is the sum of its entries.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(tag = "type", rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum Entry {
     /// A run was accepted.
     Submitted {
@@ -51,6 +52,7 @@ pub enum Entry {
     },
     /// A worker's events up to this number are processed (P9).
     #[serde(rename = "heard")]
+    #[strum(serialize = "heard")]
     EventsProcessed {
         /// The worker.
         worker: WorkerId,
@@ -70,6 +72,7 @@ pub enum Entry {
     },
     /// A worker whose lease had ended sent a heartbeat again.
     #[serde(rename = "back")]
+    #[strum(serialize = "back")]
     WorkerReturned {
         /// The worker.
         worker: WorkerId,
@@ -196,6 +199,7 @@ pub enum Entry {
     },
     /// A step's files are gone or out of reach, and another step needs them (P20).
     #[serde(rename = "left_lost")]
+    #[strum(serialize = "left_lost")]
     FilesLost {
         /// The run.
         run: RunId,
@@ -206,6 +210,7 @@ pub enum Entry {
     },
     /// A step runs again to rebuild its files, as an execution of its own (P20).
     #[serde(rename = "remake_begun")]
+    #[strum(serialize = "remake_begun")]
     RebuildStarted {
         /// The run.
         run: RunId,
@@ -305,34 +310,7 @@ impl Entry {
 
     /// Its `type` in the journal.
     pub fn word(&self) -> &'static str {
-        match self {
-            Self::Submitted { .. } => "submitted",
-            Self::CancelAsked { .. } => "cancel_asked",
-            Self::StepCancelAsked { .. } => "step_cancel_asked",
-            Self::RetryAsked { .. } => "retry_asked",
-            Self::EventsProcessed { .. } => "heard",
-            Self::Joined { .. } => "joined",
-            Self::WorkerReturned { .. } => "back",
-            Self::LeaseEnded { .. } => "lease_ended",
-            Self::Evaluated { .. } => "evaluated",
-            Self::Dispatched { .. } => "dispatched",
-            Self::Accepted { .. } => "accepted",
-            Self::Started { .. } => "started",
-            Self::Ended { .. } => "ended",
-            Self::Retried { .. } => "retried",
-            Self::Settled { .. } => "settled",
-            Self::RunSettled { .. } => "run_settled",
-            Self::LogClosed { .. } => "log_closed",
-            Self::SnapshotDropped { .. } => "snapshot_dropped",
-            Self::Released { .. } => "released",
-            Self::FilesLost { .. } => "left_lost",
-            Self::RebuildStarted { .. } => "remake_begun",
-            Self::Transferred { .. } => "transferred",
-            Self::ImageResolved { .. } => "image_resolved",
-            Self::Followed { .. } => "followed",
-            Self::Reused { .. } => "reused",
-            Self::Detached { .. } => "detached",
-        }
+        self.into()
     }
 
     /// Its run or worker, for messages.

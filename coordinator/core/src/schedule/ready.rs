@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::{EngineId, PoolName, RunId, WorkerId};
 
 use super::fair_share::FairShare;
@@ -20,14 +21,25 @@ pub(crate) enum Lane {
     Worker(PoolName, WorkerId),
     /// Any worker of the pool beside this Engine, which has the files.
     Engine(PoolName, EngineId),
+    /// Any worker of the pool that has these capabilities, for which no shared queue stands (P28).
+    Able(PoolName, Capabilities),
     /// Any worker of the pool.
     Pool(PoolName),
 }
 
 impl Lane {
     pub(crate) fn pool(&self) -> &PoolName {
-        let (Self::Worker(pool, _) | Self::Engine(pool, _) | Self::Pool(pool)) = self;
+        let (Self::Worker(pool, _) | Self::Engine(pool, _) | Self::Able(pool, _) | Self::Pool(pool)) = self;
         pool
+    }
+
+    /// The lane of steps with these needs that may run on any host.
+    pub(crate) fn anywhere(pool: &PoolName, needs: Capabilities) -> Self {
+        if Capabilities::of_second_queue().covers(needs) {
+            Self::Pool(pool.clone())
+        } else {
+            Self::Able(pool.clone(), needs)
+        }
     }
 }
 
@@ -47,7 +59,7 @@ struct Waiting {
     steps: usize,
     /// How many of them became ready at each moment.
     since: BTreeMap<Millis, u32>,
-    /// For a pool's lane, where many tenants may wait. Few wait in the others, which are searched one by one.
+    /// For the lanes of a whole pool, where many tenants may wait. Few wait in the others, which are searched one by one.
     order: LeastFirst<Arc<str>, (u64, usize)>,
     /// INVARIANT: none is empty.
     tenants: BTreeMap<Arc<str>, BTreeMap<Reverse<i32>, Level>>,
@@ -149,7 +161,7 @@ impl Ready {
         let waiting = self.lanes.get_mut(lane)?;
         let received = |tenant: &Arc<str>| shares.of_tenant(lane.pool(), tenant);
         let tenant = match lane {
-            Lane::Pool(_) => waiting.order.first(received)?,
+            Lane::Pool(_) | Lane::Able(..) => waiting.order.first(received)?,
             Lane::Worker(..) | Lane::Engine(..) => {
                 waiting.tenants.keys().min_by_key(|tenant| received(tenant))?.clone()
             }
@@ -165,7 +177,7 @@ impl Ready {
         let Level { order, runs } = level.get_mut();
         let of_runs = shares.of_runs(lane.pool(), tenant);
         let run = match lane {
-            Lane::Pool(_) => order.first(|run| of_runs(*run))?,
+            Lane::Pool(_) | Lane::Able(..) => order.first(|run| of_runs(*run))?,
             Lane::Worker(..) | Lane::Engine(..) => *runs.keys().min_by_key(|run| of_runs(**run))?,
         };
         let &(Reverse(depth), step) = runs.get(&run)?.first()?;
@@ -174,11 +186,19 @@ impl Ready {
 
     /// A tenant got slot-time back for this run, so its turn may come sooner.
     pub(crate) fn refunded(&mut self, pool: &PoolName, tenant: &Arc<str>, run: RunId) {
-        let Some(waiting) = self.lanes.get_mut(&Lane::Pool(pool.clone())) else { return };
-        waiting.order.lowered(tenant);
-        for level in waiting.tenants.get_mut(tenant).into_iter().flat_map(BTreeMap::values_mut) {
-            level.order.lowered(&run);
+        for lane in self.able_lanes(pool).into_iter().chain([Lane::Pool(pool.clone())]) {
+            let Some(waiting) = self.lanes.get_mut(&lane) else { continue };
+            waiting.order.lowered(tenant);
+            for level in waiting.tenants.get_mut(tenant).into_iter().flat_map(BTreeMap::values_mut) {
+                level.order.lowered(&run);
+            }
         }
+    }
+
+    /// The lanes of a pool in which steps wait for workers with further capabilities. There are few.
+    pub(crate) fn able_lanes(&self, pool: &PoolName) -> Vec<Lane> {
+        let from_first = self.lanes.range(Lane::Able(pool.clone(), Capabilities::NONE)..).map(|(lane, _)| lane);
+        from_first.take_while(|lane| matches!(lane, Lane::Able(of, _) if of == pool)).cloned().collect()
     }
 
     /// The number of steps in a lane.
@@ -205,6 +225,12 @@ impl Ready {
         if self.lanes.contains_key(&lane) {
             self.changed.insert(lane);
         }
+    }
+
+    /// The same for the lanes of a whole pool.
+    pub(crate) fn mark_pool_changed(&mut self, pool: &PoolName) {
+        self.changed.extend(self.able_lanes(pool));
+        self.mark_changed(Lane::Pool(pool.clone()));
     }
 
     pub(crate) fn next_changed(&mut self) -> Option<Lane> {

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use longshore_protocol::capabilities::{Capabilities, Capability};
 use longshore_protocol::{EngineId, PoolName, WorkerId};
 
 /// The slots of all live workers, by worker and by pool.
@@ -16,6 +17,8 @@ pub(crate) struct Slots {
     beside: BTreeMap<EngineId, BTreeSet<WorkerId>>,
     /// By pool: the workers that can fetch snapshots and have a spare slot.
     idle: BTreeMap<PoolName, BTreeSet<WorkerId>>,
+    /// By pool: all workers, the one with the least [load](WorkerSlots::load) first.
+    by_load: BTreeMap<PoolName, BTreeSet<(isize, WorkerId)>>,
 }
 
 /// One live worker.
@@ -29,20 +32,15 @@ pub(crate) struct WorkerSlots {
     pub(crate) owned: usize,
     /// Jobs in its own queue.
     pub(crate) queued: usize,
-    /// Whether it can push, fetch and resolve.
-    pub(crate) transfers: bool,
-    /// Whether it knows all keys of today's pipelines (P28).
-    pub(crate) extended: bool,
+    pub(crate) capabilities: Capabilities,
 }
 
 /// A pool's live workers together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PoolSlots {
     pub(crate) workers: usize,
-    /// Those that know all keys of today's pipelines (P28).
-    pub(crate) extended: usize,
-    /// Their slots.
-    pub(crate) extended_slots: usize,
+    /// The slots of those that read the pool's second queue (P28).
+    pub(crate) pool2_slots: usize,
     pub(crate) slots: usize,
     /// Slots for jobs of the pool's queue: neither taken nor needed for a worker's own queue.
     pub(crate) spare: usize,
@@ -57,6 +55,20 @@ impl WorkerSlots {
 
     pub(crate) fn spare(&self) -> usize {
         self.slots.saturating_sub(self.owned + self.queued)
+    }
+
+    /// Negative while it has spare slots; else the number of jobs that wait for one.
+    fn load(&self) -> isize {
+        (self.owned + self.queued).cast_signed() - self.slots.cast_signed()
+    }
+
+    /// Whether it can push, fetch and resolve.
+    pub(crate) fn transfers(&self) -> bool {
+        self.capabilities.has(Capability::Transfers)
+    }
+
+    fn pool2_slots(&self) -> usize {
+        if self.capabilities.has(Capability::Features) { self.slots } else { 0 }
     }
 
     /// Whether its own queue has room for a job, while the pool's queue holds `pool_queued`.
@@ -86,8 +98,7 @@ impl Slots {
         if let Some(before) = &before {
             let pool = self.pools.entry(before.pool.clone()).or_default();
             pool.workers -= 1;
-            pool.extended -= usize::from(before.extended);
-            pool.extended_slots -= usize::from(before.extended) * before.slots;
+            pool.pool2_slots -= before.pool2_slots();
             pool.slots -= before.slots;
             pool.spare -= before.spare();
             pool.own_queued -= before.queued;
@@ -97,20 +108,23 @@ impl Slots {
             if let Some(idle) = self.idle.get_mut(&before.pool) {
                 idle.remove(worker);
             }
+            if let Some(by_load) = self.by_load.get_mut(&before.pool) {
+                by_load.remove(&(before.load(), worker.clone()));
+            }
             self.workers.remove(worker);
         }
         if let Some(now) = now {
             let pool = self.pools.entry(now.pool.clone()).or_default();
             pool.workers += 1;
-            pool.extended += usize::from(now.extended);
-            pool.extended_slots += usize::from(now.extended) * now.slots;
+            pool.pool2_slots += now.pool2_slots();
             pool.slots += now.slots;
             pool.spare += now.spare();
             pool.own_queued += now.queued;
             self.beside.entry(now.engine.clone()).or_default().insert(worker.clone());
-            if now.transfers && now.spare() > 0 {
+            if now.transfers() && now.spare() > 0 {
                 self.idle.entry(now.pool.clone()).or_default().insert(worker.clone());
             }
+            self.by_load.entry(now.pool.clone()).or_default().insert((now.load(), worker.clone()));
             self.workers.insert(worker.clone(), now);
         }
         before
@@ -129,12 +143,31 @@ impl Slots {
         self.pools.keys()
     }
 
-    /// The workers of a pool that can push, fetch and resolve.
-    pub(crate) fn transferring(&self, pool: &PoolName) -> impl Iterator<Item = (&WorkerId, &WorkerSlots)> {
-        self.workers.iter().filter(move |(_, slots)| slots.transfers && slots.pool == *pool)
+    /// The workers of a pool that have these capabilities, the freest first.
+    pub(crate) fn able(&self, pool: &PoolName, needs: Capabilities) -> impl Iterator<Item = (&WorkerId, &WorkerSlots)> {
+        let all = self.by_load.get(pool).into_iter().flatten().map(|(_, worker)| (worker, &self.workers[worker]));
+        all.filter(move |(_, slots)| slots.capabilities.covers(needs))
     }
 
-    /// Those of them that have a spare slot.
+    /// Those of them whose own queue has room for a job, while the pool's queues hold `pool_queued`.
+    pub(crate) fn able_with_room(
+        &self,
+        pool: &PoolName,
+        needs: Capabilities,
+        pool_queued: usize,
+    ) -> impl Iterator<Item = &WorkerId> {
+        let of_pool = self.of_pool(pool);
+        let may_wait = of_pool.has_room_ahead(pool_queued);
+        let likely = self.able(pool, needs).take_while(move |(_, slots)| may_wait || slots.spare() > 0);
+        likely.filter(move |(_, slots)| slots.has_room(of_pool, pool_queued)).map(|(worker, _)| worker)
+    }
+
+    /// The workers of a pool that can push, fetch and resolve.
+    pub(crate) fn transferring(&self, pool: &PoolName) -> impl Iterator<Item = (&WorkerId, &WorkerSlots)> {
+        self.workers.iter().filter(move |(_, slots)| slots.transfers() && slots.pool == *pool)
+    }
+
+    /// Those that transfer and have a spare slot.
     pub(crate) fn idle(&self, pool: &PoolName) -> impl Iterator<Item = (&WorkerId, &WorkerSlots)> {
         self.idle.get(pool).into_iter().flatten().map(|worker| (worker, &self.workers[worker]))
     }

@@ -10,6 +10,7 @@ use longshore_pipeline::{
 };
 use longshore_protocol::StepName;
 use longshore_protocol::cache::RecipeHash;
+use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::job::{Command, StepSpec};
 
 use crate::journal::PlannedInstance;
@@ -21,8 +22,10 @@ pub(crate) struct CompactPipeline {
     pub(crate) timeout_ms: Option<u64>,
     pub(crate) no_cache: bool,
     pub(crate) group: Option<RunGroup>,
-    /// Only workers that know all of today's keys get its steps (P28).
+    /// Whether it has keys that came after 0.1.0. Without them it follows the rules of that version's journals.
     pub(crate) is_extended: bool,
+    /// Only workers that have all of these get its steps (P28).
+    pub(crate) needs: Capabilities,
     pub(crate) has_cleanup: bool,
     /// By the index of the run's steps. A hidden step has a filler here if instances were appended after it.
     pub(crate) steps: Vec<CompactStep>,
@@ -94,6 +97,7 @@ impl CompactPipeline {
             no_cache: pipeline.no_cache,
             group: pipeline.concurrency.clone(),
             is_extended: pipeline.is_extended(),
+            needs: pipeline.needs(),
             has_cleanup: pipeline.steps.iter().any(|step| !step.when.is_passed()),
             steps,
         }

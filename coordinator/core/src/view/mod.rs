@@ -8,6 +8,7 @@ mod waiting;
 
 use std::collections::BTreeMap;
 
+use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::event::{Phases, Usage};
 use longshore_protocol::features::Outputs;
 use longshore_protocol::output::Offsets;
@@ -196,6 +197,9 @@ pub struct WorkerView {
     pub pool: PoolName,
     /// Its version, with its commit after a `+` if that is known.
     pub version: String,
+    /// What it can do: `transfers`, `features`, `chained_builds`. Empty from older coordinators.
+    #[serde(default)]
+    pub capabilities: Capabilities,
     /// How many steps it runs at the same time.
     pub slots: u32,
     /// How many of them are free, as last reported.

@@ -1,5 +1,6 @@
 //! Makes the views of runs, steps and workers.
 
+use longshore_protocol::capabilities::Capability;
 use longshore_protocol::event::AttemptResult;
 use longshore_protocol::{RunId, WorkerId};
 
@@ -51,6 +52,7 @@ impl Core {
                 engine: worker.hello.engine.clone(),
                 pool: worker.hello.pool.clone(),
                 version: worker.hello.version.clone(),
+                capabilities: worker.hello.all_capabilities(),
                 slots: worker.hello.slots,
                 slots_free: status.and_then(|status| status.slots_free).unwrap_or(0),
                 running: u32::try_from(worker.owned.len()).ok(),
@@ -80,7 +82,10 @@ impl Core {
 
     /// P30, P31: whether a worker is alive and understands `drain` and `debug`.
     pub fn takes_requests(&self, worker: &WorkerId) -> bool {
-        self.state.workers.get(worker).is_some_and(|worker| worker.alive && worker.hello.key.is_some())
+        self.state
+            .workers
+            .get(worker)
+            .is_some_and(|worker| worker.alive && worker.hello.all_capabilities().has(Capability::Features))
     }
 
     /// The snapshots on the Engines of live workers, by name.

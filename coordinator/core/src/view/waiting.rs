@@ -1,5 +1,6 @@
 //! What a step waits for.
 
+use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::{PoolName, RunId, StepName, WorkerId};
 
 use crate::decide::{Core, group_member};
@@ -54,10 +55,12 @@ pub enum WaitsFor {
         /// The pool.
         pool: PoolName,
     },
-    /// A worker of its pool that knows all keys of its pipeline (P28).
-    NewerWorker {
+    /// A worker of its pool that has what its run needs (P28).
+    AbleWorker {
         /// The pool.
         pool: PoolName,
+        /// What the workers lack.
+        lacking: Capabilities,
     },
     /// Its turn: the queues that it could go to are full.
     Turn {
@@ -98,8 +101,8 @@ impl Core {
         if let Some(older) = self.run_before(id) {
             return Some(WaitsFor::Run(older));
         }
-        if self.lacks_newer_worker(run, index) {
-            return Some(WaitsFor::NewerWorker { pool: run.planned(index).spec.pool.clone() });
+        if let Some(lacking) = self.lacking(run, index) {
+            return Some(WaitsFor::AbleWorker { pool: run.planned(index).spec.pool.clone(), lacking });
         }
         if let Some(waits) = self.waits_for_turn(id, index) {
             return Some(waits);
@@ -154,6 +157,7 @@ impl Core {
         }
         let queued = match &**lane {
             Lane::Pool(pool) => self.queued_in(pool),
+            Lane::Able(pool, needs) => self.slots.able(pool, *needs).map(|(_, slots)| slots.queued).sum(),
             Lane::Engine(_, engine) => {
                 let queues = self.slots.beside(engine).map(|worker| JobQueue::Worker(worker.clone()));
                 queues.map(|queue| self.fleet.queues.len(&queue)).sum()

@@ -60,8 +60,8 @@ fn waits_for_turn(waits: &WaitsFor) -> Option<String> {
             format!("it waits for concurrency group {group}, which runs {limit} at a time: {holders}{before}")
         }
         WaitsFor::Run(older) => format!("it waits for the end of run {older}, which is in the same concurrency group"),
-        WaitsFor::NewerWorker { pool } => {
-            format!("its pipeline has keys that the workers of pool {pool} do not know: upgrade one of them")
+        WaitsFor::AbleWorker { pool, lacking } => {
+            format!("its pipeline has {lacking}, which the workers of pool {pool} do not know: upgrade one of them")
         }
         WaitsFor::Transfer => "it waits until a host of its pool has fetched the files that it starts from".to_owned(),
         WaitsFor::Image { reference } => format!("it waits until a worker has found or pulled the image {reference}"),

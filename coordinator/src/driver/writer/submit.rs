@@ -5,7 +5,6 @@ use longshore_core::journal::{Input, Millis};
 use longshore_protocol::RunId;
 
 use super::{Changes, Writer};
-use crate::accounts::Usage;
 use crate::driver::request::{Submit, SubmitReply};
 use crate::store::StoreError;
 use crate::store::documents::{Document, Kind};
@@ -15,7 +14,7 @@ const KEY_MS: Millis = 24 * 60 * 60 * 1000;
 
 impl Writer {
     pub(super) async fn submit(&mut self, submit: Submit, changes: &mut Changes) -> Result<SubmitReply, StoreError> {
-        let Submit { run, key, tenant, pipeline, pipeline_hash, limits } = submit;
+        let Submit { run, key, tenant, pipeline, pipeline_hash, usage, limits } = submit;
         let of_key = match &key {
             Some(key) => self.run_of_key(key, changes).await?,
             None => None,
@@ -26,12 +25,13 @@ impl Writer {
                 return Ok(SubmitReply::Known(run));
             }
         }
-        if let Err(exceeded) = limits.check(self.usage.of(&tenant).plus(Usage::of(&pipeline))) {
+        if let Err(exceeded) = limits.check(self.usage.of(&tenant).plus(usage)) {
             return Ok(SubmitReply::OverLimit(exceeded));
         }
         if let Some(key) = key {
             changes.batch.documents.insert((Kind::SubmitKey, key), Some(Document::of(&run, Some(self.now + KEY_MS))));
         }
+        self.usage.add(run, &tenant, || usage);
         changes.hashes.insert(run, pipeline_hash);
         self.apply(&Input::Submit { run, tenant, pipeline: Box::new(pipeline) }, changes);
         Ok(SubmitReply::New)

@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 
 use crate::chain::Chain;
 use crate::disk::records::AttemptKey;
-use crate::policy::MadeWith;
+use longshore_protocol::fit::MadeWith;
 
 /// What steps must have in common to use one container.
 #[derive(Clone, Debug, PartialEq, Eq)]

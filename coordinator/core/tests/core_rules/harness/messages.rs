@@ -1,6 +1,7 @@
 //! Short names for attempts, and for what workers and jobs say of them.
 
 use longshore_core::journal::JobQueue;
+use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::event::{AttemptId, AttemptRecord, AttemptResult, Finished, Hello, Phase};
 use longshore_protocol::job::Base;
 use longshore_protocol::output::Offsets;
@@ -59,6 +60,7 @@ pub(crate) fn hello(engine: &str, slots: u32, records: Vec<AttemptRecord>) -> He
         host: "h".to_owned(),
         records,
         transfers: false,
+        capabilities: Capabilities::NONE,
         key: None,
     }
 }

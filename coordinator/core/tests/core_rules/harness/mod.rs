@@ -18,7 +18,8 @@ pub(crate) use self::results::{claim_of, names, outputs};
 pub(crate) use self::sharing::{image, location, orders};
 pub(crate) use self::simulated_fleet::{SimulatedFleet, jain_index};
 pub(crate) use self::steps::{
-    after, cached, child, child_after, grouped, keep_going, pipeline, step, with_cache_key, with_retries,
+    after, cached, child, child_after, grouped, keep_going, on_chained_build, pipeline, step, with_cache_key,
+    with_retries,
 };
 pub(crate) use self::test_core::{EPOCH, TestCore};
 pub(crate) use self::workers::FIRST_START;

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use longshore_core::journal::{Effect, Input, JobQueue, Millis};
 use longshore_core::{Core, CoreConfig};
 use longshore_pipeline::PlannedStep;
+use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::event::{AttemptId, AttemptResult, Event, EventMessage, Finished, Hello};
 use longshore_protocol::job::{Base, Job, Keep};
 use longshore_protocol::{EngineId, Epoch, Incarnation, Outcome, PoolName, RunId, WorkerId};
@@ -103,6 +104,10 @@ impl SimulatedFleet {
     }
 
     pub(crate) fn join(&mut self, slots: usize) {
+        self.join_with(slots, Capabilities::NONE);
+    }
+
+    pub(crate) fn join_with(&mut self, slots: usize, capabilities: Capabilities) {
         let index = self.workers.len();
         let id: WorkerId = format!("w{index:05}").parse().unwrap();
         self.indices.insert(id.clone(), index);
@@ -117,6 +122,7 @@ impl SimulatedFleet {
             host: "h".to_owned(),
             records: Vec::new(),
             transfers: false,
+            capabilities,
             key: None,
         };
         self.send(index, Event::Hello(hello));

@@ -2,7 +2,7 @@
 
 use longshore_pipeline::{CacheRule, Concurrency, Parent, Pipeline, PlannedStep, Retry, SnapshotRule, When};
 use longshore_protocol::PoolName;
-use longshore_protocol::features::Extras;
+use longshore_protocol::features::{Build, Extras};
 use longshore_protocol::job::{Command, Network, Resources, StepSpec};
 
 pub(crate) fn pipeline(steps: Vec<PlannedStep>) -> Pipeline {
@@ -76,6 +76,12 @@ pub(crate) fn with_cache_key(step: PlannedStep) -> PlannedStep {
 /// In concurrency group `g`, of which at most `max` steps run at a time.
 pub(crate) fn grouped(max: u32, step: PlannedStep) -> PlannedStep {
     PlannedStep { concurrency: Some(Concurrency { group: "g".to_owned(), max }), ..step }
+}
+
+/// Its image begins with another built one, so it needs a worker of 0.3.0.
+pub(crate) fn on_chained_build(mut step: PlannedStep) -> PlannedStep {
+    step.spec.extras.build = Some(Box::new(Build { from: vec![Build::default()], ..Build::default() }));
+    step
 }
 
 /// With `cache: true`.

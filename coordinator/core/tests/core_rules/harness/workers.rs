@@ -2,6 +2,7 @@
 
 use longshore_core::Decision;
 use longshore_core::journal::Input;
+use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::event::{
     AttemptId, AttemptRecord, AttemptResult, Event, EventMessage, Finished, Hello, Started,
 };
@@ -47,7 +48,14 @@ impl TestCore {
         self.event(worker, Event::Hello(hello))
     }
 
-    /// A worker that knows all of today's keys joins.
+    /// A worker with all of today's capabilities joins, on an Engine of the same name.
+    pub(crate) fn join_newest(&mut self, worker: &'static str, slots: u32) -> Decision {
+        self.senders.insert(worker, Sender::new(worker, slots, FIRST_START));
+        let capabilities = Capabilities::of_this_version();
+        self.event(worker, Event::Hello(Hello { capabilities, ..hello(worker, slots, Vec::new()) }))
+    }
+
+    /// A worker of 0.2.0 joins.
     pub(crate) fn join_current(&mut self, worker: &'static str, engine: &'static str, slots: u32) -> Decision {
         self.senders.insert(worker, Sender::new(engine, slots, FIRST_START));
         let key = Some(PrivateKey::derive(worker.as_bytes()).public());
@@ -123,6 +131,7 @@ impl TestCore {
             draining: false,
             evictable: Vec::new(),
             transfers: false,
+            capabilities: Capabilities::NONE,
             key: None,
             needs_secrets: Vec::new(),
         }

@@ -1,0 +1,157 @@
+//! What a worker can do, and what a job needs (P28).
+//!
+//! A worker ignores the fields that it does not know, so it would run a newer job wrongly and pass it. A feature that
+//! workers must know gets a [`Capability`], and [`Extras::needs`](crate::features::Extras::needs) says when it is used.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde::{Deserialize, Serialize};
+use strum::VariantArray;
+
+/// One thing that a worker can do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, VariantArray)]
+#[serde(rename_all = "snake_case")]
+pub enum Capability {
+    /// It understands `push`, `fetch`, `resolve` and `evict`. Since 0.2.0.
+    Transfers,
+    /// It understands a job's `extras` and `keep_failed`, and `drain` and `debug`. Since 0.2.0.
+    Features,
+    /// It builds an image that begins with another built one. Since 0.3.0.
+    ChainedBuilds,
+    /// A name from a later version. No worker of this one has it.
+    #[serde(other)]
+    Unknown,
+}
+
+impl Capability {
+    /// What a pipeline has that needs it, for people.
+    fn used_by(self) -> &'static str {
+        match self {
+            Self::Transfers => "snapshots that move between hosts",
+            Self::Features => "keys that came with 0.2.0",
+            Self::ChainedBuilds => "an image that begins with another built image",
+            Self::Unknown => "something of a later version",
+        }
+    }
+}
+
+/// A set of capabilities. In JSON it is a list of their names.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(from = "Vec<Capability>", into = "Vec<Capability>")]
+pub struct Capabilities(u32);
+
+impl Capabilities {
+    /// What every worker can do.
+    pub const NONE: Self = Self(0);
+
+    /// What a worker of this version can do.
+    pub fn of_this_version() -> Self {
+        Capability::VARIANTS.iter().copied().filter(|it| *it != Capability::Unknown).collect()
+    }
+
+    /// What a worker of 0.2.0 can do. The pool's second queue is for jobs that need no more.
+    pub fn of_second_queue() -> Self {
+        [Capability::Transfers, Capability::Features].into_iter().collect()
+    }
+
+    /// The same with one more, if `is_wanted`.
+    #[must_use]
+    pub fn with_if(self, is_wanted: bool, capability: Capability) -> Self {
+        Self(self.0 | u32::from(is_wanted) << capability as u32)
+    }
+
+    /// Those of both.
+    #[must_use]
+    pub fn and(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
+    /// Those that `other` lacks.
+    #[must_use]
+    pub fn without(self, other: Self) -> Self {
+        Self(self.0 & !other.0)
+    }
+
+    /// Whether it has this one.
+    pub fn has(self, capability: Capability) -> bool {
+        self.0 >> capability as u32 & 1 == 1
+    }
+
+    /// Whether it has all of these.
+    pub fn covers(self, needs: Self) -> bool {
+        needs.without(self).is_empty()
+    }
+
+    /// Whether it has none.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::NONE
+    }
+
+    /// Each one.
+    pub fn each(self) -> impl Iterator<Item = Capability> {
+        Capability::VARIANTS.iter().copied().filter(move |capability| self.has(*capability))
+    }
+}
+
+impl FromIterator<Capability> for Capabilities {
+    fn from_iter<T: IntoIterator<Item = Capability>>(all: T) -> Self {
+        all.into_iter().fold(Self::NONE, |set, capability| set.with_if(true, capability))
+    }
+}
+
+impl From<Vec<Capability>> for Capabilities {
+    fn from(all: Vec<Capability>) -> Self {
+        all.into_iter().collect()
+    }
+}
+
+impl From<Capabilities> for Vec<Capability> {
+    fn from(set: Capabilities) -> Self {
+        set.each().collect()
+    }
+}
+
+impl fmt::Debug for Capabilities {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.each()).finish()
+    }
+}
+
+/// What a pipeline has that needs these, for people.
+impl fmt::Display for Capabilities {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.each().map(Capability::used_by).collect::<Vec<_>>().join(" and "))
+    }
+}
+
+/// Any texts, since later versions add names.
+impl JsonSchema for Capabilities {
+    fn inline_schema() -> bool {
+        true
+    }
+
+    fn schema_name() -> Cow<'static, str> {
+        "Capabilities".into()
+    }
+
+    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+        Vec::<String>::json_schema(generator)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn p28_no_worker_has_what_it_does_not_know() {
+        let read = |json| serde_json::from_str::<Capabilities>(json).unwrap();
+        let own = Capabilities::of_this_version();
+        assert_eq!(serde_json::to_string(&own).unwrap(), r#"["transfers","features","chained_builds"]"#);
+        assert!(own.covers(read(r#"["chained_builds"]"#)));
+        assert!(!own.covers(read(r#"["chained_builds", "teleport"]"#)));
+        assert!(read(r#"["transfers", "teleport", "features"]"#).covers(Capabilities::of_second_queue()));
+    }
+}
