@@ -167,11 +167,6 @@ impl Config {
     pub(crate) fn parked_max(&self) -> usize {
         self.parked_max.unwrap_or(self.slots) as usize
     }
-
-    /// No more siblings start at once than there are slots.
-    pub(crate) fn spares_max(&self) -> usize {
-        self.parked_max().min(self.slots as usize)
-    }
 }
 
 /// The API of a coordinator.

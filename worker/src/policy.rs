@@ -5,15 +5,19 @@
 //! | May a step reuse it? | [`MadeWith::misfit`](longshore_protocol::fit::MadeWith::misfit), which the coordinator asks too |
 //! | Is it committed after its command? | [`commit_cause`] |
 //! | Does it wait for another step then, or is it removed? | [`fate`] |
+//! | How many wait, and for how long? | [`limit`] |
 //!
 //! These hold if the step ended in order. A container in which something may still run, or whose attempt was abandoned,
 //! is removed at once. A cancelled step's is committed only for a clean-up step, and never parked.
 //!
-//! | a container that is | is removed |
+//! A waiting container is evicted if it is the oldest of too many of its kind, or has waited for too long, and when the
+//! worker stops. Its own reasons are these:
+//!
+//! | a container that is | is also removed |
 //! |---|---|
-//! | parked | beyond `--parked`; after `--parked-for`; if it cannot be cleaned or take its child's limits, or the child does not fit; if a commit of it is in doubt; when the worker stops. It is committed first, unless nobody needs its files. A second waiting child has it committed too |
-//! | spare | after [`SPARE_FOR`]; if a sibling changed its parent's files; when a newer one needs its place; with its snapshot |
-//! | retired | after `--failed-for`; beyond the last 16; when the disk needs room or an image has lost a layer; when the worker stops |
+//! | parked | if it cannot be cleaned or take its child's limits, or the child does not fit; if a commit of it is in doubt. It is committed first, unless nobody needs its files. A second waiting child has it committed too |
+//! | spare | if a sibling changed its parent's files; with its snapshot |
+//! | retired | when an image has lost a layer |
 
 use std::time::Duration;
 
@@ -21,10 +25,17 @@ use longshore_protocol::Outcome;
 use longshore_protocol::job::{Job, Keep};
 
 use crate::chain::Chain;
+use crate::config::Config;
 use crate::costs::Costs;
 
 /// How long a spare container waits. A queued sibling comes within milliseconds, and a later one loses little.
-pub(crate) const SPARE_FOR: Duration = Duration::from_secs(5);
+const SPARE_FOR: Duration = Duration::from_secs(5);
+
+/// Each retired container takes the disk that its steps have filled, and no memory.
+const RETIRED_MAX: usize = 16;
+
+/// If so many steps fail within this time that they fill all places, siblings go before debug sessions.
+pub(crate) const FLOOD: Duration = Duration::from_mins(1);
 
 /// What is known when a command has ended, and nothing of it runs any more.
 #[derive(Clone, Copy, Debug)]
@@ -45,7 +56,7 @@ pub(crate) struct Facts<'a> {
     pub(crate) may_reset: bool,
     /// This worker keeps the containers of failed steps, and its disk has room.
     pub(crate) may_retire: bool,
-    /// So many steps fail that their containers stay for less than a minute.
+    /// So many steps fail that their containers stay for less than [`FLOOD`].
     pub(crate) is_flooded: bool,
     pub(crate) chain: Chain,
     pub(crate) costs: Costs,
@@ -102,6 +113,44 @@ pub(crate) fn fate(facts: &Facts<'_>) -> Fate {
     } else {
         Fate::Remove
     }
+}
+
+/// For whom a container waits in the pool.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// A child.
+    Parked,
+    /// A sibling.
+    Spare,
+    /// A debug session.
+    Retired,
+}
+
+/// How many containers of one kind may wait, and for how long.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limit {
+    pub(crate) count: usize,
+    /// `None`: until the worker has stopped.
+    pub(crate) time: Option<Duration>,
+}
+
+impl Limit {
+    pub(crate) fn admits_any(self) -> bool {
+        self.count > 0 && self.time != Some(Duration::ZERO)
+    }
+}
+
+pub(crate) fn limit(kind: Kind, config: &Config, needs_disk: bool, is_stopping: bool) -> Limit {
+    let (count, time) = match kind {
+        // A worker that stops commits them at its end, as far as its time allows.
+        Kind::Parked => (config.parked_max(), Some(config.parked_for).filter(|_| !is_stopping)),
+        // No more siblings start at once than there are slots.
+        Kind::Spare => {
+            (config.parked_max().min(config.slots as usize), Some(if is_stopping { Duration::ZERO } else { SPARE_FOR }))
+        }
+        Kind::Retired => (RETIRED_MAX, Some(if needs_disk { Duration::ZERO } else { config.failed_for })),
+    };
+    Limit { count, time }
 }
 
 /// Whether a step may leave its container to a sibling. It is then never committed, so no commit can be in doubt.

@@ -10,6 +10,7 @@ use super::sandbox::Sandbox;
 use super::user::{Failed, User};
 use crate::disk::records::AttemptKey;
 use crate::state::context::Context;
+use crate::state::pool::Waiting;
 use crate::step::{build, image, inputs};
 
 /// Returns the steps that have not put their sources and inputs into the sandbox, oldest first.
@@ -58,8 +59,9 @@ async fn start_from<E: Engine>(sandbox: &mut Sandbox<'_, E>, step: &PastStep, us
         sandbox.image = snapshot.to_string();
         return Ok(true);
     }
-    let Some(failed) = sandbox.context.retired.get(AttemptKey::of(&step.attempt)) else { return Ok(false) };
-    let Some(container) = &*failed.lock().await else { return Ok(false) };
+    let Some(failed) = sandbox.context.pool.retired(AttemptKey::of(&step.attempt)) else { return Ok(false) };
+    let locked = failed.lock().await;
+    let Waiting::Retired(_, container) = &*locked.container else { return Ok(false) };
     if let Err(error) = sandbox.copy_from(container).await {
         user.note(format!("the files of `{}` cannot be copied: {error}", step.name)).await;
         sandbox.clear().await;

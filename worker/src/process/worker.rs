@@ -27,6 +27,7 @@ use crate::config::Config;
 use crate::disk::records::Records;
 use crate::disk::{Disk, Identity};
 use crate::error::WorkerError;
+use crate::policy::Kind;
 use crate::remote::registry::check_registry;
 use crate::report::{events, heartbeat};
 use crate::state::context::{Context, WorkerIdentity};
@@ -34,7 +35,7 @@ use crate::state::reporter::EventQueue;
 use crate::state::stop::StopReason;
 use crate::step::claim;
 use crate::transfer::Orders;
-use crate::workspace::{evict, retired};
+use crate::workspace::evict;
 use crate::{debug, metrics};
 
 /// How long a stopping worker sends what is queued. The rest is on its disk for the next incarnation.
@@ -207,11 +208,8 @@ async fn start<E: Engine>(
     adopt::resume(context, adopted).await;
     // The configuration may allow fewer parked containers than before.
     let evicting = Arc::clone(context);
-    context.cleanups.start_now(async move { evict::evict_surplus(&evicting).await });
+    context.cleanups.start_now(async move { evict::evict_surplus(&evicting, Kind::Parked).await });
     tasks.spawn(evict::evict_expired(Arc::clone(context)));
-    if !context.config.failed_for.is_zero() {
-        tasks.spawn(retired::expire(Arc::clone(context)));
-    }
     if let Err(error) = declare(context).await {
         return context.fail(error.into());
     }
@@ -308,7 +306,6 @@ async fn stop<E: Engine>(context: &Context<E>, tasks: &Tasks) {
 /// Removes all containers of this worker.
 async fn leave_engine<E: Engine>(context: &Context<E>) {
     evict::evict_all(context, context.config.leaving).await;
-    retired::discard_all(context).await;
     context.cleanups.wait().await;
     context.engine.end().await;
 }

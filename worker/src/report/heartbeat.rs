@@ -63,7 +63,7 @@ fn messages<E: Engine>(context: &Context<E>) -> Vec<Outgoing> {
         slots_free: context.slots_free(),
         attempts: context.attempts.records(),
         snapshots: context.snapshots.all(),
-        parked: context.parked.claims(),
+        parked: context.pool.parked_claims(),
         stamp_ms,
         full: context.attempts.waiting_for_space(),
         last_event,

@@ -18,11 +18,10 @@ use super::cleanup::Cleanups;
 use super::containers::ContainersInUse;
 use super::host_caches::HostCacheUses;
 use super::host_disk::HostDisk;
-use super::parked::ParkedContainers;
+use super::pool::Pool;
 use super::rate_limit::RateLimit;
 use super::rebuilt::Rebuilt;
 use super::reporter::{self, EventQueue, Reporter};
-use super::retired::RetiredContainers;
 use super::secrets::KeyPair;
 use super::snapshots::Snapshots;
 use crate::blobs::Blobs;
@@ -32,6 +31,7 @@ use crate::disk::Disk;
 use crate::disk::log::RecordLog;
 use crate::disk::space::SpoolSpace;
 use crate::error::WorkerError;
+use crate::policy::{self, Kind, Limit};
 
 /// Everything that the tasks of a worker share.
 pub(crate) struct Context<E> {
@@ -53,8 +53,7 @@ pub(crate) struct Context<E> {
     pub(crate) blobs: Blobs,
     /// One permit per slot. Taken before a job is consumed, then moved into the attempt's task.
     pub(crate) slots: Arc<Semaphore>,
-    pub(crate) parked: ParkedContainers,
-    pub(crate) retired: RetiredContainers,
+    pub(crate) pool: Pool,
     /// One permit per debug session (P31).
     pub(crate) debug_sessions: Semaphore,
     pub(crate) containers: ContainersInUse,
@@ -118,10 +117,9 @@ impl<E: Engine> Context<E> {
         let context = Self {
             topology: Topology::new(config.prefix.clone(), config.lease),
             attempts: Attempts::new(Arc::clone(&disk), log.clone(), space),
-            parked: ParkedContainers::new(log.clone()),
+            pool: Pool::new(log.clone()),
             slots: Arc::new(Semaphore::new(config.slots as usize)),
             keys: KeyPair::random(),
-            retired: RetiredContainers::default(),
             debug_sessions: Semaphore::new(DEBUG_SESSIONS_MAX),
             containers: ContainersInUse::default(),
             cleanups: Cleanups::new(config.slots),
@@ -167,6 +165,11 @@ impl<E: Engine> Context<E> {
         }
         let running = u32::try_from(self.attempts.unfinished()).unwrap_or(u32::MAX);
         self.config.slots.saturating_sub(running)
+    }
+
+    /// How many containers of a kind may wait now, and for how long.
+    pub(crate) fn limit(&self, kind: Kind) -> Limit {
+        policy::limit(kind, &self.config, *self.host_disk.pressure.borrow(), self.shutdown.stopping.is_cancelled())
     }
 
     /// Whether commands run under a supervisor here: only then can a child continue in their containers. `false` if the

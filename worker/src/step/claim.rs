@@ -194,7 +194,7 @@ async fn claim<E: Engine>(context: &Context<E>, delivery: &Delivery) -> Claimed 
     };
     let claim = attempt_id_of(&job);
     // Its container is parked, or a child runs in it: the attempt ran here and was settled long ago.
-    let ran_here = context.parked.has(AttemptKey::of(&claim));
+    let ran_here = context.pool.parked(AttemptKey::of(&claim)).is_some();
     if ran_here || context.containers.has(&ContainerName::of(&context.fence(&claim))) {
         count("duplicate");
         return Claimed::Duplicate;

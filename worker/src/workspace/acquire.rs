@@ -13,16 +13,15 @@ use longshore_protocol::job::Job;
 use longshore_protocol::{Fence, SnapshotId};
 use tokio::time::timeout;
 
-use super::evict::{commit_parked, evict, unpark};
+use super::evict::{commit_parked, evict_parked, unpark};
 use super::{Workspace, container};
 use crate::disk::records::{AttemptKey, ParkedContainer};
 use crate::metrics::{COMMITS_AVOIDED, PARENTS};
 use crate::output::writer::SpoolWriter;
-use crate::policy::{self, Cause};
+use crate::policy::{self, Cause, Kind};
 use crate::state::context::Context;
 use crate::state::handle::AttemptHandle;
-use crate::state::parked::ParkedState;
-use crate::state::parked::spare::{Fork, Spare};
+use crate::state::pool::{Fork, Spare, Waiting};
 
 /// How long a step waits for a container that is being reset: about what a new one takes.
 const RESET_WAIT: Duration = Duration::from_millis(150);
@@ -121,7 +120,7 @@ impl Workspace {
         if fork.made_with.misfit(&job.tenant, &job.spec).is_some() {
             return Ok(false);
         }
-        let Ok(Some(spare)) = timeout(RESET_WAIT, context.parked.spares.take(fork)).await else { return Ok(false) };
+        let Ok(Some(spare)) = timeout(RESET_WAIT, context.pool.take_spare(fork)).await else { return Ok(false) };
         let fit = async {
             // A restart of the Engine ends all spare containers. Each would cost the step one of its attempts.
             context.engine.ping(&spare.container).await?;
@@ -156,7 +155,7 @@ impl Workspace {
     }
 
     fn may_serve_sibling<E: Engine>(&self, context: &Context<E>, job: &Job) -> bool {
-        self.supervised && policy::leaves_container_to_sibling(job) && context.config.spares_max() > 0
+        self.supervised && policy::leaves_container_to_sibling(job) && context.limit(Kind::Spare).admits_any()
     }
 }
 
@@ -199,31 +198,34 @@ async fn take_parked<E: Engine>(
     job: &Job,
     parent: AttemptKey,
 ) -> Result<Taken, TakeError> {
-    let Some(row) = context.parked.get(parent) else { return Ok(Taken::Nothing { because: None }) };
-    let mut state = row.lock().await;
-    let parked = match &mut *state {
-        ParkedState::Parked(parked) => parked,
-        ParkedState::Gone { because } => return Ok(Taken::Nothing { because: because.clone() }),
+    let Some(row) = context.pool.parked(parent) else { return Ok(Taken::Nothing { because: None }) };
+    let mut locked = row.lock().await;
+    let parked = match &mut *locked.container {
+        Waiting::Parked(parked) => parked,
+        Waiting::Gone { because } => return Ok(Taken::Nothing { because: because.clone() }),
+        Waiting::Spare(_) | Waiting::Retired(..) => unreachable!("a row's kind does not change"),
     };
     if let Some(because) = misfit(context, job, parked).await? {
-        return Ok(Taken::without_container(evict(context, &mut state, Cause::Unfit, Some(because)).await));
+        return Ok(Taken::without_container(evict_parked(context, &mut locked, Cause::Unfit, Some(because)).await));
     }
     if parked.committed.is_none() && context.attempts.waiting_for(parent) > 1 {
         // The coordinator expected one child, but the worker has two, because it sent one of them again for example.
         // The second child needs a snapshot.
         if let Err(because) = commit_parked(context, parked, Cause::Shared).await {
-            return Ok(Taken::without_container(evict(context, &mut state, Cause::Shared, Some(because)).await));
+            return Ok(Taken::without_container(
+                evict_parked(context, &mut locked, Cause::Shared, Some(because)).await,
+            ));
         }
     }
     let avoided_commit = parked.committed.is_none();
     let parked = parked.clone();
     // From here on the container no longer stands for the parent's files, even if the next step fails.
-    *state = ParkedState::Gone { because: None };
-    context.parked.forget(parent);
+    locked.take();
+    context.pool.forget(&locked.row);
     if let Err(error) = context.attempts.take_container(&child.claim, &parked).await {
         // It belongs to nobody now but counts as in use, so the sweep would leave it.
         tracing::error!(container = %parked.container, %error, "removes a parked container: cannot record who takes it");
-        unpark(context, &parked).await;
+        unpark(context, &locked.row, &parked).await;
         return Err(error.into());
     }
     if avoided_commit {

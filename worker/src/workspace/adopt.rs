@@ -5,10 +5,12 @@ use std::sync::Arc;
 use longshore_engine::{Adopted, Engine};
 use longshore_protocol::output::Offsets;
 
-use super::{container, evict};
+use super::{container, evict, release};
 use crate::disk::records::{Entry, ParkedContainer};
 use crate::metrics::ADOPTED;
+use crate::policy::Cause;
 use crate::state::context::Context;
+use crate::state::pool::Waiting;
 
 /// Adopts a parked container if a child can still continue in it. Cleaning or removing it happens after `hello`; a
 /// child waits for that.
@@ -17,25 +19,30 @@ pub(crate) async fn adopt_parked<E: Engine>(context: &Arc<Context<E>>, parked: &
     context.containers.add(container);
     let own = context.fence(&parked.claim).to_string();
     let answer = context.retrying("adopt", || context.engine.adopt(container, Offsets::default())).await;
+    let park = || context.pool.add(Waiting::Parked(Box::new(parked.clone())));
     let what = match answer {
+        // P19: that commit may still be running. So it is committed again, and no child may continue in it.
         Ok(Adopted::Idle | Adopted::Command { .. }) if parked.committing => {
-            let (evicting, lock) = (Arc::clone(context), context.parked.park(parked.clone()));
-            context.cleanups.start_now(async move { evict::evict_in_doubt(&evicting, lock).await });
+            let (evicting, mut lock) = (Arc::clone(context), park());
+            let because = Some("a commit of it was running when the worker was restarted".to_owned());
+            context.cleanups.start_now(async move {
+                let _ = evict::evict_parked(&evicting, &mut lock, Cause::Evicted, because).await;
+            });
             "parked"
         }
         Ok(Adopted::Idle) => {
-            drop(context.parked.park(parked.clone()));
+            drop(park());
             "parked"
         }
         // The crash came before the container was cleaned.
         Ok(Adopted::Command { attempt, .. }) if attempt == own => {
-            let (cleaning, lock) = (Arc::clone(context), context.parked.park(parked.clone()));
-            context.cleanups.start_now(async move { evict::clean_or_evict(&cleaning, lock).await });
+            let (cleaning, lock) = (Arc::clone(context), park());
+            context.cleanups.start_now(async move { release::make_ready(&cleaning, lock).await });
             "parked"
         }
         answer => {
             tracing::info!(%container, ?answer, "lost a parked container in the restart");
-            context.parked.append(Entry::Unparked { claim: parked.claim.clone() }).await;
+            context.pool.append(Entry::Unparked { claim: parked.claim.clone() }).await;
             container::remove(context, container).await;
             "parked_lost"
         }

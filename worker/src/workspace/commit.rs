@@ -94,7 +94,7 @@ pub(super) async fn commit<E: Engine>(
 
 /// Removes a snapshot that nobody needs, and its spare containers. If that fails, it stays in the heartbeats.
 pub(crate) async fn remove_snapshot<E: Engine>(context: &Context<E>, id: &SnapshotId) {
-    context.parked.spares.discard(|fork| fork.snapshot == *id).await;
+    context.pool.discard_spares(|fork| fork.snapshot == *id).await;
     match context.retrying("remove_snapshot", || context.engine.remove_snapshot(id)).await {
         Ok(()) => context.snapshots.remove(id),
         Err(error) => tracing::warn!(snapshot = %id, %error, "cannot remove a snapshot"),

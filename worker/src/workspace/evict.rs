@@ -1,10 +1,10 @@
-//! Removes parked containers that cannot stay. Their number and their time are limited. A container is committed first,
-//! under the name that its children look for.
+//! Removes waiting containers that cannot stay. A parked one is committed first, under the name that its children look for.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::{OptionFuture, join_all};
 use longshore_engine::Engine;
 use longshore_protocol::SnapshotId;
 use longshore_protocol::event::AttemptId;
@@ -12,33 +12,111 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{commit, container};
 use crate::disk::records::{AttemptKey, Entry, ParkedContainer};
-use crate::policy::Cause;
+use crate::policy::{Cause, Kind};
 use crate::state::context::Context;
-use crate::state::parked::{ParkedLock, ParkedState};
+use crate::state::pool::{Locked, Row, Waiting, WaitsFor};
 
-/// Commits a container if necessary, and removes it. Returns the snapshot with its files, or why there is none.
-pub(super) async fn evict<E: Engine>(
+/// Evicts the oldest containers of a kind until no more wait than may.
+pub(crate) async fn evict_surplus<E: Engine>(context: &Context<E>, kind: Kind) {
+    while let Some(row) = context.pool.choose_surplus(kind, context.limit(kind)) {
+        evict(context, row).await;
+    }
+}
+
+/// Evicts containers that have waited for too long, or that nobody needs, until the worker has stopped.
+pub(crate) async fn evict_expired<E: Engine>(context: Arc<Context<E>>) {
+    let (mut pressure, mut image_lost) =
+        (context.host_disk.pressure.subscribe(), context.host_disk.image_lost.subscribe());
+    loop {
+        // Both before the look, so that no change after it is missed.
+        let (changed, was_stopping) = (context.pool.changed(), context.shutdown.stopping.is_cancelled());
+        while let Some(row) = context.pool.choose_expired(|kind| context.limit(kind)) {
+            let shared = Arc::clone(&context);
+            // The pool's limits bound these tasks. A slow commit must not hold up the others.
+            context.cleanups.start_now(async move { evict(&shared, row).await });
+        }
+        let next = OptionFuture::from(context.pool.next_expiry(|kind| context.limit(kind)).map(sleep_until));
+        tokio::select! {
+            biased;
+            () = context.shutdown.stopped.cancelled() => return,
+            () = context.shutdown.stopping.cancelled(), if !was_stopping => {}
+            // The Engine takes no new copy of a lost layer while a container has it.
+            _ = image_lost.changed() => drop(context.pool.give_up(|it| matches!(it, WaitsFor::SessionOn(_)))),
+            _ = pressure.changed() => {}
+            () = changed => {}
+            Some(()) = next => {}
+        }
+    }
+}
+
+/// The worker stops: empties the pool. As long as there is `time` it commits parked containers, those with the most
+/// work first. Lost files are rebuilt from their lineage (P20).
+pub(crate) async fn evict_all<E: Engine>(context: &Context<E>, time: Duration) {
+    let deadline = Instant::now() + time;
+    let mut all = Vec::new();
+    for row in context.pool.all() {
+        all.push(row.lock().await);
+    }
+    all.sort_by_key(|locked| match &*locked.container {
+        Waiting::Parked(parked) => Reverse(parked.chain.ran_ms),
+        Waiting::Spare(_) | Waiting::Retired(..) | Waiting::Gone { .. } => Reverse(0),
+    });
+    let evictions = all.into_iter().map(|mut locked| async move {
+        if let Waiting::Parked(parked) = &mut *locked.container
+            && !time.is_zero()
+            && timeout_at(deadline, commit_parked(context, parked, Cause::Leaving)).await.is_err()
+        {
+            tracing::info!(container = %parked.container, "a parked container is not committed: no time left");
+        }
+        remove(context, locked).await;
+    });
+    join_all(evictions).await;
+}
+
+/// Nobody needs an attempt's files any more: removes its parked and spare containers, and its own snapshot.
+pub(crate) async fn discard_files<E: Engine>(context: &Context<E>, claim: &AttemptId) {
+    if let Some(row) = context.pool.parked(AttemptKey::of(claim)) {
+        remove(context, row.lock().await).await;
+    }
+    context.pool.discard_spares(|fork| fork.parent == AttemptKey::of(claim)).await;
+    let own = SnapshotId::ephemeral(&context.fence(claim));
+    if context.snapshots.has(&own) {
+        commit::remove_snapshot(context, &own).await;
+    }
+}
+
+async fn evict<E: Engine>(context: &Context<E>, row: Arc<Row>) {
+    let mut locked = row.lock().await;
+    if locked.row.kind() == Kind::Parked {
+        let _ = evict_parked(context, &mut locked, Cause::Evicted, None).await;
+    } else {
+        remove(context, locked).await;
+    }
+}
+
+/// Commits a parked container if necessary, and removes it. Returns the snapshot with its files, or why there is none.
+pub(super) async fn evict_parked<E: Engine>(
     context: &Context<E>,
-    state: &mut ParkedState,
+    locked: &mut Locked,
     cause: Cause,
     because: Option<String>,
 ) -> Result<SnapshotId, Option<String>> {
-    let gone = ParkedState::Gone { because: because.clone() };
-    let ParkedState::Parked(mut parked) = std::mem::replace(state, gone) else { return Err(because) };
-    let committed = commit_parked(context, &mut parked, cause).await;
-    unpark(context, &parked).await;
-    match (parked.committed, committed) {
-        (Some(id), _) => Ok(id),
-        (None, Err(why)) => {
-            let because = match because {
-                Some(because) if because != why => format!("{because}; {why}"),
-                _ => why,
-            };
-            *state = ParkedState::Gone { because: Some(because.clone()) };
-            Err(Some(because))
+    let mut parked = match locked.take() {
+        Waiting::Parked(parked) => parked,
+        other => {
+            *locked.container = other;
+            return Err(because);
         }
-        (None, Ok(())) => Err(because),
-    }
+    };
+    let committed = commit_parked(context, &mut parked, cause).await;
+    unpark(context, &locked.row, &parked).await;
+    let because = match (committed, because) {
+        (Err(why), Some(because)) if parked.committed.is_none() && because != why => Some(format!("{because}; {why}")),
+        (Err(why), None) if parked.committed.is_none() => Some(why),
+        (_, because) => because,
+    };
+    *locked.container = Waiting::Gone { because: because.clone() };
+    parked.committed.ok_or(because)
 }
 
 /// Commits a parked container under the name that its children look for, unless it is committed already. The error says
@@ -53,14 +131,14 @@ pub(super) async fn commit_parked<E: Engine>(
     }
     let claim = || parked.claim.clone();
     let id = SnapshotId::ephemeral(&context.fence(&parked.claim));
-    if let Err(error) = context.parked.begin_commit(claim()).await {
+    if let Err(error) = context.pool.begin_commit(claim()).await {
         tracing::error!(%error, "cannot record the commit of a parked container, which is not committed");
         return Ok(());
     }
     match commit::commit(context, &parked.container, &id, cause).await {
         Ok(committed) => {
             if !committed.in_doubt {
-                context.parked.append(Entry::Committed { claim: claim(), snapshot: id.clone() }).await;
+                context.pool.append(Entry::Committed { claim: claim(), snapshot: id.clone() }).await;
             }
             parked.chain.record_commit(committed.bytes, committed.took);
             parked.committed = Some(id);
@@ -74,96 +152,28 @@ pub(super) async fn commit_parked<E: Engine>(
     }
 }
 
-/// Removes a parked container. The record goes first: a half-removed container must not be adopted.
-pub(super) async fn unpark<E: Engine>(context: &Context<E>, parked: &ParkedContainer) {
-    context.parked.append(Entry::Unparked { claim: parked.claim.clone() }).await;
-    context.parked.forget(AttemptKey::of(&parked.claim));
-    container::remove(context, &parked.container).await;
-}
-
-/// Cleans a parked container for its child. If no child can continue in it, it is committed and removed.
-pub(super) async fn clean_or_evict<E: Engine>(context: &Context<E>, mut state: ParkedLock) {
-    let ParkedState::Parked(parked) = &*state else { return };
-    let Err(because) = commit::clean(context, &parked.container).await else { return };
-    let _ = evict(context, &mut state, Cause::Unfit, Some(because)).await;
-}
-
-/// P19: an earlier incarnation began a commit of the container, which may still be running. So it is committed again
-/// and no child may continue in it.
-pub(super) async fn evict_in_doubt<E: Engine>(context: &Context<E>, mut state: ParkedLock) {
-    let because = "a commit of it was running when the worker was restarted".to_owned();
-    let _ = evict(context, &mut state, Cause::Evicted, Some(because)).await;
-}
-
-/// Evicts the oldest containers until there are no more than may be parked.
-pub(crate) async fn evict_surplus<E: Engine>(context: &Context<E>) {
-    while let Some(row) = context.parked.choose_surplus(context.config.parked_max()) {
-        let _ = evict(context, &mut *row.lock().await, Cause::Evicted, None).await;
-    }
-}
-
-/// Evicts containers that have been parked for too long, until the worker stops.
-pub(crate) async fn evict_expired<E: Engine>(context: Arc<Context<E>>) {
-    let parked_for = context.config.parked_for;
-    loop {
-        // Registered first, so that a container that is parked during an eviction is noticed.
-        let changed = context.parked.changed();
-        while let Some(row) = context.parked.choose_expired(parked_for) {
-            let _ = evict(&context, &mut *row.lock().await, Cause::Evicted, None).await;
+/// Removes a container without a commit.
+pub(super) async fn remove<E: Engine>(context: &Context<E>, mut locked: Locked) {
+    let container = match locked.take() {
+        Waiting::Parked(parked) => return unpark(context, &locked.row, &parked).await,
+        Waiting::Spare(spare) => spare.container,
+        Waiting::Retired(_, container) => container,
+        gone @ Waiting::Gone { .. } => {
+            *locked.container = gone;
+            return;
         }
-        let next_expires = async {
-            match context.parked.oldest_since() {
-                Some(since) => sleep_until(since + parked_for).await,
-                None => std::future::pending().await,
-            }
-        };
-        tokio::select! {
-            biased;
-            () = context.shutdown.stopping.cancelled() => return,
-            () = changed => {}
-            () = next_expires => {}
-        }
-    }
-}
-
-/// The worker stops: removes all parked containers. As long as there is `time` it commits them, those with the most
-/// work first. Lost files are rebuilt from their lineage (P20).
-pub(crate) async fn evict_all<E: Engine>(context: &Context<E>, time: Duration) {
-    let deadline = Instant::now() + time;
-    let mut states = Vec::new();
-    for row in context.parked.all() {
-        states.push(row.lock().await);
-    }
-    let work = |state: &ParkedLock| match &**state {
-        ParkedState::Parked(parked) => parked.chain.ran_ms,
-        ParkedState::Gone { .. } => 0,
     };
-    states.sort_by_key(|state| Reverse(work(state)));
-    let evictions = states.into_iter().map(|mut state| async move {
-        let gone = ParkedState::Gone { because: None };
-        let ParkedState::Parked(mut parked) = std::mem::replace(&mut *state, gone) else { return };
-        if !time.is_zero() {
-            let committing = commit_parked(context, &mut parked, Cause::Leaving);
-            if timeout_at(deadline, committing).await.is_err() {
-                tracing::info!(container = %parked.container, "a parked container is not committed: no time left");
-            }
-        }
-        unpark(context, &parked).await;
-    });
-    futures_util::future::join_all(evictions).await;
+    // Its row stays until then: a snapshot is removed after the containers that were made from it.
+    context.pool.withdraw(&locked.row);
+    let row = Arc::clone(&locked.row);
+    drop(locked);
+    container::remove(context, &container).await;
+    context.pool.forget(&row);
 }
 
-/// Nobody needs an attempt's files any more: removes its parked and spare containers, and its own snapshot.
-pub(crate) async fn discard_files<E: Engine>(context: &Context<E>, claim: &AttemptId) {
-    if let Some(row) = context.parked.get(AttemptKey::of(claim)) {
-        let mut state = row.lock().await;
-        if let ParkedState::Parked(parked) = std::mem::replace(&mut *state, ParkedState::Gone { because: None }) {
-            unpark(context, &parked).await;
-        }
-    }
-    context.parked.spares.discard(|fork| fork.parent == AttemptKey::of(claim)).await;
-    let own = SnapshotId::ephemeral(&context.fence(claim));
-    if context.snapshots.has(&own) {
-        commit::remove_snapshot(context, &own).await;
-    }
+/// The record goes first: a half-removed container must not be adopted.
+pub(super) async fn unpark<E: Engine>(context: &Context<E>, row: &Arc<Row>, parked: &ParkedContainer) {
+    context.pool.append(Entry::Unparked { claim: parked.claim.clone() }).await;
+    context.pool.forget(row);
+    container::remove(context, &parked.container).await;
 }

@@ -7,7 +7,8 @@
 //!                                        └ commit ┘  └─ Remove ─────────────────────────────┘
 //! ```
 //!
-//! [`policy`] decides, and these act: [`acquire`], [`commit`], [`release`]; [`evict`] and [`retired`] end the wait;
+//! [`policy`] decides, and these act: [`acquire`], [`commit`], [`release`]; [`evict`] ends the wait in the
+//! [pool](crate::state::pool);
 //! [`adopt`] takes over parked containers after a restart. [`container`] creates and removes any container.
 
 mod acquire;
@@ -16,7 +17,6 @@ pub(crate) mod commit;
 pub(crate) mod container;
 pub(crate) mod evict;
 mod release;
-pub(crate) mod retired;
 
 use longshore_engine::{ContainerName, Engine};
 use longshore_protocol::fit::MadeWith;
@@ -26,9 +26,9 @@ use longshore_protocol::{Fence, Outcome};
 pub(crate) use self::acquire::Inherited;
 use crate::chain::Chain;
 use crate::disk::records::ParkedContainer;
-use crate::policy::{self, Cause, Facts, Fate};
+use crate::policy::{self, Cause, Facts, Fate, Kind};
 use crate::state::context::Context;
-use crate::state::parked::spare::Spare;
+use crate::state::pool::Spare;
 
 /// The workspace of one attempt, from before its container exists until it is released.
 #[derive(Debug)]
@@ -110,6 +110,7 @@ impl Workspace {
 
     fn facts<'a, E: Engine>(&self, context: &Context<E>, job: &'a Job, outcome: &'a Outcome) -> Facts<'a> {
         let is_reusable = self.supervised && self.condition != Condition::Spent && job.spec.extras.shares_containers();
+        let retired = context.limit(Kind::Retired);
         Facts {
             keep: &job.keep,
             keep_failed: job.keep_failed,
@@ -118,9 +119,9 @@ impl Workspace {
             is_committed: false,
             supervised: self.supervised,
             may_park: is_reusable && context.config.parked_max() > 0,
-            may_reset: self.baseline.is_some() && !context.shutdown.stopping.is_cancelled(),
-            may_retire: !context.config.failed_for.is_zero() && !*context.host_disk.pressure.borrow(),
-            is_flooded: context.retired.is_flooded(),
+            may_reset: self.baseline.is_some() && context.limit(Kind::Spare).admits_any(),
+            may_retire: retired.admits_any(),
+            is_flooded: outcome.is_users_failure() && context.pool.filled_within(Kind::Retired, retired, policy::FLOOD),
             chain: self.chain,
             costs: *context.costs(),
         }

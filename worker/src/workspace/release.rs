@@ -7,28 +7,21 @@ use longshore_engine::clock::now_ms;
 use longshore_engine::{Cleaned, ContainerName, Engine};
 use longshore_protocol::SnapshotId;
 use longshore_protocol::event::AttemptId;
-use tokio::time::timeout;
 
-use super::{Condition, Workspace, container, evict, retired};
+use super::{Condition, Workspace, commit, container, evict};
 use crate::disk::records::{AttemptKey, ParkedContainer};
-use crate::policy::{Fate, SPARE_FOR};
+use crate::policy::{Cause, Fate, Kind};
 use crate::state::context::Context;
-use crate::state::parked::spare::SpareId;
-use crate::state::parked::{ParkedLock, ParkedState};
+use crate::state::pool::{Locked, Waiting};
 
 /// A workspace whose step is being reported.
 #[must_use = "others wait until it is completed"]
 pub(crate) struct Release {
     claim: AttemptId,
     container: ContainerName,
-    next: Next,
-}
-
-enum Next {
-    Park { lock: ParkedLock, is_clean: bool },
-    Reset(SpareId),
-    Retire,
-    Remove,
+    /// `None`: it is removed.
+    in_pool: Option<Locked>,
+    is_clean: bool,
 }
 
 impl Workspace {
@@ -41,75 +34,84 @@ impl Workspace {
         committed: Option<SnapshotId>,
     ) -> Release {
         let Self { container, made_with, chain, condition, baseline, .. } = self;
-        let next = match fate {
+        let waiting = match fate {
             Fate::Park => {
                 let (claim, container, since_ms) = (claim.clone(), container.clone(), now_ms());
                 let parked =
                     ParkedContainer { claim, container, made_with, chain, committed, committing: false, since_ms };
-                Next::Park { lock: context.parked.park(parked), is_clean: condition == Condition::Clean }
+                Some(Waiting::Parked(Box::new(parked)))
             }
-            Fate::Reset => baseline
-                .and_then(|spare| context.parked.spares.offer(spare, context.config.spares_max()))
-                .map_or(Next::Remove, Next::Reset),
-            Fate::Retire => Next::Retire,
-            Fate::Remove => Next::Remove,
+            Fate::Reset => baseline.map(|spare| Waiting::Spare(Box::new(spare))),
+            Fate::Retire => Some(Waiting::Retired(AttemptKey::of(&claim), container.clone())),
+            Fate::Remove => None,
         };
-        Release { claim, container, next }
+        let in_pool = waiting.map(|waiting| context.pool.add(waiting));
+        Release { claim, container, in_pool, is_clean: condition == Condition::Clean }
     }
 }
 
 impl Release {
     /// For the record of the step's result, if the container is parked.
     pub(crate) fn parked(&self) -> Option<&ParkedContainer> {
-        let Next::Park { lock, .. } = &self.next else { return None };
-        let ParkedState::Parked(parked) = &**lock else { return None };
+        let Waiting::Parked(parked) = &*self.in_pool.as_ref()?.container else { return None };
         Some(parked)
     }
 
     /// Starts the rest in the background. P16: call when the step's result is on disk, because the supervisor forgets it.
     /// If it was not `reported`, nobody will ask for the step's files.
     pub(crate) async fn complete<E: Engine>(self, context: &Arc<Context<E>>, reported: bool) {
-        let (Self { claim, container, next }, shared) = (self, Arc::clone(context));
-        match next {
-            Next::Park { lock, is_clean } if reported => {
+        let (Self { claim, container, in_pool, is_clean }, shared) = (self, Arc::clone(context));
+        let Some(locked) = in_pool else {
+            // Else it never existed, or was removed because something of the step might still have run.
+            if context.containers.has(&container) {
+                container::remove_later(context, container).await;
+            }
+            return;
+        };
+        match locked.row.kind() {
+            Kind::Parked if !reported => {
+                drop(locked);
+                evict::discard_files(context, &claim).await;
+            }
+            Kind::Retired if !reported => {
+                context.cleanups.start(async move { evict::remove(&shared, locked).await }).await
+            }
+            kind => {
                 let cleanup = async move {
-                    if is_clean {
-                        drop(lock);
+                    if is_clean && kind == Kind::Parked {
+                        drop(locked);
                     } else {
-                        evict::clean_or_evict(&shared, lock).await;
+                        make_ready(&shared, locked).await;
                     }
-                    evict::evict_surplus(&shared).await;
+                    evict::evict_surplus(&shared, kind).await;
                 };
                 context.cleanups.start(cleanup).await;
             }
-            Next::Park { lock, .. } => {
-                drop(lock);
-                evict::discard_files(context, &claim).await;
-            }
-            // The table limits the number of these tasks.
-            Next::Reset(id) => context.cleanups.start_now(async move { reset(&shared, id, &container).await }),
-            Next::Retire if reported => retired::retire_later(context, AttemptKey::of(&claim), container).await,
-            Next::Retire | Next::Remove if context.containers.has(&container) => {
-                container::remove_later(context, container).await;
-            }
-            // It never existed, or was removed because something of the step might still have run.
-            Next::Retire | Next::Remove => {}
         }
     }
 }
 
-/// Resets a spare container, and removes it unless a sibling takes it in time.
-async fn reset<E: Engine>(context: &Context<E>, id: SpareId, container: &ContainerName) {
-    let spares = &context.parked.spares;
-    match context.engine.reset(container).await {
-        Ok(Cleaned::Ready) => {
-            let _ = context.shutdown.stopping.run_until_cancelled(timeout(SPARE_FOR, spares.keep_ready(id))).await;
+/// Prepares a container for whom it waits: cleans, resets or stops it. If that fails, it leaves the pool.
+pub(super) async fn make_ready<E: Engine>(context: &Context<E>, mut locked: Locked) {
+    match &*locked.container {
+        Waiting::Parked(parked) => {
+            if let Err(because) = commit::clean(context, &parked.container).await {
+                let _ = evict::evict_parked(context, &mut locked, Cause::Unfit, Some(because)).await;
+            }
+            return;
         }
-        Ok(Cleaned::Unfit { because }) => tracing::debug!(%container, because, "no sibling can use a container"),
-        Err(error) => tracing::info!(%container, %error, "cannot reset a container"),
+        Waiting::Spare(spare) => match context.engine.reset(&spare.container).await {
+            Ok(Cleaned::Ready) => return,
+            Ok(Cleaned::Unfit { because }) => {
+                tracing::debug!(container = %spare.container, because, "no sibling can use a container");
+            }
+            Err(error) => tracing::info!(container = %spare.container, %error, "cannot reset a container"),
+        },
+        Waiting::Retired(_, container) => match context.engine.retire(container).await {
+            Ok(()) => return,
+            Err(error) => tracing::warn!(%container, %error, "cannot retire the container of a failed step"),
+        },
+        Waiting::Gone { .. } => return,
     }
-    if spares.withdraw(id) {
-        container::remove(context, container).await;
-        spares.forget(id);
-    }
+    evict::remove(context, locked).await;
 }

@@ -1,0 +1,363 @@
+//! The containers that wait after their step: for a child (P19), for a sibling, or for a debug session (P31).
+//!
+//! Whoever prepares, commits, takes or removes one holds its lock. Only parked ones have a record on the disk, so the
+//! next incarnation sweeps the others.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::select_all;
+use longshore_engine::ContainerName;
+use longshore_engine::clock::now_ms;
+use longshore_protocol::SnapshotId;
+use longshore_protocol::event::AttemptId;
+use longshore_protocol::fit::MadeWith;
+use parking_lot::Mutex;
+use tokio::sync::futures::Notified;
+use tokio::sync::{Notify, OwnedMutexGuard};
+use tokio::time::Instant;
+
+use crate::chain::Chain;
+use crate::disk::log::{Durable, RecordLog};
+use crate::disk::records::{AttemptKey, Entry, ParkedContainer};
+use crate::metrics::PARKED;
+use crate::policy::{Kind, Limit};
+
+/// What steps must have in common to use one container.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Fork {
+    /// The snapshot's name is not enough: a cache key may get other files.
+    pub(crate) parent: AttemptKey,
+    pub(crate) snapshot: SnapshotId,
+    pub(crate) made_with: MadeWith,
+}
+
+/// A container that can be reset to the files of a fork's parent.
+#[derive(Clone, Debug)]
+pub(crate) struct Spare {
+    pub(crate) fork: Fork,
+    pub(crate) container: ContainerName,
+    /// As it was before the first sibling.
+    pub(crate) chain: Chain,
+}
+
+/// A container in the pool.
+#[derive(Debug)]
+pub(crate) enum Waiting {
+    Parked(Box<ParkedContainer>),
+    Spare(Box<Spare>),
+    /// The container of this failed attempt.
+    Retired(AttemptKey, ContainerName),
+    /// A step took it, or it was removed.
+    Gone {
+        /// Why no child could continue in it, if there was such a reason: for the child's log.
+        because: Option<String>,
+    },
+}
+
+/// For whom a container waits. Unlike [`Waiting`], this can be read without its lock.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum WaitsFor {
+    ChildOf(AttemptId),
+    Sibling(Fork),
+    SessionOn(AttemptKey),
+}
+
+#[derive(Debug)]
+pub(crate) struct Row {
+    waits_for: WaitsFor,
+    since: Instant,
+    container: Arc<tokio::sync::Mutex<Waiting>>,
+}
+
+/// A row whose container nobody else works with.
+#[derive(Debug)]
+pub(crate) struct Locked {
+    pub(crate) row: Arc<Row>,
+    pub(crate) container: OwnedMutexGuard<Waiting>,
+}
+
+impl Row {
+    pub(crate) async fn lock(self: Arc<Self>) -> Locked {
+        Locked { container: Arc::clone(&self.container).lock_owned().await, row: self }
+    }
+
+    pub(crate) fn kind(&self) -> Kind {
+        match self.waits_for {
+            WaitsFor::ChildOf(_) => Kind::Parked,
+            WaitsFor::Sibling(_) => Kind::Spare,
+            WaitsFor::SessionOn(_) => Kind::Retired,
+        }
+    }
+}
+
+impl Locked {
+    /// Takes the container. Whoever locks the row next finds it gone.
+    pub(crate) fn take(&mut self) -> Waiting {
+        std::mem::replace(&mut self.container, Waiting::Gone { because: None })
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Standing {
+    Stays,
+    /// Nobody needs it any more, so it expires at once.
+    Unneeded,
+    /// It was chosen to go. Each is chosen once.
+    Leaves,
+}
+
+pub(crate) struct Pool {
+    log: RecordLog,
+    /// Oldest first.
+    rows: Mutex<Vec<(Arc<Row>, Standing)>>,
+    changed: Notify,
+}
+
+impl Pool {
+    pub(crate) fn new(log: RecordLog) -> Self {
+        Self { log, rows: Mutex::default(), changed: Notify::new() }
+    }
+
+    /// Nobody can take the container before the lock is dropped. The caller writes the record of a parked one.
+    pub(crate) fn add(&self, container: Waiting) -> Locked {
+        let (waits_for, age_ms) = match &container {
+            Waiting::Parked(parked) => {
+                (WaitsFor::ChildOf(parked.claim.clone()), now_ms().saturating_sub(parked.since_ms))
+            }
+            Waiting::Spare(spare) => (WaitsFor::Sibling(spare.fork.clone()), 0),
+            Waiting::Retired(attempt, _) => (WaitsFor::SessionOn(*attempt), 0),
+            Waiting::Gone { .. } => unreachable!("only a row's lock makes a container gone"),
+        };
+        let now = Instant::now();
+        let since = now.checked_sub(Duration::from_millis(age_ms)).unwrap_or(now);
+        let row = Arc::new(Row { waits_for, since, container: Arc::new(container.into()) });
+        let container = Arc::clone(&row.container).try_lock_owned().expect("INVARIANT: nobody else has it yet");
+        self.change(|rows| {
+            let place = rows.partition_point(|(other, _)| other.since <= since);
+            rows.insert(place, (Arc::clone(&row), Standing::Stays));
+        });
+        Locked { row, container }
+    }
+
+    /// From now on nobody waits for this container, or chooses it.
+    pub(crate) fn withdraw(&self, row: &Arc<Row>) {
+        self.choose(|other, _| Arc::ptr_eq(other, row));
+    }
+
+    /// Removes the row of a container that is gone.
+    pub(crate) fn forget(&self, row: &Arc<Row>) {
+        self.change(|rows| rows.retain(|(other, _)| !Arc::ptr_eq(other, row)));
+    }
+
+    /// All rows, also those that were chosen to go.
+    pub(crate) fn all(&self) -> Vec<Arc<Row>> {
+        self.rows.lock().iter().map(|(row, _)| Arc::clone(row)).collect()
+    }
+
+    /// P7: the attempts whose containers are parked.
+    pub(crate) fn parked_claims(&self) -> Vec<AttemptId> {
+        let claim =
+            |row: Arc<Row>| if let WaitsFor::ChildOf(claim) = &row.waits_for { Some(claim.clone()) } else { None };
+        self.all().into_iter().filter_map(claim).collect()
+    }
+
+    /// The parked container of an attempt.
+    pub(crate) fn parked(&self, attempt: AttemptKey) -> Option<Arc<Row>> {
+        self.find(|waits_for| matches!(waits_for, WaitsFor::ChildOf(claim) if AttemptKey::of(claim) == attempt))
+    }
+
+    /// The retired container of an attempt.
+    pub(crate) fn retired(&self, attempt: AttemptKey) -> Option<Arc<Row>> {
+        self.find(|waits_for| *waits_for == WaitsFor::SessionOn(attempt))
+    }
+
+    /// Takes the newest ready container of a fork, so that surplus ones expire. Waits while there is none but one is being
+    /// reset. Nothing is taken if this is dropped.
+    pub(crate) async fn take_spare(&self, fork: &Fork) -> Option<Spare> {
+        loop {
+            let of_fork = |row: &Arc<Row>| matches!(&row.waits_for, WaitsFor::Sibling(other) if other == fork);
+            let locks: Vec<_> =
+                self.staying(Kind::Spare).into_iter().rev().filter(of_fork).map(|row| Box::pin(row.lock())).collect();
+            if locks.is_empty() {
+                return None;
+            }
+            let (mut locked, ..) = select_all(locks).await;
+            // It may have been chosen to go during its reset.
+            let stays = self.staying(Kind::Spare).iter().any(|row| Arc::ptr_eq(row, &locked.row));
+            if stays {
+                self.forget(&locked.row);
+                if let Waiting::Spare(spare) = locked.take() {
+                    return Some(*spare);
+                }
+            }
+        }
+    }
+
+    /// Has the spare containers of these forks removed, and waits for that. The removals continue if this is dropped.
+    pub(crate) async fn discard_spares(&self, is_unneeded: impl Fn(&Fork) -> bool) {
+        let rows = self.give_up(|waits_for| matches!(waits_for, WaitsFor::Sibling(fork) if is_unneeded(fork)));
+        loop {
+            // Created first, so that no change after the look is missed.
+            let changed = self.changed();
+            if rows.is_empty() || !self.all().iter().any(|row| rows.iter().any(|other| Arc::ptr_eq(row, other))) {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    /// Lets these containers expire at once, and returns their rows.
+    pub(crate) fn give_up(&self, is_unneeded: impl Fn(&WaitsFor) -> bool) -> Vec<Arc<Row>> {
+        let mut found = Vec::new();
+        for (row, standing) in self.rows.lock().iter_mut().filter(|(row, _)| is_unneeded(&row.waits_for)) {
+            if *standing == Standing::Stays {
+                *standing = Standing::Unneeded;
+            }
+            found.push(Arc::clone(row));
+        }
+        if !found.is_empty() {
+            self.changed.notify_waiters();
+        }
+        found
+    }
+
+    /// Chooses the oldest container of a kind if there are too many.
+    pub(crate) fn choose_surplus(&self, kind: Kind, limit: Limit) -> Option<Arc<Row>> {
+        let staying = self.staying(kind);
+        let oldest = staying.first().filter(|_| staying.len() > limit.count)?;
+        self.choose(|row, standing| standing == Standing::Stays && Arc::ptr_eq(row, oldest))
+    }
+
+    /// Chooses a container that has waited for too long, or that nobody needs.
+    pub(crate) fn choose_expired(&self, limit: impl Fn(Kind) -> Limit) -> Option<Arc<Row>> {
+        self.choose(|row, standing| match standing {
+            Standing::Stays => limit(row.kind()).time.is_some_and(|time| row.since.elapsed() >= time),
+            Standing::Unneeded => true,
+            Standing::Leaves => false,
+        })
+    }
+
+    /// When the next one will have waited for too long.
+    pub(crate) fn next_expiry(&self, limit: impl Fn(Kind) -> Limit) -> Option<Instant> {
+        let rows = self.rows.lock();
+        let staying = rows.iter().filter(|(_, standing)| *standing == Standing::Stays);
+        staying.filter_map(|(row, _)| row.since.checked_add(limit(row.kind()).time?)).min()
+    }
+
+    /// Whether as many of a kind as may wait have come within this time.
+    pub(crate) fn filled_within(&self, kind: Kind, limit: Limit, time: Duration) -> bool {
+        self.staying(kind).iter().filter(|row| row.since.elapsed() < time).count() >= limit.count.max(1)
+    }
+
+    /// Waits for the next change from now on.
+    pub(crate) fn changed(&self) -> Notified<'_> {
+        self.changed.notified()
+    }
+
+    /// P19: records that a commit of a parked container begins.
+    pub(crate) async fn begin_commit(&self, claim: AttemptId) -> io::Result<()> {
+        self.log.append(Entry::Committing { claim }, Durable::Process).await
+    }
+
+    /// Appends an entry that a restart should know, but can do without.
+    pub(crate) async fn append(&self, entry: Entry) {
+        if let Err(error) = self.log.append(entry, Durable::Process).await {
+            tracing::error!(%error, "cannot write the record of a parked container");
+        }
+    }
+
+    fn find(&self, is_wanted: impl Fn(&WaitsFor) -> bool) -> Option<Arc<Row>> {
+        self.rows.lock().iter().find(|(row, _)| is_wanted(&row.waits_for)).map(|(row, _)| Arc::clone(row))
+    }
+
+    fn staying(&self, kind: Kind) -> Vec<Arc<Row>> {
+        let rows = self.rows.lock();
+        let staying = rows.iter().filter(|(row, standing)| *standing == Standing::Stays && row.kind() == kind);
+        staying.map(|(row, _)| Arc::clone(row)).collect()
+    }
+
+    fn choose(&self, must_go: impl Fn(&Arc<Row>, Standing) -> bool) -> Option<Arc<Row>> {
+        let mut rows = self.rows.lock();
+        let (row, standing) = rows.iter_mut().find(|(row, standing)| must_go(row, *standing))?;
+        *standing = Standing::Leaves;
+        Some(Arc::clone(row))
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Vec<(Arc<Row>, Standing)>)) {
+        let mut rows = self.rows.lock();
+        change(&mut rows);
+        metrics::gauge!(PARKED).set(rows.iter().filter(|(row, _)| row.kind() == Kind::Parked).count() as f64);
+        drop(rows);
+        self.changed.notify_waiters();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::records::tests::parked_of;
+
+    fn pool() -> (tempfile::TempDir, Pool) {
+        let dir = tempfile::tempdir().unwrap();
+        let log = crate::disk::Disk::open(dir.path()).unwrap().open_records().unwrap();
+        (dir, Pool::new(log))
+    }
+
+    fn parked(step: &str) -> Waiting {
+        Waiting::Parked(Box::new(ParkedContainer { since_ms: now_ms(), ..parked_of(step) }))
+    }
+
+    fn spare(step: &str) -> Spare {
+        let ParkedContainer { claim, made_with, chain, .. } = parked_of("parent");
+        let fork = Fork { parent: AttemptKey::of(&claim), snapshot: SnapshotId("s".to_owned()), made_with };
+        Spare { fork, container: parked_of(step).container, chain }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_oldest_of_a_kind_goes_first_and_each_is_chosen_once() {
+        let (_dir, pool) = pool();
+        drop(pool.add(Waiting::Spare(Box::new(spare("other")))));
+        let mut rows = Vec::new();
+        for step in ["b", "a", "c"] {
+            rows.push(pool.add(parked(step)).row);
+            tokio::time::advance(Duration::from_secs(1)).await;
+        }
+        let place =
+            |chosen: Option<Arc<Row>>| chosen.map(|chosen| rows.iter().position(|row| Arc::ptr_eq(row, &chosen)));
+        let surplus = |count| place(pool.choose_surplus(Kind::Parked, Limit { count, time: None }));
+        assert_eq!([3, 1, 1, 1].map(surplus), [None, Some(Some(0)), Some(Some(1)), None]);
+        let limit = |kind| Limit { count: 9, time: (kind == Kind::Parked).then_some(Duration::from_secs(2)) };
+        assert_eq!(place(pool.choose_expired(limit)), None);
+        tokio::time::advance(Duration::from_secs(1)).await;
+        assert_eq!(place(pool.choose_expired(limit)), Some(Some(2)));
+        assert_eq!(pool.parked_claims().len(), 3, "a chosen container stays in the pool until it is removed");
+    }
+
+    #[tokio::test]
+    async fn p19_nobody_gets_a_container_while_its_lock_is_held() {
+        let (_dir, pool) = pool();
+        let container = parked_of("a");
+        let cleaning = pool.add(Waiting::Parked(Box::new(container.clone())));
+        let row = pool.parked(AttemptKey::of(&container.claim)).unwrap();
+        assert!(row.container.try_lock().is_err());
+        drop(cleaning);
+        assert!(matches!(*row.lock().await.container, Waiting::Parked(_)));
+    }
+
+    #[tokio::test]
+    async fn a_sibling_takes_a_ready_container_before_one_that_is_being_reset_and_none_that_must_go() {
+        let (_dir, pool) = pool();
+        let ready = spare("a");
+        let resetting = Spare { container: parked_of("b").container, ..ready.clone() };
+        drop(pool.add(Waiting::Spare(Box::new(ready.clone()))));
+        let reset = pool.add(Waiting::Spare(Box::new(resetting)));
+        assert_eq!(pool.take_spare(&ready.fork).await.unwrap().container, ready.container);
+        let (taken, ()) = tokio::join!(biased; pool.take_spare(&ready.fork), async {
+            pool.give_up(|_| true);
+            drop(reset);
+        });
+        assert!(taken.is_none());
+    }
+}
