@@ -2,7 +2,7 @@
 //!
 //! Reading a file has three stages. Each continues after an error where it can, so that a user sees all errors at once:
 //!
-//! 1. [`file`] parses YAML or JSON, and checks the keys and the kinds of their values;
+//! 1. [`syntax`] parses YAML or JSON, and [`file`] checks the keys and the kinds of their values;
 //! 2. [`resolve`] merges defaults, expands matrices, finds the steps that names refer to, and renders templates;
 //! 3. [`validate()`] checks the result. A coordinator does that again with each submitted pipeline.
 //!
@@ -12,7 +12,8 @@
 //! * [`submission`] what templates know beyond the file, [`expression`] their syntax, [`operators`] what those
 //!   make of texts, [`matrix`] a step's instances;
 //! * [`deferred`] what depends on other steps, and [`scope`] how the core evaluates it, within a [`budget`];
-//! * [`limits`], [`feature_limits`] and [`labels`] the limits of every value, [`units`] durations and sizes;
+//! * [`features`] what a step has beside its command, each read through a [`reader`];
+//! * [`limits`] and [`labels`] the limits of every value, [`units`] durations and sizes;
 //! * [`normalize`] one spelling for each name, [`select`] the steps that a typed name selects;
 //! * [`diagnostic`] errors with their place in the file and a hint, and [`warnings`]; [`show`] what `longshore plan` prints.
 
@@ -22,7 +23,7 @@ mod budget;
 mod deferred;
 mod diagnostic;
 mod expression;
-mod feature_limits;
+mod features;
 mod file;
 mod labels;
 mod limits;
@@ -30,12 +31,14 @@ mod matrix;
 mod model;
 mod normalize;
 mod operators;
+mod reader;
 mod resolve;
 mod retry;
 mod scope;
 mod select;
 mod show;
 mod submission;
+mod syntax;
 mod units;
 mod validate;
 mod warnings;

@@ -1,6 +1,8 @@
 //! What the values of a pipeline may be, and why. Checked while a file is resolved, which gives each message its place,
 //! and again by [`validate`](super::validate) for submitted pipelines.
 
+use std::collections::HashSet;
+
 use longshore_protocol::job::{Command, Resources, StepSpec};
 
 use super::normalize::{comparable, is_invisible, normalized};
@@ -382,4 +384,35 @@ pub(super) fn sources(count: usize) -> Check {
         return Err(format!("the step has {count} sources, the limit is {SOURCES_MAX}"));
     }
     Ok(())
+}
+
+/// Most entries of `outputs`, `inputs`, `secrets` and `tmpfs`: each is a walk, a blob, or a mount.
+const ENTRIES_MAX: usize = 100;
+
+/// Most `services` and `caches`: each is a container or a volume.
+const HEAVY_ENTRIES_MAX: usize = 16;
+
+/// Checks the length of the list under a key.
+pub(super) fn count(key: &str, count: usize) -> Check {
+    let max = if matches!(key, "services" | "caches") { HEAVY_ENTRIES_MAX } else { ENTRIES_MAX };
+    if count > max {
+        return Err(format!("`{key}` has {count} entries, the limit is {max}"));
+    }
+    Ok(())
+}
+
+/// The kernel and the supervisor have their own files in some directories.
+pub(super) fn mount_point(what: &str, path: &str) -> Check {
+    absolute(what, path)?;
+    match path.split('/').find(|part| !matches!(*part, "" | ".")) {
+        None | Some("dev" | "proc" | "sys") => {
+            Err(format!("{what} `{path}` must not be `/`, or in /dev, /proc or /sys"))
+        }
+        Some(_) => Ok(()),
+    }
+}
+
+pub(super) fn unique<'a>(sentence: &str, mut names: impl Iterator<Item = &'a str>) -> Check {
+    let mut seen = HashSet::new();
+    names.find(|name| !seen.insert(*name)).map_or(Ok(()), |twice| Err(format!("{sentence} `{twice}`")))
 }

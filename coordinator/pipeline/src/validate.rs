@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 use longshore_protocol::job::Command;
 
 use super::deferred::{self, Deferred};
-use super::feature_limits;
+use super::features::{self, outputs};
 use super::labels::check_labels;
 use super::limits::{self, EDGES_MAX, MATRIX_NAMES_MAX, STEPS_MAX, TEXT_BYTES_MAX};
 use super::matrix::ADJUSTMENTS_MAX;
@@ -81,7 +81,7 @@ fn step(step: &PlannedStep) -> Result<(), String> {
         limits::command(&spec.command)?;
     }
     limits::env(&spec.env)?;
-    feature_limits::extras(&spec.extras)?;
+    features::check(&spec.extras)?;
     evaluated(step)?;
     limits::total(spec)?;
     spec.workdir.as_deref().map_or(Ok(()), |path| limits::absolute("`workdir`", path))?;
@@ -119,7 +119,7 @@ fn evaluated(step: &PlannedStep) -> Result<(), String> {
     if let Some(other) = step.inputs.iter().map(|input| &input.from).chain(named).find(|it| !waits_for.contains(it)) {
         return Err(format!("it uses the results of `{other}`, but does not wait for it"));
     }
-    step.inputs.iter().try_for_each(feature_limits::input)?;
+    step.inputs.iter().try_for_each(outputs::check_input)?;
     step.deferred.as_deref().map_or(Ok(()), |deferred| self::deferred(step, deferred))
 }
 

@@ -11,7 +11,8 @@ use super::user::{Failed, User};
 use crate::disk::records::AttemptKey;
 use crate::state::context::Context;
 use crate::state::pool::Waiting;
-use crate::step::{build, image, inputs};
+use crate::step::features::{builds, inputs};
+use crate::step::image;
 
 /// Returns the steps that have not put their sources and inputs into the sandbox, oldest first.
 pub(super) async fn restore<'a, E: Engine>(
@@ -76,18 +77,18 @@ async fn find_image<E: Engine>(context: &Context<E>, lineage: &Lineage, user: &U
     let Some(build) = &root.spec.extras.build else {
         return Ok(image::find(context, &lineage.image, lineage.pinned).await?.id.0);
     };
-    let present = build::find(context, &lineage.tenant, build).await?;
+    let present = builds::find(context, &lineage.tenant, build).await?;
     if let Some(image) = present.image {
         return Ok(image.id.0);
     }
     user.note(format!("building the image of `{}`", build.path)).await;
-    let (progress, mut lines) = mpsc::channel::<String>(build::LINES_MAX);
+    let (progress, mut lines) = mpsc::channel::<String>(builds::LINES_MAX);
     let shown = async {
         while let Some(line) = lines.recv().await {
             user.print(Stream::Stderr, (line + "\n").as_bytes()).await;
         }
     };
-    Ok(tokio::join!(build::run(context, &lineage.tenant, &present.reference, build, progress), shown).0?.id.0)
+    Ok(tokio::join!(builds::run(context, &lineage.tenant, &present.reference, build, progress), shown).0?.id.0)
 }
 
 /// Why a step does not run again.

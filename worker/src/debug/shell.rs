@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 
 use super::sandbox::Sandbox;
 use super::user::{Failed, User};
-use crate::step::inputs::inject_all;
+use crate::step::features::inputs::inject_all;
 
 /// A forgotten session ends after a working day.
 const SESSION_MAX: Duration = Duration::from_hours(8);

@@ -11,8 +11,8 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::exclusive;
 use super::task::{End, Task, unless_stopped};
+use super::{exclusive, features};
 use crate::metrics::{PHASE_SECONDS, QUEUE_TO_START_SECONDS};
 use crate::state::context::Context;
 use crate::state::handle::{AttemptHandle, SpoolProgress};
@@ -89,7 +89,7 @@ async fn start_when_free<E: Engine>(
     let (mut wait, mut busy_since) = (BUSY_WAIT_FIRST, None);
     loop {
         let lease = exclusive::wait_for_go(context, task).await?;
-        let path = match start(context, task, &CommandSpec { lease, ..task.command() }).await {
+        let path = match start(context, task, &CommandSpec { lease, ..features::command_of(task) }).await {
             Err(EngineError::Busy { path }) => path,
             started => return Ok(started),
         };

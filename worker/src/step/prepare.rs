@@ -1,13 +1,14 @@
 //! Prepares a step's workspace: finds its image or its parent's files, and adds the sources and inputs.
 
-use longshore_engine::{Created, Engine, EngineError, HostCache, Image};
+use longshore_engine::{Created, Engine, EngineError, Image};
 use longshore_protocol::job::{Base, Keep};
 use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::{Fence, ImageHash, InfraStage, SnapshotId};
 use tokio::time::Instant;
 
+use super::features::{self, builds, inputs};
 use super::task::{End, Task, record_phase, unless_stopped};
-use super::{build, exclusive, image, inputs, services, support};
+use super::{exclusive, image};
 use crate::state::context::Context;
 use crate::state::stop::Stop;
 use crate::workspace::Inherited;
@@ -33,7 +34,7 @@ pub(super) async fn prepare<E: Engine>(context: &Context<E>, task: &mut Task) ->
 /// P10: puts the sources (again) into a container that the attempt had taken before the worker's restart.
 pub(super) async fn prepare_taken<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
     let began = Instant::now();
-    let prepared = match Box::pin(support::prepare(context, task)).await {
+    let prepared = match features::before_workspace(context, task).await {
         Ok(()) => inject_files(context, task).await,
         Err(end) => Err(end),
     };
@@ -50,11 +51,8 @@ async fn end_phase<T>(task: &mut Task, began: Instant, prepared: Result<T, End>)
 
 async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<Prepared, End> {
     check_stop(&task.attempt.stop)?;
-    support::check_needs(context, &task.job)?;
     exclusive::check_supported(context, &task.job).await?;
-    if !task.job.spec.extras.is_empty() {
-        Box::pin(prepare_extras(context, task)).await?;
-    }
+    features::before_workspace(context, task).await?;
     match task.job.base.clone() {
         Base::Image { reference, pinned } => {
             let Image { id, hash } = find_image(context, task, &reference, pinned).await?;
@@ -87,14 +85,6 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
     Ok(Prepared::Container)
 }
 
-async fn prepare_extras<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
-    for cache in &task.job.spec.extras.shape.caches {
-        context.host_caches.note_use(&HostCache::volume(&task.job.tenant, &cache.key));
-    }
-    support::prepare(context, task).await?;
-    services::find_images(context, task).await
-}
-
 async fn find_image<E: Engine>(
     context: &Context<E>,
     task: &mut Task,
@@ -102,7 +92,7 @@ async fn find_image<E: Engine>(
     pinned: Option<ImageHash>,
 ) -> Result<Image, End> {
     if let Some(build) = task.job.spec.extras.build.clone() {
-        return Box::pin(build::ensure(context, task, &build)).await;
+        return Box::pin(builds::ensure(context, task, &build)).await;
     }
     unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, image::find(context, reference, pinned)).await?
 }
@@ -126,19 +116,20 @@ async fn create_container<E: Engine>(context: &Context<E>, task: &mut Task, imag
             Err(error @ EngineError::NoImage { .. }) => return Err(image_lost(context, task, image, error).await),
             Err(error) => return Err(End::unprepared(error)),
         };
-        if task.command().argv.is_empty() {
+        if features::command_of(task).argv.is_empty() {
             return Err(End::error("the step has no command, and its image has neither an ENTRYPOINT nor a CMD"));
         }
     }
-    let Created { volumes } = match task.workspace.create(context, &task.job, image.clone(), task.command()).await {
-        Ok(created) => created,
-        Err(error @ EngineError::NoImage { .. }) => return Err(image_lost(context, task, image, error).await),
-        Err(EngineError::CannotStart { reason, .. }) if !task.job.spec.extras.shape.is_empty() => {
-            return Err(End::wrong_shape(&reason));
-        }
-        // The container may exist although no answer came.
-        Err(error) => return Err(End { may_still_run: true, ..End::unprepared(error) }),
-    };
+    let Created { volumes } =
+        match task.workspace.create(context, &task.job, image.clone(), features::command_of(task)).await {
+            Ok(created) => created,
+            Err(error @ EngineError::NoImage { .. }) => return Err(image_lost(context, task, image, error).await),
+            Err(EngineError::CannotStart { reason, .. }) if !task.job.spec.extras.shape.is_empty() => {
+                return Err(End::wrong_shape(&reason));
+            }
+            // The container may exist although no answer came.
+            Err(error) => return Err(End { may_still_run: true, ..End::unprepared(error) }),
+        };
     // Only in the log of the step that starts from the image, and only if a child may miss these files.
     let has_children = task.job.keep != Keep::Nothing && matches!(task.job.base, Base::Image { .. });
     if has_children && !volumes.is_empty() {

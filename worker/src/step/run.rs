@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::finish::{finish, report};
 use super::prepare::{self, Prepared};
 use super::task::{End, Found, FoundState, Task};
-use super::{exclusive, exec, network, outputs, services, snapshot, summary};
+use super::{exclusive, exec, features, snapshot};
 use crate::disk::records::CommandResult;
 use crate::disk::spool::Position;
 use crate::output::writer::{OutputLimits, SpoolWriter};
@@ -48,7 +48,6 @@ pub(crate) async fn run<E: Engine>(
                 workspace,
                 started: matches!(state, FoundState::Result(_)),
                 secrets: Vec::new(),
-                values_path: None,
                 wrote_summary: false,
                 entrypoint: Entrypoint::default(),
                 failed_service: None,
@@ -63,8 +62,7 @@ pub(crate) async fn run<E: Engine>(
         }
         Err(error) => {
             // P10: an adopted attempt may have a container.
-            let workspace = Workspace::new(&job, &fence, taken.as_deref(), true);
-            exclusive::remove(&context, &job, workspace.container()).await;
+            exclusive::remove(&context, &job, &Workspace::container_of(&fence, taken.as_deref())).await;
             let outcome = Outcome::infra(InfraStage::Prepare, format!("the worker's disk: {error}"));
             let finished = Finished { claim: attempt.claim.clone(), result: AttemptResult::bare(outcome) };
             report(&context, &attempt, finished, None).await;
@@ -88,13 +86,14 @@ async fn open_spool<E: Engine>(
 }
 
 async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: FoundState) -> End {
-    let extras = &task.job.spec.extras;
-    let has_services = !extras.services.is_empty();
-    let hands_out = extras.values || !extras.outputs.is_empty() || has_services;
+    let has_services = !task.job.spec.extras.services.is_empty();
     let is_collected = matches!(found, FoundState::Result(_));
     let end = match found {
         FoundState::Nothing => match prepare::prepare(context, task).await {
-            Ok(Prepared::Container) => exec_with_services(context, task).await,
+            Ok(Prepared::Container) => match features::before_command(context, task).await {
+                Ok(()) => exec::exec(context, task).await,
+                Err(end) => end,
+            },
             Ok(Prepared::Cached(id)) => {
                 return End { cached: true, snapshot: Some(id), ..End::of(Outcome::Passed) };
             }
@@ -121,18 +120,8 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
             return End { may_still_run: task.job.spec.exclusive, ..end };
         }
     };
-    let mut end = unless_files_lost(context, task, end).await;
-    if hands_out && !is_collected {
-        end = Box::pin(outputs::collect(context, task, end)).await;
-    }
-    if task.wrote_summary || (task.started && !task.workspace.is_supervised() && task.job.spec.extras.summary) {
-        Box::pin(summary::keep(context, task, &end)).await;
-    }
-    if hands_out {
-        // Also for a result that was recorded before a restart.
-        end = Box::pin(outputs::wait_for_room(context, task, end)).await;
-    }
-    network::explain_failure(task, &end.outcome).await;
+    let end = unless_files_lost(context, task, end).await;
+    let end = features::after_command(context, task, end, is_collected).await;
     let end = snapshot::snapshot(context, task, end).await;
     if has_services && !end.may_still_run {
         // Their logs cannot be read again after a crash, so a record must name the outputs first. A commit wrote one.
@@ -142,18 +131,9 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
         {
             tracing::error!(%error, "cannot write the result of a step before its services are removed");
         }
-        services::remove(context, task.workspace.container()).await;
+        features::after_result(context, task).await;
     }
     end
-}
-
-async fn exec_with_services<E: Engine>(context: &Context<E>, task: &mut Task) -> End {
-    if !task.job.spec.extras.services.is_empty()
-        && let Err(end) = Box::pin(services::start(context, task)).await
-    {
-        return end;
-    }
-    exec::exec(context, task).await
 }
 
 /// A command that ran without some of its files has neither passed nor failed: the fleet retries it.

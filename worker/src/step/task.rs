@@ -11,7 +11,6 @@ use longshore_protocol::outcome::{InfraCause, InfraReason};
 use longshore_protocol::{Fence, ImageHash, InfraStage, Outcome, SnapshotId};
 use tokio::time::Instant;
 
-use super::command::{self, Paths};
 use crate::disk::records::{CommandResult, ParkedContainer};
 use crate::disk::spool::Position;
 use crate::metrics::PHASE_SECONDS;
@@ -35,8 +34,6 @@ pub(crate) struct Task {
     pub(crate) started: bool,
     /// Its secrets, once they have come (P29).
     pub(crate) secrets: Vec<Secret>,
-    /// Where its command appends its values, if they are read.
-    pub(crate) values_path: Option<&'static str>,
     /// Whether its supervisor has seen a summary.
     pub(crate) wrote_summary: bool,
     /// What its command is passed to. Empty unless the step asks for its image's.
@@ -136,29 +133,6 @@ impl End {
 }
 
 impl Task {
-    /// The command to start in its container.
-    pub(crate) fn command(&self) -> CommandSpec {
-        let Job { run, step, attempt, spec, .. } = &self.job;
-        let caches = spec.extras.shape.caches.iter();
-        let caches = caches.map(|cache| CacheMount { path: cache.path.clone(), exclusive: cache.exclusive }).collect();
-        // Without a supervisor the file costs two calls to the Engine, and stays in the snapshot.
-        let summary = self.workspace.is_supervised() || spec.extras.summary;
-        let paths = Paths {
-            values: self.values_path,
-            summary: summary.then(|| StepFile::Summary.path(self.workspace.is_supervised())),
-        };
-        CommandSpec {
-            provided: Provided {
-                secrets: self.secrets.clone(),
-                values: self.values_path.is_some(),
-                summary,
-                caches,
-                unmounted: spec.extras.unmounted.clone(),
-            },
-            ..command::of(&self.fence, spec, &self.entrypoint, command::environment(*run, step, *attempt, spec, paths))
-        }
-    }
-
     /// Whether it hands out what it has: not after `infra`, and not while anything of it may run.
     pub(crate) fn hands_out(&self, End { outcome, may_still_run, .. }: &End) -> bool {
         let was_cancelled = self.started && matches!(outcome, Outcome::Cancelled { .. });

@@ -59,13 +59,18 @@ impl Workspace {
     /// `taken` is the container that the attempt had taken before the worker's restart.
     pub(crate) fn new(job: &Job, fence: &Fence, taken: Option<&ParkedContainer>, supervised: bool) -> Self {
         Self {
-            container: taken.map_or_else(|| ContainerName::of(fence), |taken| taken.container.clone()),
+            container: Self::container_of(fence, taken),
             made_with: MadeWith::of(&job.tenant, &job.spec),
             supervised,
             condition: Condition::Used,
             chain: taken.map(|taken| taken.chain).unwrap_or_default(),
             baseline: None,
         }
+    }
+
+    /// The container of an attempt that begins, or is adopted.
+    pub(crate) fn container_of(fence: &Fence, taken: Option<&ParkedContainer>) -> ContainerName {
+        taken.map_or_else(|| ContainerName::of(fence), |taken| taken.container.clone())
     }
 
     /// Where the command runs.

@@ -13,12 +13,16 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::nested_keys::{
-    RawCacheDir, RawImage, RawInput, RawMatrix, RawParameter, RawResources, RawRunGroup, RawSecret, RawService,
-};
-use super::scalars::{DurationText, Either, Scalar, SizeText};
+use super::nested_keys::{RawMatrix, RawParameter, RawRunGroup};
+use crate::features::builds::RawImage;
+use crate::features::caches::RawCacheDir;
+use crate::features::outputs::RawInput;
+use crate::features::secrets::RawSecret;
+use crate::features::services::RawService;
+use crate::features::shape::RawResources;
 use crate::model::SnapshotRule;
 use crate::normalize::normalized;
+use crate::syntax::scalars::{DurationText, Either, Scalar, SizeText};
 
 /// A Longshore pipeline: steps that run in containers, and can continue with the files of other steps.
 #[derive(Debug, Deserialize, JsonSchema)]

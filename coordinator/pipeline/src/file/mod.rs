@@ -1,23 +1,19 @@
 //! The text of a pipeline file to its keys and values.
 //!
-//! 1. [`tree`] parses YAML or JSON into nodes that know their place in the file; [`not_yaml`] has hints if that fails;
-//! 2. [`shape`] checks the tree against the schema: [`unknown`] keys, missing keys, wrong kinds of values;
-//! 3. [`keys`], [`nested_keys`] and [`scalars`] have a type for each value. They define the schema, so it cannot differ from what is read.
+//! 1. [`shape`] checks the tree against the schema: [`unknown`] keys, missing keys, wrong kinds of values;
+//! 2. [`keys`] and [`nested_keys`] have a type for each value. They define the schema, so it cannot differ from what is read.
 
 pub(super) mod keys;
 pub(super) mod nested_keys;
-mod not_yaml;
-pub(super) mod scalars;
 mod shape;
-pub(super) mod tree;
 mod unknown;
 
 use serde::Deserialize;
 
 use super::diagnostic::{Diagnostic, Diagnostics};
+use crate::syntax::tree::{self, Node};
 use keys::RawPipeline;
 pub use keys::json_schema;
-use tree::Node;
 
 /// The keys of a file, and the tree with their places. `None` only after an error was added.
 pub(super) fn read(text: &str, diagnostics: &mut Diagnostics) -> Option<(RawPipeline, Node)> {

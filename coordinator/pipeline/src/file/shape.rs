@@ -3,9 +3,9 @@
 
 use serde_json::{Map, Number, Value as Json};
 
-use super::tree::{Entry, Node, Value};
 use super::{keys, unknown};
 use crate::diagnostic::{Diagnostic, Diagnostics};
+use crate::syntax::tree::{Entry, Node, Value};
 
 /// `None` if the tree is unusable; then an error was added.
 pub(super) fn shape(root: &Node, diagnostics: &mut Diagnostics) -> Option<Json> {

@@ -3,9 +3,9 @@
 use serde_json::{Map, Value as Json};
 
 use super::keys;
-use super::not_yaml::hint_for_line;
-use super::tree::Entry;
 use crate::diagnostic::{Diagnostic, nearest};
+use crate::syntax::not_yaml::hint_for_line;
+use crate::syntax::tree::Entry;
 
 /// How to write a script.
 pub(super) const RUN: &str = "put shell commands under `run: |`, one per line";

@@ -2,9 +2,10 @@
 
 use super::resolver::Resolver;
 use crate::file::keys::{RawCache, RawStep};
-use crate::file::tree::Node;
 use crate::matrix::Values;
 use crate::model::CacheRule;
+use crate::reader::Reader as _;
+use crate::syntax::tree::Node;
 use crate::{limits, units};
 
 impl Resolver<'_> {

@@ -2,7 +2,7 @@
 
 use super::template::TemplateError;
 use crate::diagnostic::{Diagnostic, Span};
-use crate::file::tree::Node;
+use crate::syntax::tree::Node;
 
 /// The place of `part` within a value. If quotes or folding changed the text, it is that of the whole value.
 pub(super) fn place_of(part: &str, value: Option<&Node>, file: &str) -> Span {

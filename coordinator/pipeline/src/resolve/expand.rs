@@ -6,9 +6,9 @@ use super::matrix::{Expansion, MatrixReader};
 use super::pairing::Pairing;
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::file::keys::RawStep;
-use crate::file::tree::Node;
 use crate::limits::STEPS_MAX;
 use crate::normalize::comparable;
+use crate::syntax::tree::Node;
 
 /// In the order of the file. `None` if there are too many.
 pub(super) fn expand(

@@ -1,58 +1,34 @@
-//! The keys for what a step has beside its command: `outputs`, `secrets` and `caches`. A step's list replaces that of
-//! `defaults`.
+//! Gives each [feature](crate::features) its keys of a step. A step's list replaces that of `defaults`.
 
-use longshore_protocol::features::{CacheDir, Extras, SecretUse, Shape};
+use longshore_protocol::features::{Extras, Shape};
 
-use super::resolver::{Resolver, all};
-use crate::feature_limits;
+use super::resolver::Resolver;
+use crate::features::{caches, outputs, secrets, services, shape};
 use crate::file::keys::RawStep;
-use crate::file::scalars::Either;
-use crate::file::tree::Node;
 use crate::matrix::Values;
+use crate::reader::Reader as _;
+use crate::syntax::tree::Node;
 
 impl Resolver<'_> {
     /// Without the build, and whether its values are read. `shape` is that of its `resources`.
-    pub(super) fn extras(&mut self, step: &RawStep, node: &Node, shape: Shape, values: &Values) -> Option<Extras> {
-        let outputs = self.outputs(step, node, values);
-        let secrets = self.secrets(step, node, values);
-        let services = self.services(step, node, values);
-        let shape = Shape { caches: self.caches(step, node, values)?, ..shape };
-        self.check(feature_limits::shape(&shape), self.own_or_default(node, "caches"))?;
+    pub(super) fn features(&mut self, step: &RawStep, node: &Node, shape: Shape, values: &Values) -> Option<Extras> {
+        let (defaults, named) = (&self.raw.defaults, self.builds);
+        let [of_secrets, of_services, of_caches] =
+            ["secrets", "services", "caches"].map(|key| self.own_or_default(node, key));
+        let outputs = outputs::read(self, &step.outputs, node.get("outputs"), values);
+        let secrets = secrets::read(self, either(step.secrets.as_ref(), defaults.secrets.as_ref()), of_secrets, values);
+        let services = either(step.services.as_ref(), defaults.services.as_ref());
+        let services = services::read(self, named, services, of_services, values);
+        let caches = caches::read(self, either(step.caches.as_ref(), defaults.caches.as_ref()), of_caches, values)?;
+        let shape = Shape { caches, ..shape };
+        self.check(shape::check(&shape), of_caches)?;
         let secrets = secrets?;
-        let outside = feature_limits::secrets_outside_caches(&secrets, &shape.caches);
-        self.check(outside, self.own_or_default(node, "secrets"))?;
+        self.check(secrets::check_outside(&secrets, &shape.caches), of_secrets)?;
         let entrypoint = step.entrypoint.unwrap_or_default();
         Some(Extras { outputs: outputs?, secrets, services: services?, entrypoint, shape, ..Extras::default() })
     }
+}
 
-    fn outputs(&mut self, step: &RawStep, node: &Node, values: &Values) -> Option<Vec<String>> {
-        let written = step.outputs.iter().zip(self.list("outputs", node.get("outputs"))?);
-        all(written.map(|(pattern, place)| self.checked(pattern, Some(place), values, feature_limits::written_output)))
-    }
-
-    fn secrets(&mut self, step: &RawStep, node: &Node, values: &Values) -> Option<Vec<SecretUse>> {
-        let written = step.secrets.as_ref().or(self.raw.defaults.secrets.as_ref()).into_iter().flatten();
-        let places = self.list("secrets", self.own_or_default(node, "secrets"))?;
-        all(written.zip(places).map(|(secret, place)| {
-            let (name, file) = match secret {
-                Either::Short(name) => (name, None),
-                Either::Long(long) => (&long.name, long.file.as_ref()),
-            };
-            let name = self.render(name, place.get("name").or(Some(place)), values)?;
-            let secret = SecretUse { name, file: self.optional(file, place.get("file"), values, |_| Ok(()))? };
-            self.check(feature_limits::secret(&secret), Some(place)).map(|()| secret)
-        }))
-    }
-
-    fn caches(&mut self, step: &RawStep, node: &Node, values: &Values) -> Option<Vec<CacheDir>> {
-        let written = step.caches.as_ref().or(self.raw.defaults.caches.as_ref()).into_iter().flatten();
-        let places = self.list("caches", self.own_or_default(node, "caches"))?;
-        all(written.zip(places).map(|(cache, place)| {
-            let path = self.render(&cache.path, place.get("path"), values)?;
-            let key = self.optional(cache.key.as_ref(), place.get("key"), values, |_| Ok(()))?;
-            let key = key.unwrap_or_else(|| path.clone());
-            let cache = CacheDir { path, key, exclusive: cache.exclusive.unwrap_or_default() };
-            self.check(feature_limits::cache(&cache), Some(place)).map(|()| cache)
-        }))
-    }
+fn either<'a, T>(own: Option<&'a Vec<T>>, default: Option<&'a Vec<T>>) -> &'a [T] {
+    own.or(default).map_or(&[], Vec::as_slice)
 }

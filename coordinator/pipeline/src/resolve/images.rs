@@ -1,15 +1,15 @@
-//! Resolves an `image`: a name to pull, a build, or the name of a build in this file.
+//! Finds the builds that have a name, and resolves the `image` of a step.
 
 use longshore_protocol::features::Build;
 
-use super::resolver::{NamedBuilds, Resolver};
+use super::resolver::Resolver;
 use crate::diagnostic::{Diagnostic, Diagnostics};
+use crate::features::builds::{self, NamedBuilds, RawBuild, RawImage};
+use crate::features::services::RawService;
 use crate::file::keys::RawPipeline;
-use crate::file::nested_keys::{RawBuild, RawImage, RawService};
-use crate::file::scalars::Either;
-use crate::file::tree::Node;
 use crate::matrix::Values;
-use crate::{feature_limits, limits};
+use crate::syntax::scalars::Either;
+use crate::syntax::tree::Node;
 
 pub(super) fn named_builds<'a>(raw: &'a RawPipeline, root: &'a Node, diagnostics: &mut Diagnostics) -> NamedBuilds<'a> {
     let steps = raw.steps.iter().zip(root.get("steps").map(Node::items).unwrap_or_default());
@@ -33,7 +33,7 @@ pub(super) fn named_builds<'a>(raw: &'a RawPipeline, root: &'a Node, diagnostics
 }
 
 impl Resolver<'_> {
-    /// Like [`image`](Self::image), but in a computed matrix the name may be deferred.
+    /// The image's name for people, and its build. In a computed matrix the name may be deferred.
     pub(super) fn step_image(
         &mut self,
         image: &RawImage,
@@ -46,32 +46,6 @@ impl Resolver<'_> {
         {
             return Some((self.deferred.image.insert(template).to_string(), None));
         }
-        self.image(image, place, values)
-    }
-
-    /// The image's name for people, and its build.
-    pub(super) fn image(
-        &mut self,
-        image: &RawImage,
-        place: Option<&Node>,
-        values: &Values,
-    ) -> Option<(String, Option<Box<Build>>)> {
-        let (raw, node) = match image {
-            Either::Long(raw) => (raw, place?),
-            Either::Short(name) => {
-                let name = self.checked(name, place, values, limits::image)?;
-                let Some(named) = self.builds.get(&*name) else { return Some((name, None)) };
-                *named
-            }
-        };
-        let any = |_: &str| Ok(());
-        let path = self.checked(&raw.build, node.get("build"), values, limits::source_path);
-        let file = self.optional(raw.file.as_ref(), node.get("file"), values, any);
-        let target = self.optional(raw.target.as_ref(), node.get("target"), values, any);
-        let args = self.variables(&raw.args, node.get("args"), values)?.into_iter().collect();
-        let file = file?.unwrap_or_else(|| "Dockerfile".to_owned());
-        let build = Build { path: path?, file, args, target: target?, name: raw.name.clone(), ..Build::default() };
-        self.check(feature_limits::build(&build), Some(node))?;
-        Some((format!("build {}", build.path), Some(Box::new(build))))
+        builds::read(self, self.builds, image, place, values)
     }
 }

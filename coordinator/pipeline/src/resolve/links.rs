@@ -6,7 +6,7 @@ use super::names::{Link, Names, Target};
 use crate::diagnostic::{Diagnostics, Span};
 use crate::expression::{self, Piece, Reference};
 use crate::file::keys::RawStep;
-use crate::file::tree::Node;
+use crate::syntax::tree::Node;
 
 /// The steps that a step waits for, according to the file.
 pub(super) struct Links {

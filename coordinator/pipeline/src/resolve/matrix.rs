@@ -8,9 +8,9 @@ use crate::deferred::{Axis, ComputedMatrix, Known};
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::expression::{list_of, only_expression};
 use crate::file::keys::RawStep;
-use crate::file::tree::{Entry, Node, Value};
 use crate::limits::MATRIX_NAMES_MAX;
 use crate::matrix::{self, ADJUSTMENTS_MAX, Values};
+use crate::syntax::tree::{Entry, Node, Value};
 
 /// The instances of a step.
 #[derive(Debug, Default)]

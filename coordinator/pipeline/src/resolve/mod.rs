@@ -4,8 +4,8 @@
 //! 1. [`parameters`] takes the submitter's values, with which [`template`] renders `${{ … }}`, or finds it [`deferrable`];
 //! 2. [`matrix`] reads a step's matrix, and [`expand`] joins it with its parent's by [`pairing`];
 //! 3. [`links`] finds the steps that each one waits for by their [`names`], which also orders all steps;
-//! 4. [`step`] resolves each instance with a [`resolver`]: [`images`], [`spec`] (what runs), [`resources`], [`features`],
-//!    [`services`], [`results`] of other steps and its [`condition`], [`waiting`] (and retries), [`cache`].
+//! 4. [`step`] resolves each instance with a [`resolver`]: [`images`], [`spec`] (what runs), [`features`],
+//!    [`results`] of other steps and its [`condition`], [`waiting`] (and retries), [`cache`].
 
 mod cache;
 mod condition;
@@ -20,9 +20,7 @@ mod names;
 mod pairing;
 mod parameters;
 mod resolver;
-mod resources;
 mod results;
-mod services;
 mod spec;
 mod step;
 mod template;
@@ -35,10 +33,10 @@ use longshore_protocol::StepName;
 use super::deferred::Deferred;
 use super::diagnostic::{Diagnostic, Diagnostics};
 use super::file::keys::{RawEnv, RawPipeline, RawStep};
-use super::file::tree::Node;
 use super::limits::{self, EDGES_MAX, TEXT_BYTES_MAX};
 use super::model::{Pipeline, PlannedStep};
 use super::submission::Submission;
+use super::syntax::tree::Node;
 use links::Links;
 use matrix::{Expansion, MatrixReader};
 use names::{Link, Names, Target};
@@ -75,7 +73,7 @@ pub(super) fn resolve(
 
     let named = links.iter().flat_map(|links| &links.named).filter(|named| !named.reference.is_outcome);
     let read: HashSet<usize> = named.map(|named| named.link.target.step()).collect();
-    let builds = images::named_builds(raw, root, diagnostics);
+    let builds = &images::named_builds(raw, root, diagnostics);
     let (computed, deferred) = (Vec::new(), Deferred::default());
     let mut resolver =
         Resolver { raw, root, text, names, expansions, builds, templates, diagnostics, computed, deferred };

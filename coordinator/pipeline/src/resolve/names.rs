@@ -13,10 +13,10 @@ use super::matrix::Expansion;
 use super::pairing::Pairing;
 use crate::diagnostic::{Diagnostic, Diagnostics, Span};
 use crate::file::keys::RawStep;
-use crate::file::tree::Node;
 use crate::limits;
 use crate::matrix::{Values, instance_name};
 use crate::normalize::comparable;
+use crate::syntax::tree::Node;
 
 /// Finds steps and their instances by name.
 pub(super) struct Names<'a> {

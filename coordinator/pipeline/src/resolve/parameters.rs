@@ -8,8 +8,8 @@ use super::matrix::check_name;
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::file::keys::RawPipeline;
 use crate::file::nested_keys::{ParameterKind, RawParameter};
-use crate::file::tree::Node;
 use crate::submission::Submission;
+use crate::syntax::tree::Node;
 
 /// `None` after an error.
 pub(super) fn values(

@@ -10,11 +10,13 @@ use super::template::Matrix;
 use crate::deferred::{ComputedMatrix, Deferred};
 use crate::diagnostic::Diagnostic;
 use crate::expression::truth_of;
+use crate::features::outputs;
 use crate::file::keys::RawStep;
-use crate::file::tree::Node;
+use crate::limits;
 use crate::matrix::{Values, instance_name, instance_target};
 use crate::model::{PlannedInput, When};
-use crate::{feature_limits, limits};
+use crate::reader::Reader as _;
+use crate::syntax::tree::Node;
 
 impl Resolver<'_> {
     /// The instances that a link means. With `own` values that choose one, only that.
@@ -65,7 +67,7 @@ impl Resolver<'_> {
         let (mut inputs, mut valid) = (Vec::new(), true);
         let places = self.list("inputs", node.get("inputs"))?;
         for ((input, link), place) in step.inputs.iter().zip(&links.inputs).zip(places) {
-            let path = self.optional(input.path.as_ref(), place.get("path"), values, feature_limits::input_path);
+            let path = self.optional(input.path.as_ref(), place.get("path"), values, outputs::check_input_path);
             let check = |target: &str| limits::absolute("the target", target);
             let target = self.checked(&input.target, place.get("target"), values, check);
             let link = link.as_ref().filter(|link| self.hands_out_files(link));

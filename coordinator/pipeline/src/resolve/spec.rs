@@ -7,12 +7,14 @@ use longshore_protocol::job::{Command, StepSpec};
 use super::resolver::Resolver;
 use crate::deferred::Template;
 use crate::diagnostic::Diagnostic;
+use crate::features::shape;
 use crate::file::keys::RawStep;
-use crate::file::scalars::Scalar;
-use crate::file::tree::Node;
 use crate::limits;
 use crate::matrix::Values;
 use crate::model::SourceDir;
+use crate::reader::Reader as _;
+use crate::syntax::scalars::Scalar;
+use crate::syntax::tree::Node;
 
 /// An hour: long enough for most builds, short enough to notice a hung step on the same day.
 const TIMEOUT_DEFAULT_MS: u64 = 3600 * 1000;
@@ -42,8 +44,9 @@ impl Resolver<'_> {
         let output_max = step.output_max.as_ref().or(defaults.output_max.as_ref());
         let output_max = self.size(output_max, place("output_max"), limits::output_max);
         let of_defaults = root.get("defaults").and_then(|defaults| defaults.get("resources"));
-        let resources = self.resources(&[(&defaults.resources, of_defaults), (&step.resources, node.get("resources"))]);
-        let extras = self.extras(step, node, resources.clone().map(|(_, shape)| shape).unwrap_or_default(), values);
+        let resources =
+            shape::read(self, &[(&defaults.resources, of_defaults), (&step.resources, node.get("resources"))]);
+        let extras = self.features(step, node, resources.clone().map(|(_, shape)| shape).unwrap_or_default(), values);
         Some(StepSpec {
             command: command?,
             env: env?,

@@ -11,10 +11,11 @@ use super::resolver::Resolver;
 use crate::deferred::Deferred;
 use crate::diagnostic::Diagnostic;
 use crate::file::keys::RawStep;
-use crate::file::tree::Node;
 use crate::limits;
 use crate::matrix::{self, Values};
 use crate::model::{Parent, PlannedStep};
+use crate::reader::Reader as _;
+use crate::syntax::tree::Node;
 
 impl Resolver<'_> {
     /// The instances of a step. Stops at the first one with an error, because the others would have the same.

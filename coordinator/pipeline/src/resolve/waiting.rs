@@ -2,11 +2,12 @@
 
 use super::resolver::Resolver;
 use crate::file::keys::{RawConcurrency, RawGroup, RawRetry, RawRetryRule, RawStep};
-use crate::file::scalars::{DurationText, Either};
-use crate::file::tree::Node;
 use crate::matrix::Values;
 use crate::model::{Concurrency, RunGroup};
+use crate::reader::Reader as _;
 use crate::retry::{Retry, RetryOn};
+use crate::syntax::scalars::{DurationText, Either};
+use crate::syntax::tree::Node;
 use crate::{limits, units};
 
 #[expect(clippy::option_option, reason = "the outer one is `None` after an error, the inner one without a value")]
@@ -77,16 +78,5 @@ impl Resolver<'_> {
         };
         self.check(limits::retry(&rule), place)?;
         Some(rule)
-    }
-
-    pub(super) fn duration(
-        &mut self,
-        text: Option<&DurationText>,
-        place: Option<&Node>,
-        check: impl Fn(u64) -> Result<(), String>,
-    ) -> Option<Option<u64>> {
-        let Some(text) = text else { return Some(None) };
-        let ms = units::duration_ms(&text.0).and_then(|ms| check(ms).map(|()| ms));
-        self.check(ms, place).map(Some)
     }
 }

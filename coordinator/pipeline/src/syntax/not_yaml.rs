@@ -3,7 +3,7 @@
 const COMMENT: &str = "comments begin with `#`, not with `//`";
 
 /// A hint for a line, or for a key that includes the beginning of one.
-pub(super) fn hint_for_line(line: &str) -> Option<String> {
+pub(crate) fn hint_for_line(line: &str) -> Option<String> {
     special_space("it", line).or_else(|| line.trim_start().starts_with("//").then(|| COMMENT.to_owned()))
 }
 
@@ -13,7 +13,7 @@ fn special_space(subject: &str, line: &str) -> Option<String> {
 }
 
 /// A hint for the place where the parser stopped, a byte offset.
-pub(super) fn hint(text: &str, at: usize) -> Option<String> {
+pub(crate) fn hint(text: &str, at: usize) -> Option<String> {
     let at = text.floor_char_boundary(at);
     let start = text[..at].rfind('\n').map_or(0, |newline| newline + 1);
     let line = text[start..].lines().next().unwrap_or_default();

@@ -3,25 +3,23 @@
 //! Until then the supervisor keeps the command's exit (P16). So the next incarnation of a worker that dies half-way
 //! collects everything again, and gets the same tar.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use longshore_engine::clock::since_ms;
 use longshore_engine::scratch::CHUNK_BYTES;
-use longshore_engine::{Engine, EngineError, Extract, Extracted, StepFile};
-use longshore_protocol::features::{OutputFiles, Outputs, VALUES_BYTES_MAX, VALUES_VARIABLE};
+use longshore_engine::{Engine, EngineError, Extract, Extracted};
+use longshore_protocol::features::{OutputFiles, Outputs};
 use longshore_protocol::{InfraStage, Outcome};
 use tokio::time::{Instant, sleep};
 
-use super::secrets;
+use super::problem::Problem;
 use super::services::{self, Log};
-use super::task::{End, Task, in_time};
+use super::{secrets, values};
 use crate::files::archive::Archive;
-use crate::files::values;
 use crate::remote::store::Stored;
 use crate::remote::{Content, RemoteError};
 use crate::state::context::Context;
+use crate::step::task::{End, Task, in_time};
 
 /// How long an upload is tried again. Longer than a change of leader or a restart of the coordinator takes: giving up
 /// runs the command again.
@@ -29,25 +27,7 @@ const UPLOAD_PATIENCE: Duration = Duration::from_mins(5);
 const UPLOAD_WAIT_FIRST: Duration = Duration::from_millis(200);
 const UPLOAD_WAIT_MAX: Duration = Duration::from_secs(5);
 
-const NOT_KEPT: &str = "the outputs of the step could not be kept";
-
-/// Why something is not handed out.
-enum Problem {
-    /// The step did something wrong.
-    Own(String),
-    /// The Engine, the disk or the store failed.
-    Infra(String),
-}
-
-impl Problem {
-    fn infra(error: impl std::error::Error) -> Self {
-        Self::Infra(error.to_string())
-    }
-
-    fn is_own(&self) -> bool {
-        matches!(self, Self::Own(_))
-    }
-}
+const NOT_STORED: &str = "the outputs of the step could not be kept";
 
 /// Sets [`Task::outputs`]. A problem with them is the outcome of a step that passed; one that failed or was cancelled
 /// keeps its own.
@@ -62,29 +42,12 @@ pub(super) async fn collect<E: Engine>(context: &Context<E>, task: &mut Task, en
         Ok(problems) => note_problems(task, problems).await.filter(|_| end.outcome.is_passed()),
         Err(stopped) => {
             if let Outcome::Infra { reason, .. } = &stopped.outcome {
-                task.note(&format!("{NOT_KEPT}: {reason}")).await;
+                task.note(&format!("{NOT_STORED}: {reason}")).await;
             }
             Some(stopped)
         }
     };
     End { usage: end.usage, ..instead.unwrap_or(end) }
-}
-
-/// P9: waits until the task's values fit into the worker's messages. If it is stopped first, it hands out nothing.
-pub(super) async fn wait_for_room<E: Engine>(context: &Context<E>, task: &mut Task, end: End) -> End {
-    let Some(outputs) = task.outputs.take() else { return end };
-    let room = || context.attempts.values.room_for(&outputs.values);
-    task.values_room = if let Some(room) = room().now_or_never() {
-        room
-    } else {
-        task.note("the result waits until the coordinator has stored the values of other steps").await;
-        match in_time(&mut task.attempt.stop.clone(), room()).await {
-            Ok(room) => room,
-            Err(stopped) => return End { usage: end.usage, ..stopped },
-        }
-    };
-    task.outputs = Some(outputs);
-    end
 }
 
 /// Writes all problems to the log. Returns the end for the first of the step's own, or else for the first of all.
@@ -97,7 +60,7 @@ async fn note_problems(task: &mut Task, mut problems: Vec<Problem>) -> Option<En
         let reason = task.mask_text(reason);
         let (note, end) = match problem {
             Problem::Own(_) => (reason.clone(), End::error(reason)),
-            Problem::Infra(_) => (format!("{NOT_KEPT}: {reason}"), End::infra(InfraStage::Snapshot, reason)),
+            Problem::Infra(_) => (format!("{NOT_STORED}: {reason}"), End::infra(InfraStage::Snapshot, reason)),
         };
         task.note(&note).await;
         first.get_or_insert(end);
@@ -113,7 +76,7 @@ async fn collect_all<E: Engine>(context: &Context<E>, task: &mut Task) -> Result
         if let Some(missing) = missing_secret(task).await? {
             problems.push(missing);
         } else {
-            let read = async { (services::read_all(context, task).await, read_values(context, task).await) };
+            let read = async { (services::read_all(context, task).await, values::read(context, task).await) };
             let (found, values) = in_time(&mut task.attempt.stop.clone(), read).await?;
             logs = services::note_ends(task, found).await;
             match values {
@@ -139,25 +102,6 @@ async fn missing_secret(task: &mut Task) -> Result<Option<Problem>, End> {
         Ok(()) => Ok(None),
         Err(End { outcome: Outcome::Error { reason }, .. }) => Ok(Some(Problem::Own(reason))),
         Err(stopped) => Err(stopped),
-    }
-}
-
-async fn read_values<E: Engine>(context: &Context<E>, task: &Task) -> Result<BTreeMap<String, String>, Problem> {
-    if !task.job.spec.extras.values {
-        return Ok(BTreeMap::new());
-    }
-    let refused = |why: String| Problem::Own(format!("the file ${VALUES_VARIABLE} is refused: {why}"));
-    let read = || context.engine.read_file(task.workspace.container(), StepFile::Values, VALUES_BYTES_MAX);
-    let file = context.retrying("read_values", read).await;
-    let Some(file) = file.map_err(Problem::infra)? else {
-        return Err(refused(format!("it has more than {VALUES_BYTES_MAX} bytes; hand out large data with `outputs`")));
-    };
-    let (values, masker) = (values::parse(&file).map_err(refused)?, task.masker());
-    match values.iter().find(|(key, value)| masker.finds(format!("{key}={value}").as_bytes())) {
-        Some((key, _)) => {
-            Err(refused(format!("the value `{key}` contains a secret; give later steps the secret itself")))
-        }
-        None => Ok(values),
     }
 }
 

@@ -9,9 +9,10 @@ use longshore_protocol::InfraStage;
 use longshore_protocol::features::Service;
 use tokio::time::{Instant, sleep};
 
-use super::task::{End, Task, unless_stopped};
-use super::{build, image};
+use super::builds;
 use crate::state::context::Context;
+use crate::step::image;
+use crate::step::task::{End, Task, unless_stopped};
 
 /// The pause between two probes doubles up to the maximum: each costs the Engine a process.
 const PROBE_PAUSE_FIRST: Duration = Duration::from_millis(25);
@@ -41,7 +42,7 @@ pub(super) struct Found {
 pub(super) async fn find_images<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
     let services = task.job.spec.extras.services.clone();
     for build in services.iter().filter_map(|service| service.build.as_deref()) {
-        build::ensure(context, task, build).await?;
+        builds::ensure(context, task, build).await?;
     }
     let pull = async |service: &Service| {
         let pulled = image::ensure(context, &service.image).await;

@@ -9,10 +9,10 @@ use longshore_protocol::{BlobHash, InfraStage};
 use tokio::time::timeout;
 
 use super::secrets;
-use super::task::{End, Task, in_time};
 use crate::remote::store::Stored;
 use crate::remote::{Content, RemoteError};
 use crate::state::context::Context;
+use crate::step::task::{End, Task, in_time};
 
 /// Longer than a change of leader takes. The step's result waits meanwhile.
 const UPLOAD_MAX: Duration = Duration::from_secs(15);
@@ -20,12 +20,16 @@ const UPLOAD_WAIT_FIRST: Duration = Duration::from_millis(200);
 const UPLOAD_RETRIES: usize = 6;
 
 /// Adds the summary to [`Task::outputs`], or says in the log why not. Call before the container is cleaned.
-pub(super) async fn keep<E: Engine>(context: &Context<E>, task: &mut Task, end: &End) {
+pub(super) async fn upload<E: Engine>(context: &Context<E>, task: &mut Task, end: &End) {
+    // Without a supervisor nothing tells whether the command wrote one.
+    if !(task.wrote_summary || task.started && !task.workspace.is_supervised() && task.job.spec.extras.summary) {
+        return;
+    }
     // After adoption the secrets are not here yet, and without them nothing can be masked.
     if !task.hands_out(end) || secrets::receive(task, InfraStage::Snapshot).await.is_err() {
         return;
     }
-    match in_time(&mut task.attempt.stop.clone(), store(context, task)).await {
+    match in_time(&mut task.attempt.stop.clone(), Box::pin(store(context, task))).await {
         Ok(Ok(Some(blob))) => task.outputs.get_or_insert_default().summary = Some(blob),
         Ok(Err(reason)) => task.note(&format!("the summary is left out: {reason}")).await,
         Ok(Ok(None)) | Err(_) => {}

@@ -10,11 +10,11 @@ use longshore_protocol::features::Input;
 use longshore_protocol::job::{Source, StepSpec};
 use tokio::io::{BufReader, duplex};
 
-use super::task::End;
 use crate::blobs::PIPE_BYTES;
 use crate::files::hide::{caches_below, hide};
 use crate::files::select::{Selected, select};
 use crate::state::context::Context;
+use crate::step::task::End;
 
 /// Streams them from the blob store. After an error some of their files may be there. Returns a line for the log for
 /// each source of which a cache hides something.

@@ -1,4 +1,4 @@
-//! Reads the file to which a command appends its values.
+//! The values that a step hands out. Its command appends them to a file:
 //!
 //! ```text
 //! version=1.2.3
@@ -10,11 +10,54 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::FutureExt as _;
+use longshore_engine::{Engine, StepFile};
 use longshore_protocol::encoding::decode;
+use longshore_protocol::features::{VALUES_BYTES_MAX, VALUES_VARIABLE};
+
+use super::problem::Problem;
+use crate::state::context::Context;
+use crate::step::task::{End, Task, in_time};
+
+pub(super) async fn read<E: Engine>(context: &Context<E>, task: &Task) -> Result<BTreeMap<String, String>, Problem> {
+    if !task.job.spec.extras.values {
+        return Ok(BTreeMap::new());
+    }
+    let refused = |why: String| Problem::Own(format!("the file ${VALUES_VARIABLE} is refused: {why}"));
+    let read = || context.engine.read_file(task.workspace.container(), StepFile::Values, VALUES_BYTES_MAX);
+    let file = context.retrying("read_values", read).await;
+    let Some(file) = file.map_err(Problem::infra)? else {
+        return Err(refused(format!("it has more than {VALUES_BYTES_MAX} bytes; hand out large data with `outputs`")));
+    };
+    let (values, masker) = (parse(&file).map_err(refused)?, task.masker());
+    match values.iter().find(|(key, value)| masker.finds(format!("{key}={value}").as_bytes())) {
+        Some((key, _)) => {
+            Err(refused(format!("the value `{key}` contains a secret; give later steps the secret itself")))
+        }
+        None => Ok(values),
+    }
+}
+
+/// P9: waits until the task's values fit into the worker's messages. If it is stopped first, it hands out nothing.
+pub(super) async fn wait_for_room<E: Engine>(context: &Context<E>, task: &mut Task, end: End) -> End {
+    let Some(outputs) = task.outputs.take() else { return end };
+    let room = || context.attempts.values.room_for(&outputs.values);
+    task.values_room = if let Some(room) = room().now_or_never() {
+        room
+    } else {
+        task.note("the result waits until the coordinator has stored the values of other steps").await;
+        match in_time(&mut task.attempt.stop.clone(), room()).await {
+            Ok(room) => room,
+            Err(stopped) => return End { usage: end.usage, ..stopped },
+        }
+    };
+    task.outputs = Some(outputs);
+    end
+}
 
 /// A later value replaces an earlier one. The error is for the step's author. It quotes nothing, because the file may
 /// contain a secret.
-pub(crate) fn parse(file: &[u8]) -> Result<BTreeMap<String, String>, String> {
+fn parse(file: &[u8]) -> Result<BTreeMap<String, String>, String> {
     let text = decode(file.to_vec()).map_err(|_| "it is not UTF-8")?;
     if text.contains('\0') {
         return Err("it has a NUL character".to_owned());

@@ -3,7 +3,7 @@
 use longshore_protocol::Outcome;
 use longshore_protocol::job::Network;
 
-use super::task::Task;
+use crate::step::task::Task;
 
 /// What resolvers and the usual tools say then, in lower case.
 const FAILED_LOOKUPS: [&str; 17] = [

@@ -5,8 +5,8 @@ use longshore_protocol::InfraStage;
 use longshore_protocol::features::SecretUse;
 use longshore_supervisor::mask::Masker;
 
-use super::task::{End, Task, in_time, unless_stopped};
 use crate::state::secrets::Secrets;
+use crate::step::task::{End, Task, in_time, unless_stopped};
 
 /// P29: waits for the coordinator's answer, unless the task has it. Heartbeats ask for it meanwhile, so a lost one comes again.
 pub(super) async fn receive(task: &mut Task, stage: InfraStage) -> Result<(), End> {

@@ -1,14 +1,13 @@
 //! Checks that this worker can give a step what it asks for.
 
-use longshore_engine::{Engine, ExecMode, StepFile};
+use longshore_engine::{Engine, ExecMode};
 use longshore_protocol::InfraStage;
 use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::features::Extras;
 use longshore_protocol::job::Job;
 
-use super::secrets;
-use super::task::{End, Task};
 use crate::state::context::Context;
+use crate::step::task::End;
 
 /// P28: the job may have been on its queue before this worker replaced a newer one.
 pub(super) fn check_needs<E: Engine>(context: &Context<E>, job: &Job) -> Result<(), End> {
@@ -22,12 +21,8 @@ pub(super) fn check_needs<E: Engine>(context: &Context<E>, job: &Job) -> Result<
     ))
 }
 
-/// Call before anything is created or taken, so that a step that cannot run leaves its parent's container alone.
-pub(super) async fn prepare<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
-    let extras = &task.job.spec.extras;
-    if extras.is_empty() {
-        return Ok(());
-    }
+/// Refuses what this host does not allow.
+pub(super) async fn check_host<E: Engine>(context: &Context<E>, extras: &Extras) -> Result<(), End> {
     let mode = context.retrying("exec_mode", || context.engine.exec_mode()).await.map_err(End::unprepared)?;
     if let (ExecMode::Direct { because }, Some(what)) = (&mode, needs_supervisor(extras)) {
         return Err(End::error(format!(
@@ -43,8 +38,7 @@ pub(super) async fn prepare<E: Engine>(context: &Context<E>, task: &mut Task) ->
             service.name, context.id
         )));
     }
-    task.values_path = extras.values.then(|| StepFile::Values.path(mode == ExecMode::Supervised));
-    secrets::receive(task, InfraStage::Prepare).await
+    Ok(())
 }
 
 fn needs_supervisor(extras: &Extras) -> Option<&'static str> {

@@ -12,10 +12,10 @@ use longshore_protocol::{InfraStage, SnapshotId};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::image;
-use super::task::{End, Task, unless_stopped};
 use crate::blobs::PIPE_BYTES;
 use crate::state::context::Context;
+use crate::step::image;
+use crate::step::task::{End, Task, unless_stopped};
 use crate::workspace::commit;
 
 /// How many lines of progress may wait for the spool. Behind that the build waits.
@@ -54,7 +54,7 @@ pub(crate) async fn find<E: Engine>(context: &Context<E>, tenant: &str, build: &
     with(bases).await
 }
 
-pub(super) async fn ensure<E: Engine>(context: &Context<E>, task: &mut Task, build: &Build) -> Result<Image, End> {
+pub(crate) async fn ensure<E: Engine>(context: &Context<E>, task: &mut Task, build: &Build) -> Result<Image, End> {
     if build.no_cache {
         for parent in build.from.iter().flat_map(Build::with_parents) {
             ensure_one(context, task, &Build { no_cache: true, ..parent.clone() }).await?;

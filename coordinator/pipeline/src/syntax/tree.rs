@@ -126,7 +126,7 @@ impl Node {
 }
 
 /// `None` only after an error was added.
-pub(super) fn parse(text: &str, diagnostics: &mut Diagnostics) -> Option<Node> {
+pub(crate) fn parse(text: &str, diagnostics: &mut Diagnostics) -> Option<Node> {
     if text.len() > FILE_BYTES_MAX {
         let message = format!("the file is too large: it has {} bytes, the limit is {FILE_BYTES_MAX}", text.len());
         diagnostics.add(Diagnostic::new(message).hint("put data and long scripts into files of the `sources`"));

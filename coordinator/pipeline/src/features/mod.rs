@@ -1,0 +1,29 @@
+//! What a step has beside its command: one module for each feature, with its keys, how they are read, and their limits.
+
+pub(crate) mod builds;
+pub(crate) mod caches;
+pub(crate) mod outputs;
+pub(crate) mod secrets;
+pub(crate) mod services;
+pub(crate) mod shape;
+
+use longshore_protocol::features::Extras;
+
+use crate::limits::Check;
+
+/// Checks the features of a resolved step.
+pub(crate) fn check(extras: &Extras) -> Check {
+    let Extras { outputs, values: _, summary: _, inputs, unmounted, secrets, services, build, entrypoint: _, shape } =
+        extras;
+    if !inputs.is_empty() {
+        return Err("`spec.extras.inputs` must be empty: the coordinator fills it from `inputs`".to_owned());
+    }
+    if !unmounted.is_empty() {
+        return Err("`spec.extras.unmounted` must be empty: the coordinator fills it".to_owned());
+    }
+    outputs::check(outputs)?;
+    secrets::check(secrets, &shape.caches)?;
+    services::check(services)?;
+    build.as_deref().map_or(Ok(()), builds::check)?;
+    shape::check(shape)
+}

@@ -1,0 +1,71 @@
+//! `outputs` and `inputs`: the files that steps hand to each other. The resolver finds the step of an input.
+
+use longshore_supervisor::extraction::Pattern;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use crate::limits::{self, Check, count};
+use crate::matrix::Values;
+use crate::model::PlannedInput;
+use crate::reader::{Reader, all};
+use crate::syntax::tree::Node;
+
+/// Outputs of another step.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RawInput {
+    /// The step. Each instance of a matrix gets a directory in `target`, unless this step's own values choose one.
+    pub(crate) from: String,
+    /// One file or directory among its outputs; all of them by default.
+    pub(crate) path: Option<String>,
+    /// Where the file, or the content of the directory, goes: absolute, created if missing.
+    pub(crate) target: String,
+}
+
+pub(crate) fn read(
+    reader: &mut impl Reader,
+    written: &[String],
+    list: Option<&Node>,
+    values: &Values,
+) -> Option<Vec<String>> {
+    let written = written.iter().zip(reader.list("outputs", list)?);
+    all(written.map(|(pattern, place)| reader.checked(pattern, Some(place), values, written_output)))
+}
+
+pub(super) fn check(outputs: &[String]) -> Check {
+    count("outputs", outputs.len())?;
+    outputs.iter().try_for_each(|pattern| output(pattern))
+}
+
+fn output(pattern: &str) -> Check {
+    limits::plain("an output", pattern)?;
+    Pattern::parse(pattern).map(drop)
+}
+
+/// Also refuses what other tools expand, and here would match nothing once the command has run.
+fn written_output(pattern: &str) -> Check {
+    output(pattern)?;
+    let has_choice =
+        pattern.split('{').skip(1).any(|rest| rest.split_once('}').is_some_and(|(it, _)| it.contains(',')));
+    let instead = match pattern.chars().next() {
+        Some('!') => "`!` excludes nothing: name what is wanted",
+        Some('~') if pattern == "~" || pattern.starts_with("~/") => "`~` is not expanded: write the directory",
+        Some('$') => "variables are not expanded: write the directory",
+        _ if has_choice => "`{…}` is not expanded: write a pattern for each",
+        _ => return Ok(()),
+    };
+    Err(format!("in the output `{pattern}`, {instead}. For the character itself, write `?`"))
+}
+
+pub(crate) fn check_input_path(path: &str) -> Check {
+    limits::plain("the path", path)?;
+    if path.split('/').any(|part| part == "..") || path.contains('*') {
+        return Err(format!("the path `{path}` must name one file or directory, without `..` and `*`"));
+    }
+    Ok(())
+}
+
+pub(crate) fn check_input(input: &PlannedInput) -> Check {
+    Some(&*input.path).filter(|path| !path.is_empty()).map_or(Ok(()), check_input_path)?;
+    limits::absolute("the target", &input.target)
+}

@@ -1,0 +1,64 @@
+//! `secrets`: names whose values a command gets as variables or files.
+
+use std::path::Path;
+
+use longshore_protocol::features::{CacheDir, SecretUse};
+use longshore_protocol::secret::check_secret_name;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use crate::limits::{Check, count, mount_point, unique};
+use crate::matrix::Values;
+use crate::reader::{Reader, all};
+use crate::syntax::scalars::Either;
+use crate::syntax::tree::Node;
+
+/// A secret as a file.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RawSecret {
+    /// The secret's name.
+    pub(crate) name: String,
+    /// The absolute path at which the command reads it. Without one, it is a variable.
+    pub(crate) file: Option<String>,
+}
+
+pub(crate) fn read(
+    reader: &mut impl Reader,
+    written: &[Either<String, RawSecret>],
+    list: Option<&Node>,
+    values: &Values,
+) -> Option<Vec<SecretUse>> {
+    let places = reader.list("secrets", list)?;
+    all(written.iter().zip(places).map(|(secret, place)| {
+        let (name, file) = match secret {
+            Either::Short(name) => (name, None),
+            Either::Long(long) => (&long.name, long.file.as_ref()),
+        };
+        let name = reader.render(name, place.get("name").or(Some(place)), values)?;
+        let secret = SecretUse { name, file: reader.optional(file, place.get("file"), values, |_| Ok(()))? };
+        reader.check(check_one(&secret), Some(place)).map(|()| secret)
+    }))
+}
+
+pub(super) fn check(secrets: &[SecretUse], caches: &[CacheDir]) -> Check {
+    count("secrets", secrets.len())?;
+    secrets.iter().try_for_each(check_one)?;
+    unique("two secrets have the file", secrets.iter().filter_map(|secret| secret.file.as_deref()))?;
+    check_outside(secrets, caches)
+}
+
+fn check_one(secret: &SecretUse) -> Check {
+    check_secret_name(&secret.name)?;
+    secret.file.as_deref().map_or(Ok(()), |file| mount_point("the secret's file", file))
+}
+
+/// Other steps share a cache, and would find the link to the secret in it.
+pub(crate) fn check_outside(secrets: &[SecretUse], caches: &[CacheDir]) -> Check {
+    for file in secrets.iter().filter_map(|secret| secret.file.as_deref()) {
+        if let Some(cache) = caches.iter().find(|cache| Path::new(file).starts_with(&cache.path)) {
+            return Err(format!("the secret's file `{file}` must not be in the cache `{}`", cache.path));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,99 @@
+//! Renders and checks the values of a file, and reports errors with their places.
+
+use indexmap::IndexMap;
+
+use crate::diagnostic::Diagnostic;
+use crate::limits::{self, Check};
+use crate::matrix::Values;
+use crate::syntax::scalars::{DurationText, Scalar, SizeText};
+use crate::syntax::tree::Node;
+use crate::units;
+
+/// What a [feature](crate::features) needs of the resolver, which is above it. A method returns `None` only after an error
+/// was reported.
+pub(crate) trait Reader {
+    /// Renders a text that must be known at submission.
+    fn render(&mut self, text: &str, place: Option<&Node>, values: &Values) -> Option<String>;
+
+    /// Reports an error for the value at a place.
+    fn check<T>(&mut self, result: Result<T, String>, place: Option<&Node>) -> Option<T>;
+
+    fn report(&mut self, error: Diagnostic);
+
+    /// The entries of the list under a key, unless there are too many.
+    fn list<'n>(&mut self, key: &str, place: Option<&'n Node>) -> Option<&'n [Node]> {
+        let items = place.map(Node::items).unwrap_or_default();
+        self.check(limits::count(key, items.len()), place).map(|()| items)
+    }
+
+    /// Renders and checks a value that may be missing.
+    #[expect(clippy::option_option, reason = "the outer one is `None` after an error, the inner one without a value")]
+    fn optional(
+        &mut self,
+        text: Option<&String>,
+        place: Option<&Node>,
+        values: &Values,
+        check: impl Fn(&str) -> Check,
+    ) -> Option<Option<String>> {
+        text.map_or(Some(None), |text| self.checked(text, place, values, check).map(Some))
+    }
+
+    /// Renders and checks a value.
+    fn checked(
+        &mut self,
+        text: &str,
+        place: Option<&Node>,
+        values: &Values,
+        check: impl Fn(&str) -> Check,
+    ) -> Option<String> {
+        let text = self.render(text, place, values)?;
+        self.check(check(&text), place).map(|()| text)
+    }
+
+    fn words(&mut self, words: &[Scalar], place: Option<&Node>, values: &Values) -> Option<Vec<String>> {
+        let places = place.map(Node::items).unwrap_or_default();
+        all(words.iter().zip(places).map(|(word, place)| self.render(&word.0, Some(place), values)))
+    }
+
+    /// Variables that must be known at submission.
+    fn variables(
+        &mut self,
+        written: &IndexMap<String, Scalar>,
+        place: Option<&Node>,
+        values: &Values,
+    ) -> Option<IndexMap<String, String>> {
+        let variables = written.iter().map(|(name, value)| {
+            let check = |value: &str| limits::env_name(name).and_then(|()| limits::env_value(name, value));
+            Some((name.clone(), self.checked(&value.0, place?.get(name), values, check)?))
+        });
+        all(variables).map(IndexMap::from_iter)
+    }
+
+    #[expect(clippy::option_option, reason = "the outer one is `None` after an error, the inner one without a value")]
+    fn size(
+        &mut self,
+        text: Option<&SizeText>,
+        place: Option<&Node>,
+        check: impl Fn(u64) -> Check,
+    ) -> Option<Option<u64>> {
+        let Some(text) = text else { return Some(None) };
+        let bytes = units::size_bytes(&text.0).and_then(|bytes| check(bytes).map(|()| bytes));
+        self.check(bytes, place).map(Some)
+    }
+
+    fn duration(
+        &mut self,
+        text: Option<&DurationText>,
+        place: Option<&Node>,
+        check: impl Fn(u64) -> Result<(), String>,
+    ) -> Option<Option<u64>> {
+        let Some(text) = text else { return Some(None) };
+        let ms = units::duration_ms(&text.0).and_then(|ms| check(ms).map(|()| ms));
+        self.check(ms, place).map(Some)
+    }
+}
+
+/// `None` if one is. Unlike `collect` it goes on after that, so that a user sees the errors of all.
+pub(crate) fn all<T>(results: impl Iterator<Item = Option<T>>) -> Option<Vec<T>> {
+    results.collect::<Vec<_>>().into_iter().collect()
+}

@@ -1,0 +1,7 @@
+//! The text of a pipeline file as values that know their place.
+//!
+//! [`tree`] parses YAML or JSON, and [`not_yaml`] has hints if that fails. [`scalars`] are the types of single values.
+
+pub(super) mod not_yaml;
+pub(super) mod scalars;
+pub(super) mod tree;

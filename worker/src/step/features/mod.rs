@@ -1,0 +1,85 @@
+//! What a step has beside its command: one module for each feature. They join its way at the points below, and nowhere
+//! else but where it needs an image ([`builds`]) or its files ([`inputs`]).
+//!
+//! The rare ones are boxed, so that they do not make the future of every step large.
+
+pub(crate) mod builds;
+mod caches;
+pub(crate) mod inputs;
+mod network;
+mod outputs;
+mod problem;
+mod secrets;
+mod services;
+mod summary;
+mod support;
+mod values;
+
+use longshore_engine::{CommandSpec, Engine, Provided, StepFile};
+use longshore_protocol::InfraStage;
+use longshore_protocol::job::Job;
+
+use super::command::{self, Paths};
+use super::task::{End, Task};
+use crate::state::context::Context;
+
+/// Before anything is created or taken, so that a step that cannot run leaves its parent's container alone.
+pub(super) async fn before_workspace<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
+    support::check_needs(context, &task.job)?;
+    if task.job.spec.extras.is_empty() {
+        return Ok(());
+    }
+    let prepare = async {
+        caches::note_use(context, &task.job);
+        support::check_host(context, &task.job.spec.extras).await?;
+        secrets::receive(task, InfraStage::Prepare).await?;
+        services::find_images(context, task).await
+    };
+    Box::pin(prepare).await
+}
+
+/// The command to start in the step's container, with what the features give it.
+pub(super) fn command_of(task: &Task) -> CommandSpec {
+    let (Job { run, step, attempt, spec, .. }, is_supervised) = (&task.job, task.workspace.is_supervised());
+    // Without a supervisor the file costs two calls to the Engine, and stays in the snapshot.
+    let (values, summary) = (spec.extras.values, is_supervised || spec.extras.summary);
+    let paths = Paths {
+        values: values.then(|| StepFile::Values.path(is_supervised)),
+        summary: summary.then(|| StepFile::Summary.path(is_supervised)),
+    };
+    let (secrets, unmounted) = (task.secrets.clone(), spec.extras.unmounted.clone());
+    CommandSpec {
+        provided: Provided { secrets, values, summary, caches: caches::mounts(&task.job), unmounted },
+        ..command::of(&task.fence, spec, &task.entrypoint, command::environment(*run, step, *attempt, spec, paths))
+    }
+}
+
+/// The container is there, and has its files.
+pub(super) async fn before_command<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
+    if task.job.spec.extras.services.is_empty() { Ok(()) } else { Box::pin(services::start(context, task)).await }
+}
+
+/// The container is not cleaned yet. `is_collected`: an earlier incarnation has recorded what the step hands out.
+pub(super) async fn after_command<E: Engine>(
+    context: &Context<E>,
+    task: &mut Task,
+    mut end: End,
+    is_collected: bool,
+) -> End {
+    let extras = &task.job.spec.extras;
+    let hands_out = extras.values || !extras.outputs.is_empty() || !extras.services.is_empty();
+    if hands_out && !is_collected {
+        end = Box::pin(outputs::collect(context, task, end)).await;
+    }
+    summary::upload(context, task, &end).await;
+    if hands_out {
+        end = Box::pin(values::wait_for_room(context, task, end)).await;
+    }
+    network::explain_failure(task, &end.outcome).await;
+    end
+}
+
+/// The step's result is recorded, if it has one.
+pub(super) async fn after_result<E: Engine>(context: &Context<E>, task: &Task) {
+    services::remove(context, task.workspace.container()).await;
+}

@@ -1,0 +1,18 @@
+//! Why a step cannot hand something out.
+
+pub(super) enum Problem {
+    /// The step did something wrong.
+    Own(String),
+    /// The Engine, the disk or the store failed.
+    Infra(String),
+}
+
+impl Problem {
+    pub(super) fn infra(error: impl std::error::Error) -> Self {
+        Self::Infra(error.to_string())
+    }
+
+    pub(super) fn is_own(&self) -> bool {
+        matches!(self, Self::Own(_))
+    }
+}
