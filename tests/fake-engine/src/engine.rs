@@ -167,27 +167,6 @@ impl Containers for FakeEngine {
         Ok(Created { volumes })
     }
 
-    async fn inject(
-        &self,
-        container: &ContainerName,
-        _user: Option<&str>, // files have no owners here
-        target: &str,
-        mut tar: impl AsyncRead + Send + Unpin + 'static,
-    ) -> Result<(), EngineError> {
-        let files = {
-            let mut state = self.enter("inject").await?;
-            let found = state.container(container)?;
-            if found.running().is_some() {
-                return Err(conflict("inject", format!("a command runs in {container}")));
-            }
-            Arc::clone(&found.files)
-        };
-        let mut bytes = Vec::new();
-        let read = tar.read_to_end(&mut bytes).await;
-        read.map_err(|error| EngineError::Input { reason: error.to_string() })?;
-        Ok(lock(&files).inject(target, &bytes)?)
-    }
-
     async fn adopt(&self, name: &ContainerName, have: Offsets) -> Result<Adopted, EngineError> {
         let mut state = self.enter("adopt").await?;
         let fault = state.faults.next_error("exit");
@@ -226,6 +205,27 @@ impl Containers for FakeEngine {
 }
 
 impl Commands for FakeEngine {
+    async fn inject(
+        &self,
+        container: &ContainerName,
+        _user: Option<&str>, // files have no owners here
+        target: &str,
+        mut tar: impl AsyncRead + Send + Unpin + 'static,
+    ) -> Result<(), EngineError> {
+        let files = {
+            let mut state = self.enter("inject").await?;
+            let found = state.container(container)?;
+            if found.running().is_some() {
+                return Err(conflict("inject", format!("a command runs in {container}")));
+            }
+            Arc::clone(&found.files)
+        };
+        let mut bytes = Vec::new();
+        let read = tar.read_to_end(&mut bytes).await;
+        read.map_err(|error| EngineError::Input { reason: error.to_string() })?;
+        Ok(lock(&files).inject(target, &bytes)?)
+    }
+
     async fn start(&self, name: &ContainerName, command: &CommandSpec) -> Result<Running, EngineError> {
         let mut state = self.enter("start").await?;
         let fault = state.faults.next_error("exit");

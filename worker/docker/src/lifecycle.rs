@@ -4,7 +4,9 @@ use std::io::Cursor;
 use std::time::Duration;
 
 use bollard::models::ImageInspect;
-use longshore_engine::{Cleaned, ContainerName, ContainerSpec, Created, EngineError, ErrorClass, ExecMode};
+use longshore_engine::{
+    Cleaned, Commands as _, ContainerName, ContainerSpec, Created, EngineError, ErrorClass, ExecMode,
+};
 use longshore_protocol::job::Network;
 
 use super::api::errors::lacks_layer;
@@ -75,8 +77,8 @@ async fn give_parents_of_mounts(parts: &Parts, spec: &ContainerSpec, user: &str)
     let tar = Cursor::new(direct::directories_of_root(&made));
     match parts.supervisors.inject(&spec.name, Some(user), "/", tar).await {
         // There is no such user: the start will fail, and say so.
-        Ok(Err(error)) if error.class() == ErrorClass::Request => Ok(()),
-        injected => injected.unwrap_or(Ok(())),
+        Err(error) if error.class() == ErrorClass::Request => Ok(()),
+        injected => injected,
     }
 }
 

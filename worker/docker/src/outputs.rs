@@ -1,14 +1,11 @@
-//! Reads what a step hands out: its files, its values and its summary.
+//! What both ways of running commands need to read what a step hands out.
 
 use std::io::{self, Read as _};
 use std::path::Path;
 use std::time::Duration;
 
-use longshore_engine::{ContainerName, EngineError, Extract, Extracted, StepFile};
+use longshore_engine::{Commands, ContainerName, EngineError, Extract, Extracted};
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
-
-use super::direct;
-use super::parts::Parts;
 
 /// As for files that go the other way.
 const EXTRACT: Duration = Duration::from_mins(30);
@@ -16,37 +13,29 @@ const EXTRACT: Duration = Duration::from_mins(30);
 /// More than a tar adds to one file: its header and its padding.
 const FRAMING_BYTES: u64 = 1024;
 
-pub(super) async fn extract(
-    parts: &Parts,
-    container: &ContainerName,
-    request: &Extract,
-    tar: &mut (impl AsyncWrite + Send + Unpin),
+/// Limits the time of an extraction.
+pub(super) async fn in_time(
+    extracting: impl Future<Output = Result<Extracted, EngineError>>,
 ) -> Result<Extracted, EngineError> {
-    let extracting = async {
-        let extracted = if parts.supervisors.supervises(container) {
-            parts.supervisors.extract(container, request, tar).await?
-        } else {
-            direct::extract(&parts.api, container, request, tar).await?
-        };
-        tar.flush().await.map_err(|error| EngineError::output(&error))?;
-        Ok(extracted)
-    };
     let slow = EngineError::Slow { operation: "extract", limit: EXTRACT };
     tokio::time::timeout(EXTRACT, Box::pin(extracting)).await.unwrap_or(Err(slow))
 }
 
+pub(super) async fn flush(tar: &mut (impl AsyncWrite + Unpin)) -> Result<(), EngineError> {
+    tar.flush().await.map_err(|error| EngineError::output(&error))
+}
+
 pub(super) async fn read_file(
-    parts: &Parts,
+    commands: &impl Commands,
     container: &ContainerName,
-    file: StepFile,
+    path: &str,
     bytes_max: usize,
 ) -> Result<Option<Vec<u8>>, EngineError> {
-    let path = file.path(parts.supervisors.supervises(container));
     let request =
         Extract { workdir: None, patterns: vec![path.to_owned()], bytes_max: bytes_max as u64 + FRAMING_BYTES };
     let refused = |reason| EngineError::Refused { operation: "read a file", status: 500, reason };
     let mut tar = Vec::new();
-    match extract(parts, container, &request, &mut tar).await? {
+    match commands.extract(container, &request, &mut tar).await? {
         Extracted::Packed { .. } => {
             let bytes = content(&tar, path).map_err(|error| refused(error.to_string()))?;
             Ok((bytes.len() <= bytes_max).then_some(bytes))

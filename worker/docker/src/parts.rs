@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::api::{Api, ProxyEnvironment};
 use super::build::Builds;
 use super::containers::Ipv6;
+use super::direct::Direct;
 use super::images::Images;
 use super::layers::{NextLoad, Storage};
 use super::namespaces::Namespaces;
@@ -22,6 +23,7 @@ pub(super) struct Parts {
     pub(super) builds: Builds,
     pub(super) services: ServiceContainers,
     pub(super) supervisors: Arc<Supervisors>,
+    pub(super) direct: Direct,
     pub(super) namespaces: Namespaces,
     pub(super) snapshots: Snapshots,
     pub(super) storage: Storage,
@@ -38,6 +40,7 @@ impl Parts {
             builds: Builds::new(api.clone(), images.clone(), Arc::clone(&proxies)),
             services: ServiceContainers::new(api.clone(), Arc::clone(&proxies)),
             images,
+            direct: Direct(api.clone()),
             namespaces: Namespaces::new(api.clone(), Arc::clone(&supervisors), Arc::clone(&ipv6)),
             snapshots: Snapshots::new(api.clone()),
             next_load: NextLoad::default(),

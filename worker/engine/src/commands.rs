@@ -2,12 +2,24 @@
 
 use std::time::Duration;
 
-use tokio::io::AsyncWrite;
+use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{BootTime, CommandSpec, ContainerName, EngineError, Extract, Extracted, Running, StepFile};
 
-/// Runs a command in a container, and reads what it has left.
+/// Gives a container files, runs a command in it, and reads what that has left. Docker has two implementations, with
+/// and without a supervisor.
 pub trait Commands {
+    /// Unpacks a tar (uncompressed) in a container in which no command runs, in constant memory. `target` is absolute.
+    /// Missing directories are made; they and the files belong to `user` (`None`: the image's). The files stay below the
+    /// target, except that links of the container to directories are followed. After an error some files may be there.
+    fn inject(
+        &self,
+        container: &ContainerName,
+        user: Option<&str>,
+        target: &str,
+        tar: impl AsyncRead + Send + Unpin + 'static,
+    ) -> impl Future<Output = Result<(), EngineError>> + Send;
+
     /// Starts a command, and loses none of its output. Without a supervisor it is the one that the container was
     /// created with. After [`EngineError::Busy`] it may be started again.
     fn start(

@@ -8,7 +8,6 @@ use longshore_protocol::job::{Network, Resources};
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{Fence, WorkerId};
 use longshore_supervisor::wire::{CacheMount, SUMMARY_PATH, Secret, VALUES_PATH};
-use tokio::io::AsyncRead;
 
 use super::error::EngineError;
 use super::running::Running;
@@ -20,17 +19,6 @@ pub trait Containers {
     /// [`EngineError::Exists`]: then there was one already, so the fence was used twice. An image that has lost a layer is
     /// [`EngineError::NoImage`].
     fn create(&self, spec: &ContainerSpec) -> impl Future<Output = Result<Created, EngineError>> + Send;
-
-    /// Unpacks a tar (uncompressed) in a container in which no command runs, in constant memory. `target` is absolute.
-    /// Missing directories are made; they and the files belong to `user` (`None`: the image's). The files stay below the
-    /// target, except that links of the container to directories are followed. After an error some files may be there.
-    fn inject(
-        &self,
-        container: &ContainerName,
-        user: Option<&str>,
-        target: &str,
-        tar: impl AsyncRead + Send + Unpin + 'static,
-    ) -> impl Future<Output = Result<(), EngineError>> + Send;
 
     /// Supervised, P10: takes over a container of an earlier incarnation of the worker. `have` is how much of the output
     /// is on the worker's disk; the rest is sent (again). After an error the container is of no use.

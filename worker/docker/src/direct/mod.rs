@@ -4,8 +4,10 @@
 //! 1. [`create`] makes the container, with a working directory that its [`owner`] can write to;
 //! 2. [`inject`] streams a tar through a [`rewrite`] into [`uploads`], which the Engine unpacks;
 //! 3. [`run`] starts the command, copies its [`output`], and reports its exit;
-//! 4. [`extract`] packs the files that it hands out.
+//! 4. [`extract`] packs the files that it hands out;
+//! 5. [`commands`] implements the trait with them.
 
+mod commands;
 mod create;
 mod directories;
 mod extract;
@@ -16,7 +18,5 @@ mod rewrite;
 mod run;
 mod uploads;
 
+pub(crate) use self::commands::Direct;
 pub(crate) use self::create::{create, directories_of_root};
-pub(crate) use self::extract::extract;
-pub(crate) use self::inject::inject;
-pub(crate) use self::run::start;

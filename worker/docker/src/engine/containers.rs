@@ -1,34 +1,18 @@
-//! [`Containers`], [`Commands`], [`Reuse`] and [`Services`] of a Docker Engine.
-
-use std::time::Duration;
+//! [`Containers`], [`Reuse`] and [`Services`] of a Docker Engine.
 
 use longshore_engine::{
-    Adopted, BootTime, Cleaned, CommandSpec, Commands, ContainerName, ContainerSpec, Containers, Created, EngineError,
-    Extract, Extracted, Probed, Reuse, Running, ServiceExit, Services, StepFile,
+    Adopted, Cleaned, ContainerName, ContainerSpec, Containers, Created, EngineError, Probed, Reuse, ServiceExit,
+    Services,
 };
 use longshore_protocol::features::{Probe, Service};
 use longshore_protocol::job::Resources;
 use longshore_protocol::output::Offsets;
-use tokio::io::{AsyncRead, AsyncWrite};
 
-use crate::{DockerEngine, containers, direct, lifecycle, outputs};
+use crate::{DockerEngine, containers, lifecycle};
 
 impl Containers for DockerEngine {
     async fn create(&self, spec: &ContainerSpec) -> Result<Created, EngineError> {
         lifecycle::create(&self.parts, spec).await
-    }
-
-    async fn inject(
-        &self,
-        container: &ContainerName,
-        user: Option<&str>,
-        target: &str,
-        tar: impl AsyncRead + Send + Unpin + 'static,
-    ) -> Result<(), EngineError> {
-        match self.parts.supervisors.inject(container, user, target, tar).await {
-            Ok(answer) => answer,
-            Err(tar) => direct::inject(&self.parts.api, container, user, target, tar).await,
-        }
     }
 
     async fn adopt(&self, container: &ContainerName, have: Offsets) -> Result<Adopted, EngineError> {
@@ -41,45 +25,6 @@ impl Containers for DockerEngine {
 
     async fn containers(&self) -> Result<Vec<ContainerName>, EngineError> {
         containers::list(&self.parts.api).await
-    }
-}
-
-impl Commands for DockerEngine {
-    async fn start(&self, container: &ContainerName, command: &CommandSpec) -> Result<Running, EngineError> {
-        match self.parts.supervisors.start(container, command).await {
-            Some(answer) => answer,
-            None if command.lease.is_some() => {
-                let reason = "without a supervisor nobody could end the command with its lease".to_owned();
-                Err(EngineError::Refused { operation: "start", status: 409, reason })
-            }
-            None => direct::start(&self.parts.api, container, &command.provided).await,
-        }
-    }
-
-    async fn extend(&self, container: &ContainerName, dead_by: BootTime) -> Result<(), EngineError> {
-        self.parts.supervisors.extend(container, dead_by).await
-    }
-
-    async fn stop(&self, container: &ContainerName, grace: Duration) -> Result<(), EngineError> {
-        self.parts.supervisors.stop(container, grace).await
-    }
-
-    async fn extract(
-        &self,
-        container: &ContainerName,
-        request: &Extract,
-        tar: &mut (impl AsyncWrite + Send + Unpin),
-    ) -> Result<Extracted, EngineError> {
-        outputs::extract(&self.parts, container, request, tar).await
-    }
-
-    async fn read_file(
-        &self,
-        container: &ContainerName,
-        file: StepFile,
-        bytes_max: usize,
-    ) -> Result<Option<Vec<u8>>, EngineError> {
-        outputs::read_file(&self.parts, container, file, bytes_max).await
     }
 }
 

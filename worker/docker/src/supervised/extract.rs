@@ -30,7 +30,7 @@ impl Supervisors {
     }
 
     /// Writes the tar of a container's files.
-    pub(crate) async fn extract(
+    pub(super) async fn receive_files(
         &self,
         container: &ContainerName,
         request: &Extract,

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use longshore_engine::{ContainerName, EngineError};
+use longshore_engine::EngineError;
 use longshore_supervisor::injection::check_target;
 use longshore_supervisor::wire::Inject;
 use tokio::io::{AsyncRead, AsyncReadExt};
@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::link::{Link, Request};
-use super::supervisors::{Supervised, Supervisors};
+use super::supervisors::Supervised;
 
 /// Half an hour moves some 10 GB over a slow line to a slow disk. Sources are smaller.
 const INJECT: Duration = Duration::from_mins(30);
@@ -21,22 +21,18 @@ const INJECT: Duration = Duration::from_mins(30);
 /// One read of the input, one frame.
 const CHUNK_BYTES: usize = 64 * 1024;
 
-impl Supervisors {
-    /// Unpacks a tar in a container. Gives the tar back if the container has no supervisor.
-    pub(crate) async fn inject<R: AsyncRead + Send + Unpin>(
-        &self,
-        container: &ContainerName,
-        user: Option<&str>,
-        target: &str,
-        tar: R,
-    ) -> Result<Result<(), EngineError>, R> {
-        let Some(supervised) = self.find(container.as_str()) else { return Err(tar) };
-        let slow = EngineError::Slow { operation: "inject", limit: INJECT };
-        Ok(timeout(INJECT, inject(&supervised, user, target, tar)).await.unwrap_or(Err(slow)))
-    }
+/// Unpacks a tar in a container.
+pub(super) async fn inject(
+    supervised: &Supervised,
+    user: Option<&str>,
+    target: &str,
+    tar: impl AsyncRead + Send + Unpin,
+) -> Result<(), EngineError> {
+    let slow = EngineError::Slow { operation: "inject", limit: INJECT };
+    timeout(INJECT, send(supervised, user, target, tar)).await.unwrap_or(Err(slow))
 }
 
-async fn inject(
+async fn send(
     supervised: &Supervised,
     user: Option<&str>,
     target: &str,

@@ -2,7 +2,7 @@
 //!
 //! 1. [`files`] has its binary, and a directory for each container;
 //! 2. [`create`] makes a container and waits for its supervisor;
-//! 3. [`command`] runs commands in it, [`inject`] streams files to it and [`extract`] from it, [`clean`] prepares it for
+//! 3. [`commands`] runs commands in it, [`inject`] streams files to it and [`extract`] from it, [`clean`] prepares it for
 //!    the next command, [`reset`] for a sibling, [`limits`] changes its limits, and [`adopt`] takes it over after a restart
 //!    of the worker;
 //! 4. [`supervisors`] knows all of these containers;
@@ -10,7 +10,7 @@
 
 mod adopt;
 mod clean;
-mod command;
+mod commands;
 mod create;
 mod errors;
 mod extract;

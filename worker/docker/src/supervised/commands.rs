@@ -1,17 +1,19 @@
-//! Starts commands, extends their leases, and stops them.
+//! [`Commands`] by a supervisor.
 
 use std::time::Duration;
 
-use longshore_engine::BootTime;
-use longshore_engine::{CommandSpec, ContainerName, EngineError, Running};
+use longshore_engine::{
+    BootTime, CommandSpec, Commands, ContainerName, EngineError, Extract, Extracted, Running, StepFile,
+};
 use longshore_supervisor::wire::{self, StartCommand};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 
-use super::errors::broken;
+use super::inject;
 use super::link::Request;
 use super::supervisors::{ImageDefaults, Supervisors};
 use crate::api::ProxyEnvironment;
-use crate::containers;
+use crate::{containers, outputs};
 
 /// A start takes less than a millisecond. A program on a slow disk takes as long as that disk.
 const START: Duration = Duration::from_mins(2);
@@ -19,41 +21,35 @@ const START: Duration = Duration::from_mins(2);
 /// How long killed processes may take to end, as when the Engine kills them.
 const KILLED: Duration = Duration::from_secs(30);
 
-impl Supervisors {
-    /// Starts a command. `None`: the container has no supervisor.
-    pub(crate) async fn start(
+impl Commands for Supervisors {
+    async fn inject(
         &self,
         container: &ContainerName,
-        command: &CommandSpec,
-    ) -> Option<Result<Running, EngineError>> {
-        let supervised = self.find(container.as_str())?;
+        user: Option<&str>,
+        target: &str,
+        tar: impl AsyncRead + Send + Unpin + 'static,
+    ) -> Result<(), EngineError> {
+        inject::inject(&self.require(container).await?, user, target, tar).await
+    }
+
+    async fn start(&self, container: &ContainerName, command: &CommandSpec) -> Result<Running, EngineError> {
+        let supervised = self.require(container).await?;
         self.note_contents(container.as_str(), None);
         if command.argv.is_empty() {
-            return Some(Err(EngineError::CannotStart { reason: "an empty command".to_owned(), exit: None }));
+            return Err(EngineError::CannotStart { reason: "an empty command".to_owned(), exit: None });
         }
         let run = run_of(&supervised.image, command, &self.proxies);
         let call = supervised.link.call(|answer| Request::Start(Box::new(run), answer));
-        let slow = EngineError::Slow { operation: "start", limit: START };
-        Some(timeout(START, call).await.unwrap_or(Err(slow)))
+        timeout(START, call).await.unwrap_or(Err(EngineError::Slow { operation: "start", limit: START }))
     }
 
-    /// P18: extends the lease of the running command. The supervisor does not answer.
-    pub(crate) async fn extend(&self, container: &ContainerName, dead_by: BootTime) -> Result<(), EngineError> {
-        let supervised = self.find(container.as_str());
-        let supervised =
-            supervised.ok_or_else(|| broken(container.as_str(), "this worker is not connected to its supervisor"))?;
-        supervised.link.send(Request::Extend(dead_by)).await
+    /// The supervisor does not answer.
+    async fn extend(&self, container: &ContainerName, dead_by: BootTime) -> Result<(), EngineError> {
+        self.require(container).await?.link.send(Request::Extend(dead_by)).await
     }
 
-    /// Whether a command runs. `None`: the container has no supervisor.
-    pub(crate) async fn is_running(&self, container: &ContainerName) -> Option<Result<bool, EngineError>> {
-        let supervised = self.find(container.as_str())?;
-        Some(supervised.link.call(Request::IsRunning).await)
-    }
-
-    /// Sends TERM to everything in a container, and KILL after `grace`. If there is no supervisor for that, the Engine
-    /// kills the container.
-    pub(crate) async fn stop(&self, container: &ContainerName, grace: Duration) -> Result<(), EngineError> {
+    /// If the supervisor cannot do that, the Engine kills the container.
+    async fn stop(&self, container: &ContainerName, grace: Duration) -> Result<(), EngineError> {
         let Some(supervised) = self.find(container.as_str()) else {
             return containers::stop(&self.api, container, grace).await;
         };
@@ -64,6 +60,33 @@ impl Supervisors {
             Err(_) => tracing::warn!(%container, "the supervisor does not end the command: killing the container"),
         }
         containers::stop(&self.api, container, Duration::ZERO).await
+    }
+
+    async fn extract(
+        &self,
+        container: &ContainerName,
+        request: &Extract,
+        tar: &mut (impl AsyncWrite + Send + Unpin),
+    ) -> Result<Extracted, EngineError> {
+        let extracted = outputs::in_time(self.receive_files(container, request, tar)).await?;
+        outputs::flush(tar).await.map(|()| extracted)
+    }
+
+    async fn read_file(
+        &self,
+        container: &ContainerName,
+        file: StepFile,
+        bytes_max: usize,
+    ) -> Result<Option<Vec<u8>>, EngineError> {
+        outputs::read_file(self, container, file.path(true), bytes_max).await
+    }
+}
+
+impl Supervisors {
+    /// Whether a command runs. `None`: the container has no supervisor.
+    pub(crate) async fn is_running(&self, container: &ContainerName) -> Option<Result<bool, EngineError>> {
+        let supervised = self.find(container.as_str())?;
+        Some(supervised.link.call(Request::IsRunning).await)
     }
 }
 
