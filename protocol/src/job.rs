@@ -35,11 +35,12 @@ pub struct Job {
     /// The files that the command starts from.
     pub base: Base,
     /// What to do with the step's files afterwards.
-    pub keep: Keep,
+    #[serde(rename = "keep")]
+    pub handover: Handover,
     /// Whether the files are also committed if the command fails, because a clean-up step starts from them. They get
     /// the attempt's ephemeral name.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub keep_failed: bool,
+    #[serde(rename = "keep_failed", default, skip_serializing_if = "std::ops::Not::not")]
+    pub hands_over_failed: bool,
     /// What its run needs of a worker, if that is more than the pool's second queue stands for (P28).
     #[serde(default, skip_serializing_if = "Capabilities::is_empty")]
     pub needs: Capabilities,
@@ -92,7 +93,7 @@ impl Base {
 /// What the worker does with the files of a step that passed (with `Always`, of every step that ran).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case")]
-pub enum Keep {
+pub enum Handover {
     /// No step needs them: remove the container.
     Nothing,
     /// One child continues with them on this host: park the container. Also commit it, under the ephemeral name, if the

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use longshore_protocol::control::{Control, ControlMessage};
 use longshore_protocol::event::{Event, EventMessage, Phase};
 use longshore_protocol::heartbeat::HeartbeatMessage;
-use longshore_protocol::job::{Base, Command, Job, Keep, Network};
+use longshore_protocol::job::{Base, Command, Handover, Job, Network};
 use longshore_protocol::outcome::{CancelledBy, InfraStage, Outcome};
 use longshore_protocol::output::{Ending, OutputMessage, Stream};
 use longshore_protocol::{ExecutionId, wire};
@@ -40,7 +40,7 @@ macro_rules! variants {
 
 variants! {
     base: Base { Image, Parent }
-    keep: Keep { Nothing, Live, Snapshot, Always, Cached }
+    handover: Handover { Nothing, Live, Snapshot, Always, Cached }
     command: Command { Script, Argv }
     network: Network { None, Bridge }
     event: Event { Hello, Accepted, Started, Finished, Records, Transfer, Resolved }
@@ -98,7 +98,7 @@ fn see_event(message: &EventMessage, seen: &mut Seen) {
 }
 
 fn see_job(job: &Job, seen: &mut Seen) {
-    seen.extend([base(&job.base), keep(&job.keep), command(&job.spec.command), network(&job.spec.network)]);
+    seen.extend([base(&job.base), keep(&job.handover), command(&job.spec.command), network(&job.spec.network)]);
     assert_eq!(job.execution, ExecutionId::of_step(job.run, &job.step), "the example's execution is its step's");
 }
 

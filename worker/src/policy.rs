@@ -22,7 +22,7 @@
 use std::time::Duration;
 
 use longshore_protocol::Outcome;
-use longshore_protocol::job::{Job, Keep};
+use longshore_protocol::job::{Handover, Job};
 
 use crate::chain::Chain;
 use crate::config::Config;
@@ -42,9 +42,9 @@ pub(crate) const FLOOD: Duration = Duration::from_mins(1);
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Facts<'a> {
     /// What the job asks for.
-    pub(crate) keep: &'a Keep,
+    pub(crate) handover: &'a Handover,
     /// A clean-up step starts from the files even if this step failed.
-    pub(crate) keep_failed: bool,
+    pub(crate) hands_over_failed: bool,
     pub(crate) has_secrets: bool,
     pub(crate) outcome: &'a Outcome,
     /// A snapshot has the files.
@@ -65,17 +65,17 @@ pub(crate) struct Facts<'a> {
 /// Whether to commit before `finished` is reported. Promise 6: only files of a step that passed are kept, or those that
 /// `snapshot: always` keeps for people, or that a clean-up step asks for.
 pub(crate) fn commit_cause(facts: &Facts<'_>) -> Option<Cause> {
-    let Facts { keep, keep_failed, outcome, may_park, supervised, chain, costs, .. } = *facts;
-    match keep {
-        Keep::Always if outcome.is_passed() || outcome.is_users_failure() => Some(Cause::Always),
-        _ if keep_failed && outcome.is_users_failure() => Some(Cause::Asked),
+    let Facts { handover, hands_over_failed, outcome, may_park, supervised, chain, costs, .. } = *facts;
+    match handover {
+        Handover::Always if outcome.is_passed() || outcome.is_users_failure() => Some(Cause::Always),
+        _ if hands_over_failed && outcome.is_users_failure() => Some(Cause::Asked),
         _ if !outcome.is_passed() => None,
-        Keep::Nothing | Keep::Always => None,
-        Keep::Live if !supervised => Some(Cause::Direct),
-        Keep::Live if !may_park => Some(Cause::Evicted),
-        Keep::Live => chain.is_worth_a_commit(&costs).then_some(Cause::Checkpoint),
-        Keep::Snapshot => Some(Cause::Asked),
-        Keep::Cached { .. } => Some(Cause::Key),
+        Handover::Nothing | Handover::Always => None,
+        Handover::Live if !supervised => Some(Cause::Direct),
+        Handover::Live if !may_park => Some(Cause::Evicted),
+        Handover::Live => chain.is_worth_a_commit(&costs).then_some(Cause::Checkpoint),
+        Handover::Snapshot => Some(Cause::Asked),
+        Handover::Cached { .. } => Some(Cause::Key),
     }
 }
 
@@ -94,11 +94,11 @@ pub(crate) enum Fate {
 /// Decides after the commit, if there was one.
 pub(crate) fn fate(facts: &Facts<'_>) -> Fate {
     let (passed, failed) = (facts.outcome.is_passed(), facts.outcome.is_users_failure());
-    let serves_a_child = match facts.keep {
-        Keep::Nothing | Keep::Always => false,
-        Keep::Live => true,
+    let serves_a_child = match facts.handover {
+        Handover::Nothing | Handover::Always => false,
+        Handover::Live => true,
         // The child is likely to commit too, which writes the container's whole layer again.
-        Keep::Snapshot | Keep::Cached { .. } => !facts.chain.is_heavy(&facts.costs),
+        Handover::Snapshot | Handover::Cached { .. } => !facts.chain.is_heavy(&facts.costs),
     };
     // Not with secrets: the command may have copied them into files that nobody asked to keep.
     let serves_debugging = failed && !facts.is_committed && !facts.has_secrets;
@@ -155,7 +155,7 @@ pub(crate) fn limit(kind: Kind, config: &Config, needs_disk: bool, is_stopping: 
 
 /// Whether a step may leave its container to a sibling. It is then never committed, so no commit can be in doubt.
 pub(crate) fn leaves_container_to_sibling(job: &Job) -> bool {
-    job.keep == Keep::Nothing && !job.keep_failed && job.spec.extras.shares_containers()
+    job.handover == Handover::Nothing && !job.hands_over_failed && job.spec.extras.shares_containers()
 }
 
 /// Why a container is committed: the values of the label `cause`.
@@ -200,10 +200,10 @@ mod tests {
 
     const FAILED: Outcome = Outcome::Failed { exit: 1 };
 
-    fn facts<'a>(keep: &'a Keep, outcome: &'a Outcome) -> Facts<'a> {
+    fn facts<'a>(handover: &'a Handover, outcome: &'a Outcome) -> Facts<'a> {
         Facts {
-            keep,
-            keep_failed: false,
+            handover,
+            hands_over_failed: false,
             has_secrets: false,
             outcome,
             is_committed: false,
@@ -218,29 +218,29 @@ mod tests {
     }
 
     #[test]
-    fn commit_and_fate_follow_what_the_job_asks_to_keep() {
+    fn commit_and_fate_follow_the_jobs_handover() {
         use Fate::{Park, Remove};
         let infra = Outcome::infra(InfraStage::Exec, "x");
-        let decide = |keep: &Keep, outcome: &Outcome, may_park, ran_ms| {
-            let facts = Facts { may_park, chain: Chain { ran_ms, ..Chain::default() }, ..facts(keep, outcome) };
+        let decide = |handover: &Handover, outcome: &Outcome, may_park, ran_ms| {
+            let facts = Facts { may_park, chain: Chain { ran_ms, ..Chain::default() }, ..facts(handover, outcome) };
             (commit_cause(&facts), fate(&facts))
         };
-        let cached = Keep::Cached { id: SnapshotId("longshore/cache:k".to_owned()) };
-        for (keep, passed_and_parks, parks_nothing) in [
-            (&Keep::Nothing, (None, Remove), (None, Remove)),
-            (&Keep::Live, (None, Park), (Some(Cause::Evicted), Remove)),
-            (&Keep::Snapshot, (Some(Cause::Asked), Park), (Some(Cause::Asked), Remove)),
+        let cached = Handover::Cached { id: SnapshotId("longshore/cache:k".to_owned()) };
+        for (handover, passed_and_parks, parks_nothing) in [
+            (&Handover::Nothing, (None, Remove), (None, Remove)),
+            (&Handover::Live, (None, Park), (Some(Cause::Evicted), Remove)),
+            (&Handover::Snapshot, (Some(Cause::Asked), Park), (Some(Cause::Asked), Remove)),
             (&cached, (Some(Cause::Key), Park), (Some(Cause::Key), Remove)),
-            (&Keep::Always, (Some(Cause::Always), Remove), (Some(Cause::Always), Remove)),
+            (&Handover::Always, (Some(Cause::Always), Remove), (Some(Cause::Always), Remove)),
         ] {
-            assert_eq!(decide(keep, &Outcome::Passed, true, 5), passed_and_parks, "{keep:?}");
-            assert_eq!(decide(keep, &Outcome::Passed, false, 5), parks_nothing, "{keep:?}");
-            assert_eq!(decide(keep, &infra, true, 600_000), (None, Remove), "{keep:?}");
-            let always = (*keep == Keep::Always).then_some(Cause::Always);
-            assert_eq!(decide(keep, &FAILED, true, 600_000), (always, Remove), "{keep:?}");
+            assert_eq!(decide(handover, &Outcome::Passed, true, 5), passed_and_parks, "{handover:?}");
+            assert_eq!(decide(handover, &Outcome::Passed, false, 5), parks_nothing, "{handover:?}");
+            assert_eq!(decide(handover, &infra, true, 600_000), (None, Remove), "{handover:?}");
+            let always = (*handover == Handover::Always).then_some(Cause::Always);
+            assert_eq!(decide(handover, &FAILED, true, 600_000), (always, Remove), "{handover:?}");
         }
-        assert_eq!(decide(&Keep::Live, &Outcome::Passed, true, 600_000), (Some(Cause::Checkpoint), Park));
-        let direct = Facts { supervised: false, may_park: false, ..facts(&Keep::Live, &Outcome::Passed) };
+        assert_eq!(decide(&Handover::Live, &Outcome::Passed, true, 600_000), (Some(Cause::Checkpoint), Park));
+        let direct = Facts { supervised: false, may_park: false, ..facts(&Handover::Live, &Outcome::Passed) };
         assert_eq!((commit_cause(&direct), fate(&direct)), (Some(Cause::Direct), Remove));
     }
 
@@ -248,13 +248,13 @@ mod tests {
     fn a_heavy_container_is_parked_only_in_a_chain_that_does_not_commit() {
         let mut chain = Chain::default();
         chain.record_commit(Some(100_000_000), Duration::from_secs(1));
-        let of = |keep| fate(&Facts { chain, ..facts(keep, &Outcome::Passed) });
-        assert_eq!((of(&Keep::Live), of(&Keep::Snapshot)), (Fate::Park, Fate::Remove));
+        let of = |handover| fate(&Facts { chain, ..facts(handover, &Outcome::Passed) });
+        assert_eq!((of(&Handover::Live), of(&Handover::Snapshot)), (Fate::Park, Fate::Remove));
     }
 
     #[test]
     fn a_failed_container_waits_for_debugging_unless_siblings_or_secrets_forbid_it() {
-        let failed = Facts { may_retire: true, ..facts(&Keep::Nothing, &FAILED) };
+        let failed = Facts { may_retire: true, ..facts(&Handover::Nothing, &FAILED) };
         let sibling = Facts { may_reset: true, ..failed };
         assert_eq!(fate(&Facts { is_flooded: true, ..failed }), Fate::Retire);
         assert_eq!(fate(&sibling), Fate::Retire);

@@ -81,6 +81,7 @@ pub(crate) trait Reader {
         self.check(bytes, place).map(Some)
     }
 
+    #[expect(clippy::option_option, reason = "the outer one is `None` after an error, the inner one without a value")]
     fn duration(
         &mut self,
         text: Option<&DurationText>,

@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use longshore_core::view::{RunOutcome, StepPhase};
 use longshore_protocol::event::{AttemptResult, Event, Finished};
-use longshore_protocol::job::{Base, Keep};
+use longshore_protocol::job::{Base, Handover};
 use longshore_protocol::outcome::{InfraCause, InfraStage};
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{Attempt, ExecutionId, Outcome};
@@ -16,7 +16,7 @@ async fn p20_a_rebuild_has_a_log_of_its_own_and_changes_nothing_else() {
     let mut worker = ScriptedWorker::join(&fleet, "w1").await;
     let run = fleet.submitted(CHAIN).await;
     let build = worker.next_job().await;
-    assert_eq!(build.keep, Keep::Live);
+    assert_eq!(build.handover, Handover::Live);
     // It passes, and its files are only in a parked container.
     worker.started(&build).await;
     worker.output(&claim(&build), vec![line(0, "built")]).await;

@@ -24,7 +24,7 @@ use longshore_protocol::broker::{Broker, Consumer, Outgoing};
 use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::control::{Control, ControlMessage};
 use longshore_protocol::event::{AttemptId, AttemptResult, Event, EventMessage, Finished, Hello, Phases, Started};
-use longshore_protocol::job::{Base, Job, Keep};
+use longshore_protocol::job::{Base, Handover, Job};
 use longshore_protocol::output::{Ending, Line, LineData, Offsets, OutputMessage, SEGMENT_BYTES_MAX, Segment, Stream};
 use longshore_protocol::secret::PrivateKey;
 use longshore_protocol::topology::{Queue, Topology};
@@ -430,7 +430,8 @@ impl<B: Broker> ScriptedWorker<B> {
 
     pub fn result(&self, job: &Job, outcome: Outcome, output: Offsets) -> Finished {
         let fence = Fence { execution: job.execution, attempt: job.attempt, owner: self.id.clone() };
-        let committed = outcome.is_passed() && matches!(job.keep, Keep::Snapshot | Keep::Live | Keep::Always);
+        let committed =
+            outcome.is_passed() && matches!(job.handover, Handover::Snapshot | Handover::Live | Handover::Always);
         let snapshot = committed.then(|| SnapshotId::ephemeral(&fence));
         let phases = Phases { prepare_ms: 1, exec_ms: 2, snapshot_ms: u64::from(committed) };
         let result = AttemptResult { output, snapshot, phases, ..AttemptResult::bare(outcome) };

@@ -1,4 +1,4 @@
-//! A step's container, from its creation to its removal: with a supervisor and a kept network namespace where they work.
+//! A step's container, from its creation to its removal: with a supervisor and a pooled network namespace where they work.
 
 use std::io::Cursor;
 use std::time::Duration;
@@ -105,7 +105,7 @@ async fn shut_down(
     container: &ContainerName,
     finish: impl Future<Output = Result<(), EngineError>>,
 ) -> Result<(), EngineError> {
-    // A kept namespace is cleaned, so its services go first. But the command must end even if the Engine does not answer.
+    // A pooled namespace is cleaned, so its services go first. But the command must end even if the Engine does not answer.
     let services = parts.services.remove(container).await;
     let in_order = end(parts, container).await;
     services?;
@@ -116,7 +116,7 @@ async fn shut_down(
     Ok(())
 }
 
-/// Ends a container's supervisor, which makes the removal six times as fast. If the container shares a kept namespace, it
+/// Ends a container's supervisor, which makes the removal six times as fast. If the container shares a pooled namespace, it
 /// is cleaned first. Returns whether that worked, so that the namespace can be used again.
 async fn end(parts: &Parts, container: &ContainerName) -> bool {
     let supervisors = &parts.supervisors;

@@ -1,9 +1,9 @@
-//! The metrics of kept namespaces.
+//! The metrics of pooled namespaces.
 
 use longshore_protocol::metric::{MetricDoc, MetricKind};
 
 /// See [`NAMESPACE_METRICS`].
-pub const KEPT: &str = "longshore_worker_namespaces";
+pub const POOLED: &str = "longshore_worker_namespaces";
 /// See [`NAMESPACE_METRICS`].
 pub const ASKED: &str = "longshore_worker_namespaces_asked_total";
 /// See [`NAMESPACE_METRICS`].
@@ -16,7 +16,7 @@ pub const DISCARDED: &str = "longshore_worker_namespaces_discarded_total";
 /// For the worker's table of metrics.
 pub const NAMESPACE_METRICS: [MetricDoc; 5] = [
     MetricDoc {
-        name: KEPT,
+        name: POOLED,
         kind: MetricKind::Gauge,
         help: "Network namespaces that are kept for containers.",
         labels: &[("state", &["free", "used"])],
@@ -24,20 +24,20 @@ pub const NAMESPACE_METRICS: [MetricDoc; 5] = [
     MetricDoc {
         name: ASKED,
         kind: MetricKind::Counter,
-        help: "Containers that could have joined a kept network namespace, by whether one was ready.",
+        help: "Containers that could have joined a pooled network namespace, by whether one was ready.",
         labels: &[("result", &["kept", "none"])],
     },
     MetricDoc { name: MADE, kind: MetricKind::Counter, help: "Network namespaces made to be kept.", labels: &[] },
     MetricDoc {
         name: REUSED,
         kind: MetricKind::Counter,
-        help: "Kept network namespaces that a container left empty, so that another may have them.",
+        help: "Pooled network namespaces that a container left empty, so that another may have them.",
         labels: &[],
     },
     MetricDoc {
         name: DISCARDED,
         kind: MetricKind::Counter,
-        help: "Kept network namespaces that are not given out again, by why.",
+        help: "Pooled network namespaces that are not given out again, by why.",
         labels: &[("because", &["sockets", "disorder", "tenant", "dead", "unknown", "surplus", "outdated"])],
     },
 ];

@@ -286,7 +286,7 @@ pub(crate) mod tests {
     use longshore_protocol::features::Shape;
     use longshore_protocol::fit::MadeWith;
     use longshore_protocol::job::Network;
-    use longshore_protocol::job::{Base, Command, Keep, Resources, StepSpec};
+    use longshore_protocol::job::{Base, Command, Handover, Resources, StepSpec};
     use longshore_protocol::output::Offsets;
     use longshore_protocol::{Epoch, Fence, RunId, Shard, StepName};
 
@@ -340,8 +340,8 @@ pub(crate) mod tests {
             tenant: "t".to_owned(),
             spec,
             base: Base::Image { reference: "i".to_owned(), pinned: None },
-            keep: Keep::Live,
-            keep_failed: false,
+            handover: Handover::Live,
+            hands_over_failed: false,
             needs: longshore_protocol::capabilities::Capabilities::NONE,
             dispatched_at_ms: 1,
         };

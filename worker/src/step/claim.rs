@@ -14,7 +14,7 @@ use longshore_engine::BootTime;
 use longshore_engine::{ContainerName, Engine};
 use longshore_protocol::broker::{BrokerError, Delivery, dead_letter};
 use longshore_protocol::event::Event;
-use longshore_protocol::job::{Base, Job, Keep};
+use longshore_protocol::job::{Base, Handover, Job};
 use longshore_protocol::{Fence, SnapshotId, wire};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
@@ -157,7 +157,7 @@ fn use_snapshots<E: Engine>(context: &Context<E>, job: &Job) -> InUse {
             snapshot.iter().cloned().collect::<Vec<_>>()
         }
     };
-    if let Keep::Cached { id } = &job.keep {
+    if let Handover::Cached { id } = &job.handover {
         held.push(id.clone());
         used.extend(context.snapshots.under(id));
     }

@@ -26,13 +26,14 @@ const ENGINE_RETURN_MAX: Duration = Duration::from_secs(10);
 
 /// Reports the end of an attempt, and releases its workspace.
 pub(super) async fn finish<E: Engine>(context: &Arc<Context<E>>, mut task: Task, mut end: End) {
-    let keep_failed = task.job.keep_failed;
-    if keep_failed && let Some(by) = cancelled_by(&task, &end) {
-        end = Box::pin(snapshot::keep_cancelled(context, &mut task, end, by)).await;
+    let hands_over_failed = task.job.hands_over_failed;
+    if hands_over_failed && let Some(by) = cancelled_by(&task, &end) {
+        end = Box::pin(snapshot::commit_cancelled(context, &mut task, end, by)).await;
     }
     let output = finish_spool(&mut task, &mut end).await;
     // With `keep_failed` a cancel was handled above, or is too late: the files could not be committed any more.
-    let stop = task.attempt.stop.reason().filter(|stop| !(keep_failed && matches!(stop, StopReason::Cancelled(_))));
+    let stop =
+        task.attempt.stop.reason().filter(|stop| !(hands_over_failed && matches!(stop, StopReason::Cancelled(_))));
     let abandoned = stop == Some(StopReason::Abandoned);
     if let Some(StopReason::Cancelled(by)) = &stop {
         // Whatever the outcome would have been.

@@ -1,7 +1,7 @@
 //! Prepares a step's workspace: finds its image or its parent's files, and adds the sources and inputs.
 
 use longshore_engine::{Created, Engine, EngineError, Image};
-use longshore_protocol::job::{Base, Keep};
+use longshore_protocol::job::{Base, Handover};
 use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::{Fence, ImageHash, InfraStage, SnapshotId};
 use tokio::time::Instant;
@@ -131,7 +131,7 @@ async fn create_container<E: Engine>(context: &Context<E>, task: &mut Task, imag
             Err(error) => return Err(End { may_still_run: true, ..End::unprepared(error) }),
         };
     // Only in the log of the step that starts from the image, and only if a child may miss these files.
-    let has_children = task.job.keep != Keep::Nothing && matches!(task.job.base, Base::Image { .. });
+    let has_children = task.job.handover != Handover::Nothing && matches!(task.job.base, Base::Image { .. });
     if has_children && !volumes.is_empty() {
         let volumes = volumes.join(", ");
         task.note(&format!("the image declares VOLUMEs: later steps do not get the files in {volumes}")).await;

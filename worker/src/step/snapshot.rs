@@ -29,7 +29,12 @@ pub(super) async fn snapshot<E: Engine>(context: &Context<E>, task: &mut Task, e
 }
 
 /// Commits the files of a cancelled command for a clean-up step, unless they are committed already.
-pub(super) async fn keep_cancelled<E: Engine>(context: &Context<E>, task: &mut Task, end: End, by: CancelledBy) -> End {
+pub(super) async fn commit_cancelled<E: Engine>(
+    context: &Context<E>,
+    task: &mut Task,
+    end: End,
+    by: CancelledBy,
+) -> End {
     let has_files = task.started && !end.may_still_run && !matches!(end.outcome, Outcome::Infra { .. });
     let end = End { outcome: Outcome::Cancelled { by }, ..end };
     if has_files && end.snapshot.is_none() { commit_files(context, task, end, Cause::Asked).await } else { end }

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use longshore_engine::clock::since_ms;
-use longshore_engine::{CacheMount, CommandSpec, EngineError, Entrypoint, Provided, Running, Secret, StepFile};
+use longshore_engine::{EngineError, Entrypoint, Running, Secret};
 use longshore_protocol::event::{Phases, Usage};
 use longshore_protocol::features::{ImageContents, Outputs};
-use longshore_protocol::job::{Job, Keep};
+use longshore_protocol::job::{Handover, Job};
 use longshore_protocol::outcome::{InfraCause, InfraReason};
 use longshore_protocol::{Fence, ImageHash, InfraStage, Outcome, SnapshotId};
 use tokio::time::Instant;
@@ -141,7 +141,7 @@ impl Task {
 
     /// The snapshot of its cache key, if it has one.
     pub(crate) fn cache_snapshot(&self) -> Option<SnapshotId> {
-        let Keep::Cached { id } = &self.job.keep else { return None };
+        let Handover::Cached { id } = &self.job.handover else { return None };
         Some(id.on_image(self.image.unwrap_or_else(|| ImageHash::unknown(&self.fence))))
     }
 

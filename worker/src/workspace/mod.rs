@@ -117,8 +117,8 @@ impl Workspace {
         let is_reusable = self.supervised && self.condition != Condition::Spent && job.spec.extras.shares_containers();
         let retired = context.limit(Kind::Retired);
         Facts {
-            keep: &job.keep,
-            keep_failed: job.keep_failed,
+            keep: &job.handover,
+            hands_over_failed: job.hands_over_failed,
             has_secrets: !job.spec.extras.secrets.is_empty(),
             outcome,
             is_committed: false,

@@ -74,7 +74,7 @@ impl Release {
                 evict::discard_files(context, &claim).await;
             }
             Kind::Retired if !reported => {
-                context.cleanups.start(async move { evict::remove(&shared, locked).await }).await
+                context.cleanups.start(async move { evict::remove(&shared, locked).await }).await;
             }
             kind => {
                 let cleanup = async move {

@@ -6,7 +6,7 @@ use longshore_engine::{ContainerName, EngineError};
 use longshore_protocol::broker::Broker as _;
 use longshore_protocol::control::Control;
 use longshore_protocol::event::{Event, Finished, Phase};
-use longshore_protocol::job::{Job, Keep};
+use longshore_protocol::job::{Handover, Job};
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::output::{Offsets, Stream};
 use longshore_protocol::{InfraStage, Outcome, SnapshotId};
@@ -68,7 +68,7 @@ async fn p10_a_step_keeps_running_while_its_worker_is_dead_and_is_adopted() {
 async fn p16_a_command_that_ended_while_the_worker_was_dead_is_adopted() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
-    let job = Job { keep: Keep::Live, ..fleet.job("a", "echo one; await go; echo two; echo kept > /f") };
+    let job = Job { handover: Handover::Live, ..fleet.job("a", "echo one; await go; echo two; echo kept > /f") };
     start_until_output(&mut fleet, &worker, &job, "one").await;
     worker.crash().await;
     fleet.engine.raise("go");
@@ -240,7 +240,7 @@ async fn p10_a_command_whose_start_was_not_reported_is_adopted() {
 async fn p16_an_interrupted_commit_is_repeated() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
-    let job = Job { keep: Keep::Snapshot, ..fleet.job("a", "echo kept > /f") };
+    let job = Job { handover: Handover::Snapshot, ..fleet.job("a", "echo kept > /f") };
     let commit = fleet.engine.hold("commit");
     fleet.dispatch(&job).await;
     commit.reached().await;

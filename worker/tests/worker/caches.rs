@@ -3,7 +3,7 @@
 use longshore_engine::prelude::*;
 use longshore_engine::{EngineError, HostCache};
 use longshore_protocol::Outcome;
-use longshore_protocol::job::{Job, Keep};
+use longshore_protocol::job::{Handover, Job};
 use longshore_protocol::process::wall_ms;
 use serde_json::json;
 
@@ -19,7 +19,7 @@ fn cached(job: Job, key: &str) -> Job {
 async fn p19_a_child_continues_only_in_a_container_of_its_own_shape() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
-    let live = |job| Job { keep: Keep::Live, ..job };
+    let live = |job| Job { handover: Handover::Live, ..job };
     let first = fleet.run_job(&live(cached(fleet.job("a", "echo a > /a"), "k"))).await;
     let second = fleet.run_job(&live(cached(fleet.child("b", "true", &first), "k"))).await;
     assert_eq!(fleet.engine.calls("create"), 1);

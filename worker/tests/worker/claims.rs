@@ -3,7 +3,7 @@
 use longshore_protocol::broker::{Broker as _, REASON_HEADER};
 use longshore_protocol::control::Control;
 use longshore_protocol::event::{AttemptRecord, Event, Phase};
-use longshore_protocol::job::{Job, Keep};
+use longshore_protocol::job::{Handover, Job};
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::{Outcome, Shard, wire};
 
@@ -41,7 +41,7 @@ async fn p4_a_job_whose_attempt_is_settled_is_dropped() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
     let job = fleet.job("a", "echo done");
-    let parked = Job { keep: Keep::Live, ..fleet.job("b", "echo done") };
+    let parked = Job { handover: Handover::Live, ..fleet.job("b", "echo done") };
     fleet.run_job(&job).await;
     let finished = fleet.run_job(&parked).await;
     fleet.wait_until_parked(&[&finished]).await;

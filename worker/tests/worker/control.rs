@@ -2,7 +2,7 @@
 
 use longshore_protocol::control::Control;
 use longshore_protocol::event::{Event, Phase};
-use longshore_protocol::job::{Job, Keep};
+use longshore_protocol::job::{Handover, Job};
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::{Epoch, Incarnation, Outcome, SnapshotId};
 use longshore_worker::WorkerError;
@@ -51,7 +51,7 @@ async fn p5_an_abandoned_attempt_is_killed_and_forgotten_and_nothing_is_reported
 async fn p12_the_files_of_an_abandoned_attempt_are_removed() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
-    let job = Job { keep: Keep::Snapshot, ..fleet.job("a", "echo x > f") };
+    let job = Job { handover: Handover::Snapshot, ..fleet.job("a", "echo x > f") };
     let finished = fleet.run_job(&job).await;
     let snapshot = SnapshotId::ephemeral(&fence(&job, &worker.id));
     assert_eq!(finished.result.snapshot.as_ref(), Some(&snapshot));
@@ -151,7 +151,7 @@ async fn p22_messages_to_another_incarnation_are_ignored() {
 async fn only_snapshots_of_longshore_are_removed() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
-    let job = Job { keep: Keep::Snapshot, ..fleet.job("a", "true") };
+    let job = Job { handover: Handover::Snapshot, ..fleet.job("a", "true") };
     let snapshot = fleet.run_job(&job).await.result.snapshot.unwrap();
     assert_eq!(fleet.engine.pulls(), 1);
     for id in [SnapshotId("base:latest".to_owned()), snapshot.clone(), snapshot] {

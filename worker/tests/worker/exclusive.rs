@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use longshore_engine::EngineError;
 use longshore_protocol::control::Control;
 use longshore_protocol::event::{Event, Phase};
-use longshore_protocol::job::{Job, Keep};
+use longshore_protocol::job::{Handover, Job};
 use longshore_protocol::lease::{DEAD_BEFORE_END, LEASE_MIN, VOID_BEFORE_END};
 use longshore_protocol::outcome::{CancelledBy, InfraCause};
 use longshore_protocol::{Attempt, InfraStage, Outcome};
@@ -242,7 +242,7 @@ async fn p18_p10_a_step_whose_container_cannot_be_removed_is_not_prepared_again(
 async fn p18_p10_a_taken_container_is_removed_before_its_lost_step_is_reported() {
     let mut fleet = Fleet::with_lease(LEASE_MIN).await;
     let (worker, _) = fleet.started().await;
-    let parent = fleet.run_job(&Job { keep: Keep::Live, ..fleet.job("parent", "true") }).await;
+    let parent = fleet.run_job(&Job { handover: Handover::Live, ..fleet.job("parent", "true") }).await;
     let mut job = fleet.child("a", "sleep 1000", &parent);
     job.spec.exclusive = true;
     running(&mut fleet, &worker, &job).await;

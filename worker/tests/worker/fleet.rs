@@ -12,7 +12,7 @@ use longshore_protocol::control::{Control, ControlMessage};
 use longshore_protocol::event::{AttemptId, AttemptRecord, Event, EventMessage, Finished, Hello};
 use longshore_protocol::features::Extras;
 use longshore_protocol::heartbeat::{Heartbeat, HeartbeatMessage};
-use longshore_protocol::job::{Base, Command, Job, Keep, Network, Resources, StepSpec};
+use longshore_protocol::job::{Base, Command, Handover, Job, Network, Resources, StepSpec};
 use longshore_protocol::output::{Offsets, OutputMessage, Stream};
 use longshore_protocol::topology::{Queue, Topology};
 use longshore_protocol::{
@@ -172,8 +172,8 @@ impl Fleet {
                 extras: Extras::default(),
             },
             base: Base::Image { reference: "base".to_owned(), pinned: None },
-            keep: Keep::Nothing,
-            keep_failed: false,
+            handover: Handover::Nothing,
+            hands_over_failed: false,
             needs: longshore_protocol::capabilities::Capabilities::NONE,
             dispatched_at_ms: 0,
         }

@@ -6,7 +6,7 @@ use longshore_engine::Engine;
 use longshore_fake_engine::FakeEngine;
 use longshore_protocol::control::{Control, ControlMessage};
 use longshore_protocol::event::{Event, Finished};
-use longshore_protocol::job::{Base, Job, Keep};
+use longshore_protocol::job::{Base, Handover, Job};
 use longshore_protocol::transfer::{Fetch, Location, Push, Transfer, TransferEnd, TransferFault};
 use longshore_protocol::{Incarnation, SnapshotId, WorkerId, wire};
 use longshore_worker::{Config, Worker, WorkerError};
@@ -58,7 +58,7 @@ impl Host {
 
     /// Runs a step and commits its files.
     pub(crate) async fn commit(&mut self, parent: Option<&Finished>, script: &str) -> Finished {
-        let job = Job { keep: Keep::Snapshot, ..self.job(parent, script) };
+        let job = Job { handover: Handover::Snapshot, ..self.job(parent, script) };
         let (finished, _) = self.fleet.run_and_read(&job).await;
         assert!(finished.result.outcome.is_passed(), "{finished:?}");
         finished

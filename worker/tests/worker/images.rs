@@ -1,7 +1,7 @@
 //! Images that the worker builds, and their entrypoints.
 
 use longshore_protocol::features::Build;
-use longshore_protocol::job::{Base, Command, Job, Keep};
+use longshore_protocol::job::{Base, Command, Handover, Job};
 use longshore_protocol::{BlobHash, Outcome};
 use serde_json::json;
 
@@ -72,7 +72,7 @@ async fn the_entrypoint_gets_the_command_or_the_images_own_also_in_a_child() {
         job
     };
     let build = upload(&fleet, "FROM base\nENTRYPOINT [\"echo\", \"to\"]\nCMD [\"all\"]");
-    let job = passing(on(&build, Job { keep: Keep::Live, ..fleet.job("a", "") }), &[]);
+    let job = passing(on(&build, Job { handover: Handover::Live, ..fleet.job("a", "") }), &[]);
     let (parent, out) = fleet.run_and_read(&job).await;
     assert_eq!(out, "to all\n");
     assert_eq!(fleet.run_and_read(&passing(fleet.child("b", "", &parent), &["you"])).await.1, "to you\n");

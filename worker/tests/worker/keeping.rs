@@ -5,7 +5,7 @@ use std::time::Duration;
 use longshore_engine::prelude::*;
 use longshore_protocol::control::Control;
 use longshore_protocol::event::Event;
-use longshore_protocol::job::{Base, Job, Keep};
+use longshore_protocol::job::{Base, Handover, Job};
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::output::{Offsets, Stream};
 use longshore_protocol::{ImageHash, InfraCause, Outcome, SnapshotId};
@@ -19,25 +19,26 @@ async fn the_job_says_which_files_are_kept() {
     fleet.parked_max = Some(9);
     let (worker, _) = fleet.started().await;
     let key = cache_key();
-    for (name, keep, parked) in [
-        ("nothing", Keep::Nothing, false),
-        ("live", Keep::Live, true),
-        ("snapshot", Keep::Snapshot, true),
-        ("always", Keep::Always, false),
-        ("cached", Keep::Cached { id: key.clone() }, true),
+    for (name, handover, parked) in [
+        ("nothing", Handover::Nothing, false),
+        ("live", Handover::Live, true),
+        ("snapshot", Handover::Snapshot, true),
+        ("always", Handover::Always, false),
+        ("cached", Handover::Cached { id: key.clone() }, true),
     ] {
-        let job = Job { keep: keep.clone(), ..fleet.job(name, "true") };
+        let job = Job { handover: handover.clone(), ..fleet.job(name, "true") };
         let own = SnapshotId::ephemeral(&fence(&job, &worker.id));
         let finished = fleet.run_job(&job).await;
-        let expected = match keep {
-            Keep::Nothing | Keep::Live => None,
-            Keep::Snapshot | Keep::Always => Some(own),
-            Keep::Cached { id } => finished.result.image.map(|image| id.on_image(image)),
+        let expected = match handover {
+            Handover::Nothing | Handover::Live => None,
+            Handover::Snapshot | Handover::Always => Some(own),
+            Handover::Cached { id } => finished.result.image.map(|image| id.on_image(image)),
         };
         assert_eq!((finished.result.snapshot, finished.result.parked), (expected, parked), "{name}");
         // Promise 6: files of a failed step are kept only for people.
-        let failed = Job { keep: job.keep, ..fleet.job(&format!("{name}, failed"), "exit 1") };
-        let failed = Job { keep: if name == "cached" { Keep::Snapshot } else { failed.keep.clone() }, ..failed };
+        let failed = Job { handover: job.handover, ..fleet.job(&format!("{name}, failed"), "exit 1") };
+        let failed =
+            Job { handover: if name == "cached" { Handover::Snapshot } else { failed.handover.clone() }, ..failed };
         let finished = fleet.run_job(&failed).await;
         assert_eq!((finished.result.snapshot.is_some(), finished.result.parked), (name == "always", false), "{name}");
     }
@@ -69,7 +70,7 @@ async fn a_container_that_is_parked_too_long_is_committed_and_removed() {
     let mut fleet = Fleet::new().await;
     fleet.parked_for = Duration::from_millis(50);
     let (worker, _) = fleet.started().await;
-    let parent = parked_parent(&mut fleet, Keep::Live).await;
+    let parent = parked_parent(&mut fleet, Handover::Live).await;
     let own = SnapshotId::ephemeral(&fence(&fleet.job("parent", ""), &worker.id));
     fleet.heartbeat_where(|hb| hb.parked.is_empty() && hb.snapshots == [own.clone()]).await;
     fleet.wait_for_containers(0).await;
@@ -150,7 +151,7 @@ async fn a_ten_minute_build_is_committed_and_the_short_steps_after_it_are_not() 
 async fn a_heavy_chain_of_commits_continues_in_new_containers() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
-    let keep = |job: Job| Job { keep: Keep::Snapshot, ..job };
+    let handover = |job: Job| Job { handover: Handover::Snapshot, ..job };
     fleet.engine.takes("commit", Duration::from_secs(1));
     let heavy = fleet.run_job(&keep(fleet.job("heavy", "head -c 50000000 /dev/zero > /big"))).await;
     assert!(heavy.result.snapshot.is_some() && !heavy.result.parked, "{heavy:?}");
@@ -165,7 +166,7 @@ async fn files_that_no_snapshot_can_hold_are_reported_before_children_start() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
     let script = "echo one > /f; echo two > /.wh.f";
-    let fork = Job { keep: Keep::Snapshot, ..fleet.job("fork", script) };
+    let fork = Job { handover: Handover::Snapshot, ..fleet.job("fork", script) };
     let finished = fleet.run_job(&fork).await;
     assert!(finished.result.outcome.cause() == Some(InfraCause::ReservedNames), "{finished:?}");
     assert!(finished.result.outcome.to_string().contains(": /.wh.f;"), "{finished:?}");
@@ -182,10 +183,10 @@ async fn files_that_no_snapshot_can_hold_are_reported_before_children_start() {
 /// Otherwise no cleanup would know of the snapshot.
 #[tokio::test]
 async fn p27_a_step_that_is_cancelled_during_its_commit_removes_the_snapshot_or_reports_it() {
-    for (keep, left) in [(Keep::Snapshot, 0), (Keep::Cached { id: cache_key() }, 1)] {
+    for (handover, left) in [(Handover::Snapshot, 0), (Handover::Cached { id: cache_key() }, 1)] {
         let mut fleet = Fleet::new().await;
         let (worker, _) = fleet.started().await;
-        let job = Job { keep, ..fleet.job("a", "echo kept > /f") };
+        let job = Job { handover, ..fleet.job("a", "echo kept > /f") };
         let commit = fleet.engine.hold("commit");
         fleet.start_job(&job).await;
         commit.reached().await;

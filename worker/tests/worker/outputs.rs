@@ -8,7 +8,7 @@ use axum::http::Method;
 use futures_util::StreamExt as _;
 use longshore_protocol::control::Control;
 use longshore_protocol::event::{Event, Finished, Phase};
-use longshore_protocol::job::{Job, Keep};
+use longshore_protocol::job::{Handover, Job};
 use longshore_protocol::outcome::{CancelledBy, InfraCause};
 use longshore_protocol::output::Stream;
 use longshore_protocol::{InfraStage, Outcome, SnapshotId};
@@ -88,7 +88,7 @@ async fn wrong_outputs_values_and_inputs_are_the_steps_own_error() {
         ("line", "echo what >> $LONGSHORE_OUTPUT", "line 1 is neither"),
         ("many", "head -c 200000 /dev/zero >> $LONGSHORE_OUTPUT", "more than 131072 bytes"),
     ] {
-        let finished = fleet.run_job(&Job { keep: Keep::Snapshot, ..build(&fleet, step, then) }).await;
+        let finished = fleet.run_job(&Job { handover: Handover::Snapshot, ..build(&fleet, step, then) }).await;
         assert_error(&finished, reason);
         assert_eq!((&finished.result.snapshot, finished.result.parked), (&None, false));
         assert!(log_of(&mut fleet, &finished).await.1.contains(reason));
@@ -131,7 +131,7 @@ async fn outputs_that_were_half_sent_when_the_worker_died_arrive_whole_and_once(
     let worker = start_with_store(&mut fleet, store).await;
     let job =
         build(&fleet, "build", "head -c 20000000 /dev/zero > /dist/big; echo v=1 >> $LONGSHORE_OUTPUT; echo done");
-    let job = Job { keep: Keep::Snapshot, ..job };
+    let job = Job { handover: Handover::Snapshot, ..job };
     fleet.start_job(&job).await;
     uploads.recv().await;
     assert_eq!(fleet.heartbeat_where(|_| true).await.attempts[0].phase, Phase::Running);
@@ -156,7 +156,7 @@ async fn p16_outputs_survive_a_crash_after_the_container_was_cleaned() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
     let commit = fleet.engine.hold("commit");
-    let job = Job { keep: Keep::Snapshot, ..build(&fleet, "build", "echo v=1 >> $LONGSHORE_OUTPUT") };
+    let job = Job { handover: Handover::Snapshot, ..build(&fleet, "build", "echo v=1 >> $LONGSHORE_OUTPUT") };
     fleet.start_job(&job).await;
     commit.reached().await;
     worker.crash().await;
@@ -294,7 +294,7 @@ async fn a_cached_snapshot_does_not_stand_for_outputs() {
     let (worker, _) = fleet.started().await;
     for step in ["first", "second"] {
         let finished =
-            fleet.run_job(&Job { keep: Keep::Cached { id: cache_key() }, ..build(&fleet, step, "true") }).await;
+            fleet.run_job(&Job { handover: Handover::Cached { id: cache_key() }, ..build(&fleet, step, "true") }).await;
         assert_eq!((finished.result.cached, fleet.handed_out(&finished).len()), (false, 2));
     }
     worker.stop().await;
@@ -305,7 +305,7 @@ async fn a_clean_up_step_gets_the_files_of_a_failed_step_which_have_no_cache_key
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
     let job = fleet.job("configure", "echo why > /log; false");
-    let job = Job { keep: Keep::Cached { id: cache_key() }, keep_failed: true, ..job };
+    let job = Job { handover: Handover::Cached { id: cache_key() }, hands_over_failed: true, ..job };
     let failed = fleet.run_job(&job).await;
     assert_eq!((&failed.result.outcome, failed.result.parked), (&Outcome::Failed { exit: 1 }, false));
     assert_eq!(fleet.snapshots().await, [SnapshotId::ephemeral(&fence(&job, &worker.id))]);
@@ -318,7 +318,7 @@ async fn a_clean_up_step_gets_the_files_of_a_cancelled_command_also_after_a_cras
     for crash in [false, true] {
         let mut fleet = Fleet::new().await;
         let (mut worker, _) = fleet.started().await;
-        let job = Job { keep_failed: true, ..fleet.job("deploy", "echo up > /state; echo begun; await never") };
+        let job = Job { hands_over_failed: true, ..fleet.job("deploy", "echo up > /state; echo begun; await never") };
         fleet.start_job(&job).await;
         fleet.output().await;
         let commit = fleet.engine.hold("commit");
@@ -343,7 +343,7 @@ async fn no_files_are_kept_of_a_command_that_was_never_started_or_is_handed_back
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
     let create = fleet.engine.hold("create");
-    let job = Job { keep_failed: true, ..fleet.job("early", "true") };
+    let job = Job { hands_over_failed: true, ..fleet.job("early", "true") };
     fleet.dispatch(&job).await;
     create.reached().await;
     fleet.control(&worker, Control::Cancel { claim: claim(&job), by: CancelledBy::User, at_once: false }).await;
@@ -351,7 +351,7 @@ async fn no_files_are_kept_of_a_command_that_was_never_started_or_is_handed_back
     while !matches!(fleet.event().await, Event::Records { .. }) {}
     drop(create);
     assert_eq!(fleet.finished().await.result.outcome, Outcome::Cancelled { by: CancelledBy::User });
-    fleet.start_job(&Job { keep_failed: true, ..fleet.job("late", "await never") }).await;
+    fleet.start_job(&Job { hands_over_failed: true, ..fleet.job("late", "await never") }).await;
     worker.stop().await;
     assert_eq!(fleet.engine.calls("commit"), 0);
 }

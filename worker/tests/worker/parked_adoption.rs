@@ -2,7 +2,7 @@
 
 use longshore_protocol::control::Control;
 use longshore_protocol::event::{Finished, Phase};
-use longshore_protocol::job::{Job, Keep};
+use longshore_protocol::job::{Handover, Job};
 use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::{Attempt, InfraStage, Outcome};
 
@@ -17,14 +17,14 @@ async fn p10_a_parked_container_is_adopted_clean_or_not() {
         let mut fleet = Fleet::new().await;
         let (worker, _) = fleet.started().await;
         let hold = fleet.engine.hold("clean");
-        let parent = Job { keep: Keep::Live, ..fleet.job("parent", "echo kept > /f; echo own > /dev/shm/f") };
+        let parent = Job { handover: Handover::Live, ..fleet.job("parent", "echo kept > /f; echo own > /dev/shm/f") };
         let parent = fleet.run_job(&parent).await;
         hold.reached().await;
         if cleaned {
             drop(hold);
             // When the next step has run in the container, the cleaning is over.
             let next = fleet.child("next", "[ ! -e /dev/shm/f ]", &parent);
-            let next = fleet.run_job(&Job { keep: Keep::Live, ..next }).await;
+            let next = fleet.run_job(&Job { handover: Handover::Live, ..next }).await;
             assert_eq!(next.result.outcome, Outcome::Passed);
             worker.crash().await;
             child_continues(&mut fleet, &next).await;
@@ -55,12 +55,12 @@ async fn p19_a_parked_container_with_an_interrupted_commit_is_committed_again_an
     let mut fleet = Fleet::new().await;
     fleet.parked_max = Some(1);
     let (worker, _) = fleet.started().await;
-    let parent = Job { keep: Keep::Live, ..fleet.job("parent", "echo kept > /f") };
+    let parent = Job { handover: Handover::Live, ..fleet.job("parent", "echo kept > /f") };
     let parent = fleet.run_job(&parent).await;
     let container = the_container(&fleet);
     let commit = fleet.engine.hold("commit");
     // Another container is parked, so the older one is evicted.
-    fleet.run_job(&Job { keep: Keep::Live, ..fleet.job("another", "true") }).await;
+    fleet.run_job(&Job { handover: Handover::Live, ..fleet.job("another", "true") }).await;
     commit.reached().await;
     worker.crash().await;
     drop(commit);
@@ -79,7 +79,7 @@ async fn p19_a_parked_container_with_an_interrupted_commit_is_committed_again_an
 async fn p10_a_parked_container_that_died_with_the_worker_is_lost() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
-    let parent = fleet.run_job(&Job { keep: Keep::Live, ..fleet.job("parent", "true") }).await;
+    let parent = fleet.run_job(&Job { handover: Handover::Live, ..fleet.job("parent", "true") }).await;
     fleet.wait_until_parked(&[&parent]).await;
     worker.crash().await;
     fleet.engine.kill(&the_container(&fleet));
@@ -99,7 +99,7 @@ async fn p19_a_taken_container_never_goes_back_to_the_parent_even_after_a_crash(
     for started in [false, true] {
         let mut fleet = Fleet::new().await;
         let (worker, _) = fleet.started().await;
-        let parent = Job { keep: Keep::Live, ..fleet.job("parent", "echo of the parent > /f") };
+        let parent = Job { handover: Handover::Live, ..fleet.job("parent", "echo of the parent > /f") };
         let parent = fleet.run_job(&parent).await;
         fleet.wait_until_parked(&[&parent]).await;
         fleet.control(&worker, Control::Settled { claim: parent.claim.clone() }).await;
@@ -140,7 +140,7 @@ async fn p19_a_taken_container_never_goes_back_to_the_parent_even_after_a_crash(
 async fn a_stopping_worker_commits_parked_containers_and_removes_them() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
-    let parent = Job { keep: Keep::Live, ..fleet.job("parent", "echo kept > /f") };
+    let parent = Job { handover: Handover::Live, ..fleet.job("parent", "echo kept > /f") };
     let parent = fleet.run_job(&parent).await;
     fleet.wait_until_parked(&[&parent]).await;
     worker.stop().await;

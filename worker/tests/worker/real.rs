@@ -8,7 +8,7 @@ use longshore_protocol::broker::amqp::AmqpBroker;
 use longshore_protocol::broker::{Broker as _, Consumer, Outgoing};
 use longshore_protocol::control::{Control, ControlMessage};
 use longshore_protocol::event::{Event, EventMessage, Finished};
-use longshore_protocol::job::{Base, Job, Keep};
+use longshore_protocol::job::{Base, Handover, Job};
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::topology::Topology;
 use longshore_protocol::{Incarnation, Outcome, PoolName, RunId, Shard, WorkerId, wire};
@@ -119,7 +119,7 @@ impl Real {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worker_on_rabbitmq_and_docker_runs_commits_and_cancels() {
     let mut real = Real::start(1, OUTPUT_BYTES_MAX).await;
-    let parent = Job { keep: Keep::Snapshot, ..real.job("parent", "echo one; echo two > /f") };
+    let parent = Job { handover: Handover::Snapshot, ..real.job("parent", "echo one; echo two > /f") };
     real.send(&parent).await;
     let finished = real.finished().await;
     assert_eq!((&finished.result.outcome, finished.result.output.stdout), (&Outcome::Passed, 4));
@@ -146,7 +146,7 @@ async fn p15_a_step_beyond_its_output_limit_delays_no_other() {
     let wrote = 20_000_000;
     // Both streams at once, and more than the pipes and the Engine can buffer.
     let loud = real.job("loud", &format!("head -c {wrote} /dev/zero & head -c {wrote} /dev/zero >&2; wait"));
-    let kept = Job { keep: Keep::Snapshot, ..real.job("kept", "echo x > /f") };
+    let kept = Job { handover: Handover::Snapshot, ..real.job("kept", "echo x > /f") };
     real.send(&loud).await;
     real.send(&kept).await;
     for _ in 0..2 {

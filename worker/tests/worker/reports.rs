@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use longshore_protocol::control::Control;
 use longshore_protocol::event::{Event, Phase};
-use longshore_protocol::job::{Job, Keep};
+use longshore_protocol::job::{Handover, Job};
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::output::{Offsets, Stream, WINDOW_BYTES, WINDOW_BYTES_MIN, window_bytes};
 use longshore_protocol::{Outcome, SnapshotId};
@@ -18,7 +18,7 @@ async fn p7_a_heartbeat_describes_the_current_state() {
     let mut fleet = Fleet::new().await;
     fleet.slots = 2;
     let (worker, _) = fleet.started().await;
-    let kept = Job { keep: Keep::Snapshot, ..fleet.job("a", "true") };
+    let kept = Job { handover: Handover::Snapshot, ..fleet.job("a", "true") };
     fleet.run_job(&kept).await;
     let job = fleet.job("b", "sleep 1000");
     fleet.dispatch(&job).await;

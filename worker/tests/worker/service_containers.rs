@@ -5,7 +5,7 @@ use longshore_engine::prelude::*;
 use longshore_protocol::Outcome;
 use longshore_protocol::control::Control;
 use longshore_protocol::event::Phase;
-use longshore_protocol::job::{Job, Keep};
+use longshore_protocol::job::{Handover, Job};
 use longshore_protocol::outcome::CancelledBy;
 use longshore_worker::Config;
 use serde_json::{Value, json};
@@ -30,7 +30,7 @@ async fn a_step_starts_once_its_service_is_ready_and_hands_out_its_masked_log() 
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
     let script = format!("echo login {VALUE}; await boot; echo > /up; await never");
-    let mut job = with_db(Job { keep: Keep::Live, ..fleet.job("a", "echo r > /report") }, &script, &json!({}));
+    let mut job = with_db(Job { handover: Handover::Live, ..fleet.job("a", "echo r > /report") }, &script, &json!({}));
     job.spec.extras.secrets = serde_json::from_value(json!([{"name": "TOKEN"}])).unwrap();
     job.spec.extras.outputs = vec!["report".to_owned()];
     let _container_stays = fleet.engine.hold("destroy");

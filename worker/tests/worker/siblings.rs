@@ -6,7 +6,7 @@ use longshore_engine::EngineError;
 use longshore_protocol::Outcome;
 use longshore_protocol::control::Control;
 use longshore_protocol::event::Finished;
-use longshore_protocol::job::{Job, Keep, Network};
+use longshore_protocol::job::{Handover, Job, Network};
 
 use crate::adoption::the_container;
 use crate::fleet::{Fleet, claim};
@@ -19,7 +19,7 @@ const ADDS: &str = "grep parent /f > /dev/null; [ ! -e /added ]; echo x > /added
 /// A parent and its first child have run in one container.
 async fn forked(fleet: &mut Fleet) -> (Process, Finished) {
     let (worker, _) = fleet.started().await;
-    let parent = parked_parent(fleet, Keep::Snapshot).await;
+    let parent = parked_parent(fleet, Handover::Snapshot).await;
     assert!(child_reuses(fleet, "first", ADDS, &parent).await);
     (worker, parent)
 }
@@ -140,7 +140,7 @@ async fn a_worker_that_parks_nothing_resets_nothing() {
     let mut fleet = Fleet::new().await;
     fleet.parked_max = Some(0);
     let (worker, _) = fleet.started().await;
-    let parent = fleet.run_job(&Job { keep: Keep::Snapshot, ..fleet.job("parent", "echo parent > /f") }).await;
+    let parent = fleet.run_job(&Job { handover: Handover::Snapshot, ..fleet.job("parent", "echo parent > /f") }).await;
     for name in ["first", "second"] {
         assert!(!child_reuses(&mut fleet, name, ADDS, &parent).await);
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use longshore_engine::EngineError;
 use longshore_protocol::control::Control;
 use longshore_protocol::event::{Event, Finished};
-use longshore_protocol::job::{Base, Command, Job, Keep, Source, StepSpec};
+use longshore_protocol::job::{Base, Command, Handover, Job, Source, StepSpec};
 use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::output::{Offsets, Stream};
 use longshore_protocol::{BlobHash, InfraStage, Outcome, SnapshotId};
@@ -105,7 +105,7 @@ async fn a_step_that_takes_too_long_is_ended_and_keeps_its_output() {
 async fn a_child_gets_its_parents_files() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
-    let parent = Job { keep: Keep::Snapshot, ..fleet.job("parent", "echo from the parent > /f") };
+    let parent = Job { handover: Handover::Snapshot, ..fleet.job("parent", "echo from the parent > /f") };
     let finished_parent = fleet.run_job(&parent).await;
     let snapshot = finished_parent.result.snapshot.clone().unwrap();
     assert_eq!(snapshot, SnapshotId::ephemeral(&fence(&parent, &worker.id)));
@@ -127,7 +127,7 @@ async fn a_cached_step_is_not_run() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
     let id = cache_key();
-    let cached = |name: &str| Job { keep: Keep::Cached { id: id.clone() }, ..fleet.job(name, "echo ran") };
+    let cached = |name: &str| Job { handover: Handover::Cached { id: id.clone() }, ..fleet.job(name, "echo ran") };
     let (first, second) = (cached("a"), cached("b"));
     let finished = fleet.run_job(&first).await;
     let id = id.on_image(finished.result.image.unwrap());
@@ -153,7 +153,7 @@ async fn a_cache_key_counts_only_for_the_same_image() {
     let id = cache_key();
     let cached = |name: &str, image: &str| {
         let base = Base::Image { reference: image.to_owned(), pinned: None };
-        Job { keep: Keep::Cached { id: id.clone() }, base, ..fleet.job(name, "echo ran") }
+        Job { handover: Handover::Cached { id: id.clone() }, base, ..fleet.job(name, "echo ran") }
     };
     let jobs = [cached("a", "one"), cached("b", "another"), cached("c", "one")];
     let parent = fleet.run_job(&jobs[0]).await;
@@ -164,8 +164,8 @@ async fn a_cache_key_counts_only_for_the_same_image() {
     assert_eq!((again.result.snapshot, again.result.image), (parent.result.snapshot.clone(), parent.result.image));
 
     // A child gets the image from its parent. If the parent does not know it, the child's key matches nothing else.
-    let keep = Keep::Cached { id: SnapshotId(cache_key().as_str().replace("0a", "0b")) };
-    let child = |name: &str, parent: &Finished| Job { keep: keep.clone(), ..fleet.child(name, "true", parent) };
+    let handover = Handover::Cached { id: SnapshotId(cache_key().as_str().replace("0a", "0b")) };
+    let child = |name: &str, parent: &Finished| Job { handover: handover.clone(), ..fleet.child(name, "true", parent) };
     let mut without_image = parent.clone();
     without_image.result.image = None;
     let jobs = [child("d", &parent), child("e", &without_image)];
@@ -179,9 +179,9 @@ async fn a_cache_key_counts_only_for_the_same_image() {
 async fn the_files_of_a_failed_step_are_kept_only_on_request() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
-    let plain = Job { keep: Keep::Snapshot, ..fleet.job("plain", "exit 1") };
+    let plain = Job { handover: Handover::Snapshot, ..fleet.job("plain", "exit 1") };
     assert_eq!(fleet.run_job(&plain).await.result.snapshot, None);
-    let always = Job { keep: Keep::Always, ..fleet.job("always", "echo x > /f; exit 1") };
+    let always = Job { handover: Handover::Always, ..fleet.job("always", "echo x > /f; exit 1") };
     let finished = fleet.run_job(&always).await;
     assert_eq!(finished.result.outcome, Outcome::Failed { exit: 1 });
     assert_eq!(finished.result.snapshot, Some(SnapshotId::ephemeral(&fence(&always, &worker.id))));
@@ -193,7 +193,7 @@ async fn a_failed_commit_is_retried() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
     fleet.engine.fail_next("commit", refused());
-    let job = Job { keep: Keep::Snapshot, ..fleet.job("a", "true") };
+    let job = Job { handover: Handover::Snapshot, ..fleet.job("a", "true") };
     let finished = fleet.run_job(&job).await;
     assert_eq!(finished.result.outcome, Outcome::Passed);
     assert!(finished.result.snapshot.is_some());
@@ -205,7 +205,7 @@ async fn a_full_disk_at_the_commit_is_infra_and_the_container_is_removed() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
     fleet.engine.fail_next("commit", EngineError::DiskFull { reason: "no space left on device".to_owned() });
-    let job = Job { keep: Keep::Snapshot, ..fleet.job("a", "true") };
+    let job = Job { handover: Handover::Snapshot, ..fleet.job("a", "true") };
     let (finished, log) = ends(&mut fleet, &job).await;
     assert_eq!(infra_reason(&finished, InfraStage::Snapshot), "disk");
     assert_eq!(finished.result.snapshot, None);

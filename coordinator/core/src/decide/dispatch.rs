@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use longshore_pipeline::SnapshotRule;
 use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::fit::MadeWith;
-use longshore_protocol::job::{Job, Keep, Source, StepSpec};
+use longshore_protocol::job::{Handover, Job, Source, StepSpec};
 use longshore_protocol::{RunId, Shard, WorkerId};
 
 use super::placement::Placement;
@@ -48,8 +48,8 @@ impl Core {
             tenant: run.tenant.to_string(),
             spec,
             base,
-            keep: keep_of(run, index),
-            keep_failed: run.keeps_failed_files(index),
+            handover: handover_of(run, index),
+            hands_over_failed: run.hands_over_failed_files(index),
             needs: run.pipeline.needs.without(Capabilities::of_second_queue()),
             dispatched_at_ms: now,
         });
@@ -87,20 +87,20 @@ impl Core {
 }
 
 /// What the worker must keep of a step that passes.
-fn keep_of(run: &Run, index: usize) -> Keep {
+fn handover_of(run: &Run, index: usize) -> Handover {
     let of = run.original(index);
     let planned = run.planned(index);
     let only_result = !run.caches_files(index) && run.cache_key(index).is_some(); // P25
     match (run.cached_name(index, run.steps[index].last().next()), planned.snapshot) {
-        (Some(_), _) if only_result => Keep::Nothing,
-        (Some(id), _) => Keep::Cached { id },
-        (None, SnapshotRule::Always) => Keep::Always,
+        (Some(_), _) if only_result => Handover::Nothing,
+        (Some(id), _) => Handover::Cached { id },
+        (None, SnapshotRule::Always) => Handover::Always,
         (None, SnapshotRule::Auto) => match run.steps[of].children {
-            0 => Keep::Nothing,
+            0 => Handover::Nothing,
             // P18: files in a parked container can be lost, and an exclusive step must not run again.
-            _ if planned.spec.exclusive => Keep::Snapshot,
-            1 if only_child_can_continue(run, of) => Keep::Live,
-            _ => Keep::Snapshot,
+            _ if planned.spec.exclusive => Handover::Snapshot,
+            1 if only_child_can_continue(run, of) => Handover::Live,
+            _ => Handover::Snapshot,
         },
     }
 }

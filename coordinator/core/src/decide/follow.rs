@@ -30,7 +30,7 @@ impl Core {
         let run = &self.state.runs[&id];
         let needs_files = run.steps[index].children > 0 || run.planned(index).snapshot == SnapshotRule::Always;
         let lacks_files = needs_files && !self.state.runs[&leader.run].caches_files(leader.step);
-        if lacks_files || run.keeps_failed_files(index) || !(goes_on || shared.is_some()) {
+        if lacks_files || run.hands_over_failed_files(index) || !(goes_on || shared.is_some()) {
             return false;
         }
         let follower = self.follow(id, index, origin, self.state.attempt_id(leader), now, out);

@@ -35,7 +35,7 @@ impl Run {
     }
 
     /// Whether a step may continue with the files that this one fails or is cancelled with.
-    pub(crate) fn keeps_failed_files(&self, step: usize) -> bool {
+    pub(crate) fn hands_over_failed_files(&self, step: usize) -> bool {
         let wants_them = |child: usize| self.steps[child].stage != Stage::Settled && self.only_waits(step, child);
         self.pipeline.is_extended && self.steps[step].rebuild_of.is_none() && self.children_of(step).any(wants_them)
     }

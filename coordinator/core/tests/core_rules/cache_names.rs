@@ -1,7 +1,7 @@
 //! Which steps share cached files: those with the same name for them.
 
 use longshore_pipeline::{PlannedStep, SourceDir};
-use longshore_protocol::job::{Command, Keep, StepSpec};
+use longshore_protocol::job::{Command, Handover, StepSpec};
 use longshore_protocol::{BlobHash, SnapshotId};
 
 use crate::harness::{ReadDecision, TestCore, child, claim, step, with_cache_key};
@@ -14,7 +14,7 @@ fn cache_name(tenant: &str, steps: &[PlannedStep]) -> SnapshotId {
     for parent in &steps[..steps.len() - 1] {
         decision = core.commit("a", &claim(run, parent.name.as_str(), 1));
     }
-    let Keep::Cached { id } = decision.first_job().keep else { panic!("the last step has no cache key") };
+    let Handover::Cached { id } = decision.first_job().handover else { panic!("the last step has no cache key") };
     id
 }
 

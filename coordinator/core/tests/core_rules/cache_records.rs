@@ -2,7 +2,7 @@
 
 use longshore_core::journal::{Input, RunOutcome};
 use longshore_pipeline::{CacheRule, Pipeline, PlannedStep};
-use longshore_protocol::job::{Base, Keep};
+use longshore_protocol::job::{Base, Handover};
 use longshore_protocol::{ImageHash, RunId};
 
 use crate::harness::{FAILED, ReadDecision, TestCore, cached, child, claim, image, location, orders, pipeline, step};
@@ -16,7 +16,7 @@ fn filled() -> (TestCore, RunId) {
     let mut core = TestCore::with_two_hosts(1);
     let (run, first) = core.submit_resolved(chain());
     let second = core.pass_first("a", &first);
-    assert_eq!(second.first_job().keep, Keep::Nothing, "nobody needs the files of the last step");
+    assert_eq!(second.first_job().handover, Handover::Nothing, "nobody needs the files of the last step");
     core.pass_first("a", &second);
     (core, run)
 }

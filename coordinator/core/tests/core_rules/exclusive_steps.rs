@@ -5,7 +5,7 @@ use longshore_pipeline::PlannedStep;
 use longshore_protocol::control::Control;
 use longshore_protocol::event::{AttemptId, AttemptRecord};
 use longshore_protocol::heartbeat::Heartbeat;
-use longshore_protocol::job::{Keep, StepSpec};
+use longshore_protocol::job::{Handover, StepSpec};
 use longshore_protocol::outcome::{CancelledBy, InfraCause, InfraStage};
 use longshore_protocol::{Outcome, RunId};
 
@@ -150,13 +150,13 @@ fn p18_a_go_that_came_too_late_is_charged_to_nobody() {
 
 #[test]
 fn p18_the_files_of_an_exclusive_step_are_committed_if_a_child_needs_them() {
-    let keep = |steps: Vec<PlannedStep>| {
+    let handover = |steps: Vec<PlannedStep>| {
         let mut core = TestCore::new();
         core.join("a", "e", 2);
-        core.submit(steps).1.first_job().keep
+        core.submit(steps).1.first_job().handover
     };
-    assert_eq!(keep(vec![exclusive(step("s")), child("t", "s")]), Keep::Snapshot);
-    assert_eq!(keep(vec![exclusive(step("s"))]), Keep::Nothing);
+    assert_eq!(keep(vec![exclusive(step("s")), child("t", "s")]), Handover::Snapshot);
+    assert_eq!(keep(vec![exclusive(step("s"))]), Handover::Nothing);
 }
 
 #[test]

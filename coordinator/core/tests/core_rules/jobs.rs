@@ -1,7 +1,7 @@
 //! What a job tells its worker: the sources of the step, and how to keep its files.
 
 use longshore_pipeline::{PlannedStep, SnapshotRule, SourceDir};
-use longshore_protocol::job::{Keep, Network, Resources, StepSpec};
+use longshore_protocol::job::{Handover, Network, Resources, StepSpec};
 use longshore_protocol::{BlobHash, Outcome};
 
 use crate::harness::{
@@ -21,12 +21,12 @@ fn a_job_names_the_packed_sources_of_its_step() {
 }
 
 /// How a worker must keep the files of `parent` if these steps follow it.
-fn keep(parent: PlannedStep, others: Vec<PlannedStep>) -> Keep {
+fn keep(parent: PlannedStep, others: Vec<PlannedStep>) -> Handover {
     let mut steps = vec![parent];
     steps.extend(others);
     let mut core = TestCore::new();
     core.join("a", "e", 1);
-    core.submit(steps).1.first_job().keep
+    core.submit(steps).1.first_job().handover
 }
 
 fn with_spec(mut step: PlannedStep, change: impl FnOnce(&mut StepSpec)) -> PlannedStep {
@@ -40,31 +40,31 @@ fn p19_files_stay_in_a_parked_container_if_one_child_can_continue_there_and_are_
     let t = || child("t", "s");
     let on_bridge = |step| with_spec(step, |spec| spec.network = Network::Bridge);
 
-    assert_eq!(keep(s(), vec![]), Keep::Nothing);
-    assert_eq!(keep(s(), vec![after("t", &["s"])]), Keep::Nothing, "t starts from an image");
+    assert_eq!(keep(s(), vec![]), Handover::Nothing);
+    assert_eq!(keep(s(), vec![after("t", &["s"])]), Handover::Nothing, "t starts from an image");
 
-    assert_eq!(keep(s(), vec![t()]), Keep::Live);
-    assert_eq!(keep(s(), vec![t(), after("u", &["s"])]), Keep::Live);
-    assert_eq!(keep(with_retries(1, s()), vec![t()]), Keep::Live, "only a failed attempt of s is retried");
-    assert_eq!(keep(s(), vec![with_cache_key(t())]), Keep::Live);
-    assert_eq!(keep(on_bridge(s()), vec![on_bridge(t())]), Keep::Live);
+    assert_eq!(keep(s(), vec![t()]), Handover::Live);
+    assert_eq!(keep(s(), vec![t(), after("u", &["s"])]), Handover::Live);
+    assert_eq!(keep(with_retries(1, s()), vec![t()]), Handover::Live, "only a failed attempt of s is retried");
+    assert_eq!(keep(s(), vec![with_cache_key(t())]), Handover::Live);
+    assert_eq!(keep(on_bridge(s()), vec![on_bridge(t())]), Handover::Live);
     let limited = with_spec(t(), |spec| spec.resources = Resources { pids: Some(7), ..Resources::default() });
-    assert_eq!(keep(s(), vec![limited]), Keep::Live, "the limits of a container can be changed");
+    assert_eq!(keep(s(), vec![limited]), Handover::Live, "the limits of a container can be changed");
 
-    assert_eq!(keep(s(), vec![t(), child("u", "s")]), Keep::Snapshot, "two children");
-    assert_eq!(keep(s(), vec![with_retries(1, t())]), Keep::Snapshot, "a retry of t needs the files again");
-    assert_eq!(keep(s(), vec![on_bridge(t())]), Keep::Snapshot, "the network of a container cannot be changed");
+    assert_eq!(keep(s(), vec![t(), child("u", "s")]), Handover::Snapshot, "two children");
+    assert_eq!(keep(s(), vec![with_retries(1, t())]), Handover::Snapshot, "a retry of t needs the files again");
+    assert_eq!(keep(s(), vec![on_bridge(t())]), Handover::Snapshot, "the network of a container cannot be changed");
     let of_other_pool = with_spec(t(), |spec| spec.pool = "other".parse().unwrap());
-    assert_eq!(keep(s(), vec![of_other_pool]), Keep::Snapshot, "t may run on another worker");
+    assert_eq!(keep(s(), vec![of_other_pool]), Handover::Snapshot, "t may run on another worker");
 }
 
 #[test]
 fn a_cache_key_decides_how_files_are_kept_and_then_the_snapshot_rule() {
     let always = || PlannedStep { snapshot: SnapshotRule::Always, ..step("s") };
-    let is_cached = |keep: Keep| matches!(keep, Keep::Cached { .. });
+    let is_cached = |handover: Handover| matches!(handover, Handover::Cached { .. });
     assert!(is_cached(keep(with_cache_key(step("s")), vec![child("t", "s")])));
     assert!(is_cached(keep(with_cache_key(always()), vec![])));
-    assert_eq!(keep(always(), vec![child("t", "s")]), Keep::Always);
+    assert_eq!(keep(always(), vec![child("t", "s")]), Handover::Always);
 }
 
 #[test]
@@ -75,5 +75,5 @@ fn p19_skipped_children_do_not_count_when_the_parent_is_dispatched() {
     let (run, _) = core.submit(steps.map(keep_going).into());
     core.run("a", &claim(run, "bad", 1), FAILED);
     let dispatched = core.run("a", &claim(run, "x", 1), Outcome::Passed);
-    assert_eq!(dispatched.first_job().keep, Keep::Live, "of two children, only u is left");
+    assert_eq!(dispatched.first_job().handover, Handover::Live, "of two children, only u is left");
 }

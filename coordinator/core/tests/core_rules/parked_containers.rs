@@ -3,7 +3,7 @@
 use longshore_core::journal::{Input, JobQueue};
 use longshore_protocol::control::Control;
 use longshore_protocol::heartbeat::Heartbeat;
-use longshore_protocol::job::Keep;
+use longshore_protocol::job::Handover;
 use longshore_protocol::{Fence, Outcome, RunId, SnapshotId};
 
 use crate::harness::{
@@ -168,7 +168,7 @@ fn a_worker_is_shown_with_the_number_of_its_parked_containers() {
     let mut core = TestCore::new();
     core.join("a", "e", 1);
     let (run, submitted) = core.submit(vec![step("s"), child("t", "s")]);
-    assert_eq!(submitted.first_job().keep, Keep::Live);
+    assert_eq!(submitted.first_job().handover, Handover::Live);
     let s = claim(run, "s", 1);
     core.park("a", &s, "c-s");
     core.has_parked("a", vec![s]);

@@ -1,7 +1,7 @@
 //! Which worker a job is sent to: one that has the files.
 
 use longshore_protocol::event::{AttemptResult, Event, Finished};
-use longshore_protocol::job::Keep;
+use longshore_protocol::job::Handover;
 use longshore_protocol::{ImageHash, Outcome};
 
 use crate::harness::{
@@ -30,7 +30,7 @@ fn a_step_with_a_cache_key_goes_to_a_worker_that_has_the_files_on_the_same_image
     core.join("b", "f", 1);
     let first = core.submit(vec![cached()]).1;
     assert_eq!(first.queues(), [pool_queue()]);
-    let Keep::Cached { id } = first.first_job().keep else { panic!("{:?}", first.first_job().keep) };
+    let Handover::Cached { id } = first.first_job().handover else { panic!("{:?}", first.first_job().handover) };
     // The worker completes the snapshot's name by the image.
     core.has_snapshot("b", id.on_image(ImageHash::of(b"image")));
     core.heartbeat("b", Vec::new());

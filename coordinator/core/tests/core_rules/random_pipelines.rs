@@ -91,7 +91,7 @@ impl World {
                 return self.does(|core| core.files_not_found("a", &claim_of(&job)));
             }
             (1, _) => engine_failure(),
-            (5, _) if self.core.run_summary(job.run).unwrap().cancelling && !job.keep_failed => {
+            (5, _) if self.core.run_summary(job.run).unwrap().cancelling && !job.hands_over_failed => {
                 Outcome::Cancelled { by: CancelledBy::User }
             }
             (2..=4, _) => FAILED,

@@ -3,7 +3,7 @@
 use longshore_core::journal::{RetryCause, RunOutcome};
 use longshore_core::view::StepPhase;
 use longshore_pipeline::{PlannedStep, SnapshotRule};
-use longshore_protocol::job::{Base, Keep, StepSpec};
+use longshore_protocol::job::{Base, Handover, StepSpec};
 use longshore_protocol::outcome::{CancelledBy, InfraCause, InfraStage};
 use longshore_protocol::{Outcome, RunId};
 
@@ -39,7 +39,7 @@ fn p20_lost_files_are_rebuilt_and_nobody_is_charged() {
     let rebuild = rebuild(run, "s", 1, 1);
     assert_eq!((lost.queues(), lost.dispatched()), (vec![pool_queue()], vec![rebuild.clone()]));
     let job = lost.first_job();
-    assert_eq!((job.step.as_str(), job.keep), ("s", Keep::Live));
+    assert_eq!((job.step.as_str(), job.handover), ("s", Handover::Live));
     assert_eq!(job.base, Base::Image { reference: "base".to_owned(), pinned: None });
     // The child waits for the rebuild, and then starts from its files.
     assert_eq!(core.view(run, "t").phase, StepPhase::Waiting);
@@ -249,7 +249,7 @@ fn p20_a_child_that_misses_the_old_files_does_not_cause_a_second_rebuild() {
     let (run, _) = core.submit(vec![step("s"), child("t", "s"), child("u", "s")]);
     core.commit("a", &claim(run, "s", 1));
     let lost = core.files_not_found("a", &claim(run, "t", 1));
-    assert_eq!(lost.first_job().keep, Keep::Snapshot, "two children wait for the files");
+    assert_eq!(lost.first_job().handover, Handover::Snapshot, "two children wait for the files");
     let rebuild = rebuild(run, "s", 1, 1);
     assert_eq!(core.commit("a", &rebuild).dispatched(), [claim(run, "t", 2)]);
     let missed = core.files_not_found("a", &claim(run, "u", 1));
@@ -265,14 +265,14 @@ fn p20_a_rebuild_keeps_its_files_as_its_step_would() {
         core.join("a", "e", 3);
         let (run, _) = core.submit(vec![s, t]);
         core.commit("a", &claim(run, "s", 1));
-        core.files_not_found("a", &claim(run, "t", 1)).first_job().keep
+        core.files_not_found("a", &claim(run, "t", 1)).first_job().handover
     };
-    assert_eq!(kept(step("s"), child("t", "s")), Keep::Live);
-    assert_eq!(kept(step("s"), with_retries(1, child("t", "s"))), Keep::Snapshot);
+    assert_eq!(kept(step("s"), child("t", "s")), Handover::Live);
+    assert_eq!(kept(step("s"), with_retries(1, child("t", "s"))), Handover::Snapshot);
     let cached = kept(with_cache_key(step("s")), child("t", "s"));
-    assert!(matches!(cached, Keep::Cached { .. }), "the cached files may still exist");
+    assert!(matches!(cached, Handover::Cached { .. }), "the cached files may still exist");
     let always = PlannedStep { snapshot: SnapshotRule::Always, ..step("s") };
-    assert_eq!(kept(always, child("t", "s")), Keep::Always, "people may look at the files");
+    assert_eq!(kept(always, child("t", "s")), Handover::Always, "people may look at the files");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use longshore_core::journal::{Entry, Input, Millis};
 use longshore_core::why::{About, Charge, Why, why};
 use longshore_protocol::heartbeat::Heartbeat;
-use longshore_protocol::job::Keep;
+use longshore_protocol::job::Handover;
 use longshore_protocol::outcome::{InfraCause, InfraStage};
 use longshore_protocol::{ExecutionId, ImageHash, Outcome, RunId};
 
@@ -95,7 +95,9 @@ fn a_cache_miss_names_the_workers_that_could_have_had_the_files() {
         "no snapshot was found for its cache key k: none of the 2 live workers of pool default had reported one (a and \
          b); 1 had not reported any snapshots yet"
     );
-    let Keep::Cached { id } = core.submit(vec![cached()]).1.first_job().keep else { panic!("it has a cache key") };
+    let Handover::Cached { id } = core.submit(vec![cached()]).1.first_job().handover else {
+        panic!("it has a cache key")
+    };
     core.has_snapshot("b", id.on_image(ImageHash::of(b"image")));
     core.heartbeat("b", Vec::new());
     let (run, _) = core.submit(vec![cached()]);

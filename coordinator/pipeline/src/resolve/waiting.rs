@@ -6,7 +6,7 @@ use crate::matrix::Values;
 use crate::model::{Concurrency, RunGroup};
 use crate::reader::Reader as _;
 use crate::retry::{Retry, RetryOn};
-use crate::syntax::scalars::{DurationText, Either};
+use crate::syntax::scalars::Either;
 use crate::syntax::tree::Node;
 use crate::{limits, units};
 

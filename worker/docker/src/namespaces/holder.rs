@@ -135,7 +135,7 @@ impl Holders {
         }
         // P17: its supervisor must hear of the worker, also while the namespace is used.
         if let Err(error) = self.supervisors.resume(&name).await {
-            tracing::debug!(container = name, %error, "a kept network namespace cannot be adopted");
+            tracing::debug!(container = name, %error, "a pooled network namespace cannot be adopted");
             return discarded("dead");
         }
         if let Some(user) = found.user {
@@ -146,7 +146,7 @@ impl Holders {
             Ok(facts) if !facts.resolves => discarded("outdated"),
             Ok(facts) => facts.into_free_holder(),
             Err(error) => {
-                tracing::debug!(container = name, %error, "a kept network namespace is not empty");
+                tracing::debug!(container = name, %error, "a pooled network namespace is not empty");
                 discarded("sockets")
             }
         }

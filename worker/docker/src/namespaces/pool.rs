@@ -1,11 +1,11 @@
-//! Gives kept namespaces to containers, and takes them back.
+//! Gives pooled namespaces to containers, and takes them back.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use longshore_engine::ContainerName;
-use longshore_engine::namespace_metrics::{ASKED, DISCARDED, KEPT, REUSED};
+use longshore_engine::namespace_metrics::{ASKED, DISCARDED, POOLED, REUSED};
 use longshore_protocol::process::blocking;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -102,7 +102,7 @@ impl Namespaces {
         Some((*number, holder.process, records))
     }
 
-    /// Whether this container uses a kept namespace.
+    /// Whether this container uses a pooled namespace.
     pub(crate) fn is_used_by(&self, container: &ContainerName) -> bool {
         let used = Use::By(container.to_string());
         self.state().holders.values().any(|holder| holder.usage == used)
@@ -129,7 +129,7 @@ impl Namespaces {
         self.count();
     }
 
-    /// `None` if the container had no kept namespace, or it cannot be used again.
+    /// `None` if the container had no pooled namespace, or it cannot be used again.
     fn take_back(&self, container: &ContainerName, in_order: bool) -> Option<Returned> {
         let used = Use::By(container.to_string());
         let mut state = self.state();
@@ -161,8 +161,8 @@ impl Namespaces {
         let state = self.state();
         let free = state.holders.values().filter(|holder| holder.usage == Use::Free).count();
         let used = state.holders.values().filter(|holder| matches!(holder.usage, Use::By(_))).count();
-        metrics::gauge!(KEPT, "state" => "free").set(free as f64);
-        metrics::gauge!(KEPT, "state" => "used").set(used as f64);
+        metrics::gauge!(POOLED, "state" => "free").set(free as f64);
+        metrics::gauge!(POOLED, "state" => "used").set(used as f64);
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {

@@ -1,4 +1,4 @@
-//! A record on the worker's disk says that a kept namespace is empty, and which tenant has used it.
+//! A record on the worker's disk says that a pooled namespace is empty, and which tenant has used it.
 //!
 //! A record exists only while nobody uses the namespace: it is removed before a container joins, and written again when
 //! the last one has left no sockets. So there is never a record of a namespace in doubt, whenever the worker is killed.

@@ -161,7 +161,7 @@ impl Namespaces {
             _ => {}
         }
         let adopted = !matches!(holder.usage, Use::Discarded(_));
-        tracing::debug!(number, usage = ?holder.usage, "found a kept network namespace");
+        tracing::debug!(number, usage = ?holder.usage, "found a pooled network namespace");
         self.state().holders.insert(number, holder);
         adopted
     }
@@ -196,7 +196,7 @@ impl Namespaces {
         self.count();
         if let Err(error) = self.remove_all(duty).await {
             // P17: without a worker they end by themselves.
-            tracing::warn!(%error, "kept network namespaces could not be removed");
+            tracing::warn!(%error, "pooled network namespaces could not be removed");
         }
         let records = duty.dir.join("net");
         let erased = blocking(move || record::erase_all(&records)).await;

@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 const IMAGE: &str = "longshore-test/busybox:latest";
 
-/// How many containers are created, one after the other, until one joins a kept namespace. Each takes at least a tenth
+/// How many containers are created, one after the other, until one joins a pooled namespace. Each takes at least a tenth
 /// of a second, and a holder is ready after three tenths.
 const TRIES: usize = 100;
 
@@ -106,7 +106,7 @@ impl Rig {
         text
     }
 
-    /// Creates containers until one joins a kept namespace. Returns it with the holder.
+    /// Creates containers until one joins a pooled namespace. Returns it with the holder.
     async fn until_joined(&self, tenant: &str) -> (ContainerName, String) {
         for _ in 0..TRIES {
             let container = self.create(tenant).await;
@@ -115,7 +115,7 @@ impl Rig {
             }
             self.engine.destroy(&container).await.unwrap();
         }
-        panic!("no container of {tenant}'s has joined a kept namespace");
+        panic!("no container of {tenant}'s has joined a pooled namespace");
     }
 
     /// The worker's holders: names by id.
@@ -285,19 +285,19 @@ async fn p10_the_next_process_adopts_free_namespaces_and_replaces_used_ones() {
 /// Engine 20.10 can deadlock if they end together. Newer ones may take them in any order.
 #[tokio::test]
 async fn on_engine_20_10_holders_end_one_after_the_other() {
-    const KEPT: usize = 4;
+    const POOLED: usize = 4;
     let since = SystemTime::now();
-    let rig = Rig::keeping(KEPT).await;
+    let rig = Rig::keeping(POOLED).await;
     let is_20_10 = rig.engine.info().await.unwrap().api_version == "1.41";
     let mut events = Box::pin(rig.holder_events(since));
     // On a kernel without IPv6 the first holder does not start, and is replaced.
     let starts = events.by_ref().filter(|action| future::ready(action == "start"));
-    assert_eq!(starts.take(KEPT).count().await, KEPT);
+    assert_eq!(starts.take(POOLED).count().await, POOLED);
 
     rig.clean().await;
-    let ends: Vec<_> = events.take(2 * KEPT).collect().await;
-    assert_eq!(ends.iter().filter(|action| *action == "destroy").count(), KEPT, "{ends:?}");
+    let ends: Vec<_> = events.take(2 * POOLED).collect().await;
+    assert_eq!(ends.iter().filter(|action| *action == "destroy").count(), POOLED, "{ends:?}");
     if is_20_10 {
-        assert_eq!(ends, ["die", "destroy"].repeat(KEPT));
+        assert_eq!(ends, ["die", "destroy"].repeat(POOLED));
     }
 }

@@ -4,7 +4,7 @@ use longshore_core::Decision;
 use longshore_pipeline::parse;
 use longshore_protocol::event::{AttemptId, AttemptResult, Event, Finished};
 use longshore_protocol::features::{OutputFiles, Outputs};
-use longshore_protocol::job::{Job, Keep};
+use longshore_protocol::job::{Handover, Job};
 use longshore_protocol::{BlobHash, Fence, Outcome, RunId, SnapshotId};
 
 use super::{ReadDecision, TestCore, image, worker_id};
@@ -54,10 +54,10 @@ impl TestCore {
     pub(crate) fn hand_out(&mut self, job: &Job, outcome: Outcome, outputs: Outputs) -> Decision {
         let own =
             SnapshotId::ephemeral(&Fence { execution: job.execution, attempt: job.attempt, owner: worker_id("a") });
-        let snapshot = match &job.keep {
-            _ if !outcome.is_passed() => (job.keep_failed && !outcome.is_infra()).then_some(own),
-            Keep::Nothing => None,
-            Keep::Cached { id } => Some(id.on_image(image())),
+        let snapshot = match &job.handover {
+            _ if !outcome.is_passed() => (job.hands_over_failed && !outcome.is_infra()).then_some(own),
+            Handover::Nothing => None,
+            Handover::Cached { id } => Some(id.on_image(image())),
             _ => Some(own),
         };
         let outputs = Some(Box::new(outputs));

@@ -4,7 +4,7 @@ use longshore_core::Decision;
 use longshore_pipeline::PlannedStep;
 use longshore_protocol::control::Control;
 use longshore_protocol::event::{AttemptId, AttemptResult, Event, Finished};
-use longshore_protocol::job::{Job, Keep};
+use longshore_protocol::job::{Handover, Job};
 use longshore_protocol::transfer::{Location, Transfer, TransferEnd, TransferFault};
 use longshore_protocol::{BlobHash, Fence, ImageHash, Outcome, RunId, SnapshotId};
 
@@ -54,9 +54,9 @@ impl TestCore {
     /// Runs a job, and commits a layer of so many bytes if it passed and the job asks for files.
     pub(crate) fn run_job(&mut self, worker: &'static str, job: &Job, outcome: Outcome, bytes: u64) -> Decision {
         let claim = AttemptId { run: job.run, execution: job.execution, attempt: job.attempt };
-        let snapshot = match &job.keep {
-            Keep::Nothing => None,
-            Keep::Cached { id } => Some(id.on_image(image())),
+        let snapshot = match &job.handover {
+            Handover::Nothing => None,
+            Handover::Cached { id } => Some(id.on_image(image())),
             _ => Some(SnapshotId::ephemeral(&Fence {
                 execution: job.execution,
                 attempt: job.attempt,

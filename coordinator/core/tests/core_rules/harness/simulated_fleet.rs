@@ -11,7 +11,7 @@ use longshore_core::{Core, CoreConfig};
 use longshore_pipeline::PlannedStep;
 use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::event::{AttemptId, AttemptResult, Event, EventMessage, Finished, Hello};
-use longshore_protocol::job::{Base, Job, Keep};
+use longshore_protocol::job::{Base, Handover, Job};
 use longshore_protocol::{EngineId, Epoch, Incarnation, Outcome, PoolName, RunId, WorkerId};
 
 use super::steps::pipeline;
@@ -247,7 +247,7 @@ impl QueuedJob {
             tenant: job.tenant.clone(),
             step: job.step.to_string(),
             is_child: matches!(job.base, Base::Parent { .. }),
-            parks: !matches!(job.keep, Keep::Nothing),
+            parks: !matches!(job.handover, Handover::Nothing),
         }
     }
 }
