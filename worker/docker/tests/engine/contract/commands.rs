@@ -6,65 +6,7 @@ use longshore_engine::BootTime;
 use longshore_engine::{CommandLease, ContainerName, Engine, EngineError, ErrorClass, ExecMode, ExitStatus};
 use longshore_protocol::output::Offsets;
 
-use crate::contract::bench::{Bench, FOR_EVER, IMAGE, read, read_until};
-
-pub async fn info_names_the_engine<E: Engine>(bench: Bench<E>) {
-    let info = bench.engine.info().await.unwrap();
-    assert!(!info.id.as_str().is_empty() && !info.version.is_empty() && !info.data_root.is_empty(), "{info:?}");
-    assert!(!info.storage_driver.is_empty() && info.api_version.starts_with("1."), "{info:?}");
-    assert_eq!(bench.engine.info().await.unwrap(), info);
-}
-
-pub async fn an_image_keeps_its_id<E: Engine>(bench: Bench<E>) {
-    let image = bench.begun().await.ensure_image(IMAGE).await.unwrap();
-    assert!(image.id.0.starts_with("sha256:"), "{image:?}");
-    // A reference without a tag means `latest`, and an id is a reference too.
-    assert_eq!(bench.engine.ensure_image("longshore-test/busybox").await.unwrap(), image);
-    assert_eq!(bench.engine.ensure_image(&image.id.0).await.unwrap(), image);
-    bench.clean().await;
-}
-
-pub async fn an_unknown_image_is_the_requests_fault<E: Engine>(bench: Bench<E>) {
-    let id = format!("sha256:{}", "0f".repeat(32));
-    let error = bench.begun().await.ensure_image(&id).await.unwrap_err();
-    assert!(matches!(&error, EngineError::NoImage { reference, .. } if *reference == id), "{error:?}");
-    assert_eq!(error.class(), ErrorClass::Request);
-    let spec = bench.spec_on(bench.snapshot().as_str(), "true");
-    let error = bench.begun().await.create(&spec).await.unwrap_err();
-    assert!(matches!(error, EngineError::NoImage { .. }), "{error:?}");
-    assert_eq!(bench.containers().await, []);
-    bench.clean().await;
-}
-
-pub async fn a_container_is_created_listed_and_destroyed<E: Engine>(bench: Bench<E>) {
-    let spec = bench.spec("true");
-    assert_eq!(bench.create(&spec).await.volumes, Vec::<String>::new());
-    assert_eq!(bench.containers().await, std::slice::from_ref(&spec.name));
-    bench.engine.destroy(&spec.name).await.unwrap();
-    assert_eq!(bench.containers().await, []);
-    bench.engine.destroy(&spec.name).await.unwrap();
-    let error = bench.engine.start(&spec.name, &spec.command).await.unwrap_err();
-    assert!(matches!(error, EngineError::Gone { .. }), "{error:?}");
-    bench.clean().await;
-}
-
-pub async fn a_name_is_used_once<E: Engine>(bench: Bench<E>) {
-    let spec = bench.spec("true");
-    bench.create(&spec).await;
-    let error = bench.engine.create(&spec).await.unwrap_err();
-    assert!(matches!(&error, EngineError::Exists { name } if *name == spec.name.to_string()), "{error:?}");
-    bench.clean().await;
-}
-
-pub async fn a_container_without_a_command_is_refused<E: Engine>(bench: Bench<E>) {
-    bench.begun().await.ensure_image(IMAGE).await.unwrap();
-    let mut spec = bench.spec("true");
-    spec.command.argv.clear();
-    let error = bench.engine.create(&spec).await.unwrap_err();
-    assert_eq!(error.class(), ErrorClass::Request, "{error:?}");
-    assert_eq!(bench.containers().await, []);
-    bench.clean().await;
-}
+use crate::contract::bench::{Bench, FOR_EVER, read, read_until};
 
 pub async fn output_is_complete_and_separated<E: Engine>(bench: Bench<E>) {
     let ran = bench.run_script("echo out; echo err >&2; printf 'no newline'; printf '\\0\\377' >&2").await;

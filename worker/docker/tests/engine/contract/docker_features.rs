@@ -16,12 +16,12 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use crate::contract::bench::{IMAGE, PATIENCE, create, read, read_until, tar_of};
-use crate::contract::beside::{service, until_ready, with_db};
 use crate::contract::docker::pushed;
 use crate::contract::docker_kit::{behind, in_both_ways, supervised};
 use crate::contract::host_caches::{self, cached};
 use crate::contract::outputs::extract;
 use crate::contract::secrets::{VALUE, secrets};
+use crate::contract::services::{service, until_ready, with_db};
 
 #[tokio::test]
 async fn links_among_outputs_stay_links_and_hard_links_become_files() {

@@ -53,18 +53,6 @@ pub async fn a_snapshot_is_found_listed_and_removed<E: Engine>(bench: Bench<E>) 
     bench.clean().await;
 }
 
-pub async fn a_retired_container_keeps_its_files_until_it_is_destroyed<E: Engine>(bench: Bench<E>) {
-    let parent = bench.committed("echo one > /file").await;
-    let failed = bench.spec_on(parent.as_str(), "echo two >> /file; exit 3");
-    assert_eq!(bench.run(&failed).await.code(), 3);
-    bench.engine.retire(&failed.name).await.unwrap();
-    bench.engine.remove_snapshot(&parent).await.unwrap();
-    let copy = bench.snapshot();
-    bench.engine.commit(&failed.name, &copy).await.unwrap();
-    assert_eq!(bench.run(&bench.spec_on(copy.as_str(), "cat /file")).await.text(), "one\ntwo\n");
-    bench.clean().await;
-}
-
 pub async fn a_snapshot_in_use_can_be_removed<E: Engine>(bench: Bench<E>) {
     let snapshot = bench.committed("echo kept > /file").await;
     let mut spec = bench.spec("cat /file");

@@ -1,13 +1,15 @@
-//! P10, P16: what the next incarnation of a killed worker finds.
+//! A container is created, listed and destroyed. The next incarnation of a killed worker adopts it (P10, P16).
 
 use std::time::Duration;
 
 use longshore_engine::BootTime;
-use longshore_engine::{Adopted, Cleaned, CommandLease, ContainerName, Engine, EngineError, ExitStatus, Running};
+use longshore_engine::{
+    Adopted, Cleaned, CommandLease, ContainerName, Engine, EngineError, ErrorClass, ExitStatus, Running,
+};
 use longshore_protocol::output::{Offsets, Stream};
 use tokio::time::timeout;
 
-use crate::contract::bench::{Bench, FOR_EVER, PATIENCE, create, read, read_until};
+use crate::contract::bench::{Bench, FOR_EVER, IMAGE, PATIENCE, create, read, read_until};
 
 /// 2.7 MB, which is more than a supervisor keeps: the command blocks in the middle of it.
 const LINES: usize = 400_000;
@@ -177,5 +179,35 @@ pub async fn p18_a_lease_ends_without_a_worker<E: Engine>(bench: Bench<E>) {
     let exit = timeout(PATIENCE, read(running)).await.expect("it is ended").exit.unwrap();
     assert_eq!((exit.status, exit.out_of_lease), (ExitStatus::Signal(9), true));
     assert!(BootTime::now() >= dead_by);
+    bench.clean().await;
+}
+
+pub async fn a_container_is_created_listed_and_destroyed<E: Engine>(bench: Bench<E>) {
+    let spec = bench.spec("true");
+    assert_eq!(bench.create(&spec).await.volumes, Vec::<String>::new());
+    assert_eq!(bench.containers().await, std::slice::from_ref(&spec.name));
+    bench.engine.destroy(&spec.name).await.unwrap();
+    assert_eq!(bench.containers().await, []);
+    bench.engine.destroy(&spec.name).await.unwrap();
+    let error = bench.engine.start(&spec.name, &spec.command).await.unwrap_err();
+    assert!(matches!(error, EngineError::Gone { .. }), "{error:?}");
+    bench.clean().await;
+}
+
+pub async fn a_name_is_used_once<E: Engine>(bench: Bench<E>) {
+    let spec = bench.spec("true");
+    bench.create(&spec).await;
+    let error = bench.engine.create(&spec).await.unwrap_err();
+    assert!(matches!(&error, EngineError::Exists { name } if *name == spec.name.to_string()), "{error:?}");
+    bench.clean().await;
+}
+
+pub async fn a_container_without_a_command_is_refused<E: Engine>(bench: Bench<E>) {
+    bench.begun().await.ensure_image(IMAGE).await.unwrap();
+    let mut spec = bench.spec("true");
+    spec.command.argv.clear();
+    let error = bench.engine.create(&spec).await.unwrap_err();
+    assert_eq!(error.class(), ErrorClass::Request, "{error:?}");
+    assert_eq!(bench.containers().await, []);
     bench.clean().await;
 }

@@ -7,7 +7,7 @@ use std::io::Cursor;
 use std::time::Duration;
 
 use longshore_engine::BootTime;
-use longshore_engine::{Cleaned, CommandLease, ContainerName, Engine, EngineError, ErrorClass, ExecMode, ExitStatus};
+use longshore_engine::{Cleaned, CommandLease, ContainerName, Engine, EngineError, ErrorClass, ExitStatus};
 use longshore_protocol::job::Resources;
 use tokio::time::timeout;
 
@@ -19,11 +19,6 @@ const QUIET: Duration = Duration::from_millis(500);
 
 /// More than a supervisor, its connection and the pipes hold together.
 const HELD_MAX: usize = 8 * 1024 * 1024;
-
-pub async fn commands_run_by_a_supervisor<E: Engine>(bench: Bench<E>) {
-    assert_eq!(bench.begun().await.exec_mode().await.unwrap(), ExecMode::Supervised);
-    bench.clean().await;
-}
 
 pub async fn a_container_runs_several_commands<E: Engine>(bench: Bench<E>) {
     let mut spec = bench.spec("echo one > /f; pwd; echo \"[$A] [$B]\"; exit 3");
