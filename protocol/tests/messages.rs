@@ -98,7 +98,7 @@ fn see_event(message: &EventMessage, seen: &mut Seen) {
 }
 
 fn see_job(job: &Job, seen: &mut Seen) {
-    seen.extend([base(&job.base), keep(&job.handover), command(&job.spec.command), network(&job.spec.network)]);
+    seen.extend([base(&job.base), handover(&job.handover), command(&job.spec.command), network(&job.spec.network)]);
     assert_eq!(job.execution, ExecutionId::of_step(job.run, &job.step), "the example's execution is its step's");
 }
 

@@ -120,6 +120,8 @@ pub struct Config {
     pub direct: bool,
     /// P17: how long a container lives without its worker.
     pub orphan: Duration,
+    /// For a new worker of one run: see [`WorkerSetup::findings`](longshore_engine::WorkerSetup::findings).
+    pub findings: Option<PathBuf>,
     /// How long running steps may finish when the worker is stopped, before they are handed back.
     pub drain: Duration,
     /// How long a stopping worker commits parked containers; zero if no worker will need them.
@@ -146,6 +148,7 @@ impl Config {
             metrics_listen: None,
             metrics_render: None,
             starts_before: 0,
+            findings: None,
             worker_id: None,
             spool_bytes_max: SPOOL_BYTES_MAX,
             spools_bytes_max: None,

@@ -6,6 +6,7 @@
 //! ```text
 //! id              16 hex digits, written once: part of every container's name
 //! cleaned         its time is that of the last cleanup by `longshore run`
+//! engine.json     what the last run found out about its Engine
 //! workers/RUN/    what the run's worker has on disk
 //! up/             what only `longshore up` needs
 //! ```
@@ -94,6 +95,10 @@ impl StateDir {
 
     pub(crate) fn up(&self) -> UpDir {
         UpDir(self.history.clone())
+    }
+
+    pub(crate) fn findings(&self) -> PathBuf {
+        self.root.join("engine.json")
     }
 
     /// What a run's worker keeps on disk.

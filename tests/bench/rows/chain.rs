@@ -21,7 +21,7 @@ const STEPS: usize = 10;
 /// A step's `network`, and the same for `docker build`: one figure each. The first is Longshore's default, the second Docker's.
 const NETWORKS: [(&str, &str); 2] = [("none", "none"), ("bridge", "default")];
 
-const WITHOUT_NETWORK: &str = "DOCKER_BUILDKIT=1 docker build --no-cache --network none";
+pub(super) const WITHOUT_NETWORK: &str = "DOCKER_BUILDKIT=1 docker build --no-cache --network none";
 const WITH_NETWORK: &str = "DOCKER_BUILDKIT=1 docker build --no-cache, with its default network";
 
 const TEN_COMMITS: &str = "Ten commits, one after another, since a step's files must be committed before the next step \
@@ -100,9 +100,7 @@ impl<K: Keys> Row for Chain<K> {
 
     async fn set_up(testbed: &Testbed) -> Result<Self> {
         let context = testbed.work_dir("chain")?;
-        let steps = (1..=STEPS).map(|n| format!("RUN {}\n", command(n)));
-        let dockerfile = format!("FROM {IMAGE}\n{}", steps.collect::<String>());
-        std::fs::write(context.join("Dockerfile"), dockerfile)?;
+        std::fs::write(context.join("Dockerfile"), dockerfile())?;
         let format = "client {{.Client.Version}}, engine {{.Server.Version}}";
         let versions = testbed.docker_output(&["version", "--format", format]).await?.trim().to_owned();
         let fleet = testbed.start_fleet(2).await;
@@ -156,8 +154,13 @@ impl<K: Keys> Chain<K> {
     }
 }
 
+pub(super) fn dockerfile() -> String {
+    let steps = (1..=STEPS).map(|n| format!("RUN {}\n", command(n)));
+    format!("FROM {IMAGE}\n{}", steps.collect::<String>())
+}
+
 /// `keyed`: each step has a key that was never used before.
-fn pipeline(keyed: bool, network: &str) -> String {
+pub(super) fn pipeline(keyed: bool, network: &str) -> String {
     let salt = Uuid::new_v4().simple().to_string();
     let mut text = format!("name: chain\ndefaults: {{image: \"{IMAGE}\", network: {network}}}\nsteps:\n");
     for n in 1..=STEPS {
@@ -172,6 +175,6 @@ fn pipeline(keyed: bool, network: &str) -> String {
     text
 }
 
-fn command(n: usize) -> String {
+pub(super) fn command(n: usize) -> String {
     format!("echo {n} >> /state")
 }

@@ -17,6 +17,7 @@ mod output;
 mod outputs;
 mod page;
 mod rerun;
+mod run;
 mod scale;
 mod start;
 mod submits;
@@ -32,6 +33,7 @@ use crate::testbed::Testbed;
 pub(crate) enum Name {
     Chain10,
     Chain10Keys,
+    Run,
     Handover,
     Start,
     Fan64,
@@ -72,6 +74,7 @@ impl Name {
         match self {
             Self::Chain10 => chain::Chain::<chain::Plain>::FIGURES,
             Self::Chain10Keys => chain::Chain::<chain::Keyed>::FIGURES,
+            Self::Run => run::Run::FIGURES,
             Self::Handover => handover::Handover::FIGURES,
             Self::Start => start::Start::FIGURES,
             Self::Fan64 => fan::Fan::FIGURES,
@@ -100,6 +103,7 @@ impl Name {
         match self {
             Self::Chain10 => measure::<chain::Chain<chain::Plain>>(testbed, runs).await,
             Self::Chain10Keys => measure::<chain::Chain<chain::Keyed>>(testbed, runs).await,
+            Self::Run => measure::<run::Run>(testbed, runs).await,
             Self::Handover => measure::<handover::Handover>(testbed, runs).await,
             Self::Start => measure::<start::Start>(testbed, runs).await,
             Self::Fan64 => measure::<fan::Fan>(testbed, runs).await,

@@ -77,7 +77,7 @@ impl Row for Start {
         let engine = DockerEngine::connect(Some(&testbed.engine)).await?;
         let dir = testbed.work_dir("start")?;
         let orphan = Duration::from_mins(10);
-        engine.begin(WorkerSetup { worker: owner.clone(), dir, namespaces: 1, direct: false, orphan }).await?;
+        engine.begin(WorkerSetup::new(owner.clone(), dir, orphan)).await?;
         if let ExecMode::Direct { because } = engine.exec_mode().await? {
             return Err(Failure::new(format!("no supervisor can be used here: {because}")));
         }

@@ -8,7 +8,7 @@
 //! 6. [`namespaces`] keeps network namespaces ready for new containers, and [`services`] runs containers beside a step;
 //! 7. [`outputs`] reads what steps hand out, [`snapshots`] commits what they have written, and [`layers`] moves it between Engines;
 //! 8. [`lifecycle`] creates and destroys the containers of steps with all of these, [`setup`] prepares the Engine for a
-//!    worker, and [`traces`] finds what workers have left here;
+//!    worker and saves its [`findings`], and [`traces`] finds what workers have left here;
 //! 9. [`shells`] runs the commands of debug sessions;
 //! 10. [`engine`] implements the traits with them.
 
@@ -17,6 +17,7 @@ mod build;
 mod containers;
 mod direct;
 mod engine;
+mod findings;
 mod images;
 mod layers;
 mod lifecycle;

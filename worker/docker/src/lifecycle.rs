@@ -30,10 +30,15 @@ async fn create_container(parts: &Parts, spec: &ContainerSpec) -> Result<Created
     }
     let no_image = || EngineError::NoImage { reference: spec.image.clone(), reason: "it is not here".to_owned() };
     let image = parts.api.inspect_image(&spec.image).await?.ok_or_else(no_image)?;
-    match parts.supervisors.exec_mode().await {
-        ExecMode::Supervised => create_supervised(parts, spec, &image).await?,
-        ExecMode::Direct { .. } => {
-            direct::create(&parts.api, spec, image.config.as_ref(), &parts.proxies, &parts.ipv6).await?;
+    loop {
+        if parts.supervisors.exec_mode().await != ExecMode::Supervised {
+            break direct::create(&parts.api, spec, image.config.as_ref(), &parts.proxies, &parts.ipv6).await?;
+        }
+        match create_supervised(parts, spec, &image).await {
+            Err(error) if parts.supervisors.doubt() => {
+                tracing::debug!(%error, "finding out whether supervisors still work");
+            }
+            created => break created?,
         }
     }
     if spec.hosts.is_empty() {

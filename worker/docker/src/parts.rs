@@ -1,7 +1,7 @@
 //! What a [`DockerEngine`](super::DockerEngine) consists of.
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use super::api::{Api, ProxyEnvironment};
 use super::build::Builds;
@@ -28,6 +28,8 @@ pub(super) struct Parts {
     pub(super) snapshots: Snapshots,
     pub(super) storage: Storage,
     pub(super) next_load: NextLoad,
+    /// The Engine's id and version, once it has said them.
+    pub(super) identity: OnceLock<String>,
 }
 
 impl Parts {
@@ -44,6 +46,7 @@ impl Parts {
             namespaces: Namespaces::new(api.clone(), Arc::clone(&supervisors), Arc::clone(&ipv6)),
             snapshots: Snapshots::new(api.clone()),
             next_load: NextLoad::default(),
+            identity: OnceLock::new(),
             storage: Storage::new(api.clone()),
             api,
             proxies,

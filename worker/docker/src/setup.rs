@@ -1,6 +1,6 @@
 //! Prepares the Engine for a worker, and finds out whether supervisors work here: whether the Engine's containers see the
 //! worker's files, may execute them, and have process ids that the worker can tell apart. The first container that holds a
-//! network namespace tries all of it.
+//! network namespace tries all of it, unless an earlier worker has left its [`Findings`].
 
 use std::path::Path;
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use longshore_protocol::WorkerId;
 
 use super::api::QUESTION;
 use super::containers::names_of;
+use super::findings::{Findings, Subject};
 use super::parts::Parts;
 
 /// An Engine that does not answer is asked again after this, which doubles up to the maximum, as everywhere.
@@ -33,23 +34,63 @@ pub(super) async fn begin(parts: &Arc<Parts>, duty: WorkerSetup) {
     tokio::spawn(async move { Box::pin(life.run_until_cancelled(run(&parts, worker, refused))).await });
 }
 
-/// Finds out how commands run here, and then keeps network namespaces until the Engine is dropped. `refused` says why
+/// Finds out how commands run here, and then pools network namespaces until the Engine is dropped. `refused` says why
 /// there are no supervisors, if that is known.
 async fn run(parts: &Parts, worker: WorkerId, refused: Option<String>) {
-    // Before anything is created or adopted: nobody could tell a new flattening from an unfinished one.
-    if let Err(error) = parts.snapshots.remove_unfinished(&worker).await {
+    let file = parts.supervisors.duty().and_then(|duty| duty.findings.as_deref());
+    let shared = file.zip(parts.identity.get()).map(|(file, engine)| (file, Subject::now(engine)));
+    if let Some((file, subject)) = &shared
+        && let Some(findings) = Findings::read(file, subject).await
+    {
+        if rely_on(parts, &findings).await {
+            return pool_namespaces(parts).await;
+        }
+        drop(tokio::fs::remove_file(file).await);
+    } else if let Err(error) = parts.snapshots.remove_unfinished(&worker).await {
+        // That is before anything is created or adopted: nobody could tell a new flattening from an unfinished one.
         tracing::debug!(%error, "unfinished snapshots could not be removed");
     }
-    let because = match refused {
-        Some(because) => because,
-        None => match try_supervisor(parts).await {
-            Ok(()) => return use_supervisors(parts).await,
-            Err(because) => because,
-        },
+    let tried = match refused {
+        Some(because) => Err(because),
+        None => try_supervisor(parts).await,
     };
-    find_ipv6(parts, &worker).await;
-    tracing::info!(because, "there are no supervisors: each command is the first process of its container");
-    parts.supervisors.set_way(Some(ExecMode::Direct { because }));
+    if let Err(because) = tried {
+        find_ipv6(parts, &worker).await;
+        tracing::info!(because, "there are no supervisors: each command is the first process of its container");
+        return parts.supervisors.set_way(Some(ExecMode::Direct { because }));
+    }
+    // Without a container, as for a worker that has left, nothing was found out.
+    if let Some((file, subject)) = shared.filter(|_| parts.namespaces.has_begun()) {
+        let (has_ipv6, lowers_oom_score) = (parts.ipv6.is_there(), parts.supervisors.lowers_oom_score());
+        Findings { subject, has_ipv6, lowers_oom_score }.write(file.to_owned()).await;
+    }
+    use_supervisors(parts).await;
+    if file.is_some() {
+        parts.namespaces.until_wanted().await;
+    }
+    Box::pin(parts.namespaces.fill()).await; // boxed: it is large, and there is one in a process
+}
+
+/// Lets steps start without a test container. Returns `true` when namespaces are wanted, and `false` when a container has
+/// failed, so that nobody knows how commands run here.
+async fn rely_on(parts: &Parts, findings: &Findings) -> bool {
+    parts.ipv6.set(findings.has_ipv6);
+    if !findings.lowers_oom_score {
+        parts.supervisors.leave_oom_score();
+    }
+    parts.supervisors.assume();
+    tokio::select! {
+        biased;
+        () = parts.supervisors.until_doubted() => false,
+        () = parts.namespaces.until_wanted() => parts.supervisors.end_assumption(),
+    }
+}
+
+async fn pool_namespaces(parts: &Parts) {
+    match Box::pin(parts.namespaces.first()).await {
+        Ok(()) => Box::pin(parts.namespaces.fill()).await,
+        Err(error) => tracing::warn!(%error, "no network namespaces are pooled: each container gets its own"),
+    }
 }
 
 async fn use_supervisors(parts: &Parts) {
@@ -60,7 +101,6 @@ async fn use_supervisors(parts: &Parts) {
         let names = containers.iter().flat_map(names_of).map(str::to_owned).collect();
         directories.retain(names).await;
     }
-    Box::pin(parts.namespaces.fill()).await; // boxed: it is large, and there is one in a process
 }
 
 /// Waits for an Engine that does not answer: all who need to know the way wait as well. After any other failure steps do

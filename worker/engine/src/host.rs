@@ -43,12 +43,22 @@ pub struct WorkerSetup {
     /// A directory of this worker alone, which the Engine sees at the same path. It gets the supervisor's binary, and a
     /// directory with a socket for each container.
     pub dir: PathBuf,
-    /// How many network namespaces are kept ready: one for each slot and each parked container.
+    /// How many network namespaces are pooled: one for each slot and each parked container.
     pub namespaces: usize,
     /// Whether to do without supervisors even where they work.
     pub direct: bool,
     /// P17: a supervisor that hears nothing of its worker for so long ends its container: 10 min.
     pub orphan: Duration,
+    /// For a new worker that lives for one run: a file in which such workers share what they found out about the Engine.
+    /// With that it starts no test container, and pools namespaces only once containers follow each other.
+    pub findings: Option<PathBuf>,
+}
+
+impl WorkerSetup {
+    /// With supervisors, one namespace, and no shared findings.
+    pub fn new(worker: WorkerId, dir: PathBuf, orphan: Duration) -> Self {
+        Self { worker, dir, namespaces: 1, direct: false, orphan, findings: None }
+    }
 }
 
 /// How the commands of an Engine's containers run.

@@ -237,6 +237,7 @@ async fn begin_engine<E: Engine>(context: &Context<E>) -> Result<(), WorkerError
         namespaces: config.slots as usize + config.parked_max(),
         direct: config.direct,
         orphan: config.orphan,
+        findings: config.findings.clone(),
     };
     Ok(context.retrying("begin", || context.engine.begin(duty.clone())).await?)
 }

@@ -94,7 +94,13 @@ impl Workspace {
         let (name, MadeWith { tenant, network, shape }) = (self.container.clone(), self.made_with.clone());
         let hosts = job.spec.extras.services.iter().map(|service| service.name.clone()).collect();
         let spec = ContainerSpec { name, image, command, resources: job.spec.resources, network, tenant, shape, hosts };
-        container::create(context, &spec).await
+        let created = container::create(context, &spec).await?;
+        // The findings of an earlier worker were outdated, and the command was made for a supervisor. A retry knows.
+        if context.config.findings.is_some() && context.supervised().await != self.supervised {
+            let reason = "supervisors no longer work here".to_owned();
+            return Err(EngineError::Refused { operation: "create", status: 409, reason });
+        }
+        Ok(created)
     }
 
     /// Lets it return to the parent's files for a sibling. Call while it has exactly those: before sources are injected.

@@ -117,7 +117,7 @@ impl Workspace {
         let is_reusable = self.supervised && self.condition != Condition::Spent && job.spec.extras.shares_containers();
         let retired = context.limit(Kind::Retired);
         Facts {
-            keep: &job.handover,
+            handover: &job.handover,
             hands_over_failed: job.hands_over_failed,
             has_secrets: !job.spec.extras.secrets.is_empty(),
             outcome,

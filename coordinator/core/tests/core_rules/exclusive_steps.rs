@@ -155,8 +155,8 @@ fn p18_the_files_of_an_exclusive_step_are_committed_if_a_child_needs_them() {
         core.join("a", "e", 2);
         core.submit(steps).1.first_job().handover
     };
-    assert_eq!(keep(vec![exclusive(step("s")), child("t", "s")]), Handover::Snapshot);
-    assert_eq!(keep(vec![exclusive(step("s"))]), Handover::Nothing);
+    assert_eq!(handover(vec![exclusive(step("s")), child("t", "s")]), Handover::Snapshot);
+    assert_eq!(handover(vec![exclusive(step("s"))]), Handover::Nothing);
 }
 
 #[test]

@@ -77,7 +77,7 @@ async fn commands(engine: &DockerEngine) -> Check {
         Err(error) => return Check::new(name, State::NotChecked, format!("{}: {error}", dir.display())),
     };
     let worker = format!("{WORKER_PREFIX}{}", RunId::new()).parse().expect("a word and a run's id make a worker id");
-    let duty = WorkerSetup { worker, dir: dir.path().to_owned(), namespaces: 0, direct: false, orphan: TIMEOUT };
+    let duty = WorkerSetup { namespaces: 0, ..WorkerSetup::new(worker, dir.path().to_owned(), TIMEOUT) };
     match tokio::time::timeout(TIMEOUT, try_container(engine, duty)).await {
         Ok(Ok(ExecMode::Supervised)) => Check::new(name, State::Ok, "run by a supervisor in each container"),
         Ok(Ok(ExecMode::Direct { because })) => {

@@ -12,6 +12,9 @@ impl Host for DockerEngine {
         let client = self.parts.api.client();
         let info = self.parts.api.limited("info", QUESTION, client.info()).await?;
         self.parts.storage.note(&info);
+        self.parts.identity.get_or_init(|| {
+            [info.id.as_deref(), info.server_version.as_deref()].map(Option::unwrap_or_default).join(" ")
+        });
         let version = client.client_version();
         Ok(EngineInfo {
             id: EngineId::from(info.id.unwrap_or_default()),

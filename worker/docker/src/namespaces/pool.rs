@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use longshore_engine::ContainerName;
 use longshore_engine::namespace_metrics::{ASKED, DISCARDED, POOLED, REUSED};
-use longshore_protocol::process::blocking;
+use longshore_protocol::process::{blocking, watch};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
@@ -26,6 +26,8 @@ pub(crate) struct Namespaces {
     pub(super) changed: Notify,
     /// Locked while one is made or removed, so that [`end`](Self::end) comes between two of those.
     pub(super) working: tokio::sync::Mutex<()>,
+    /// How many containers have asked for one.
+    asked: watch::Sender<usize>,
 }
 
 #[derive(Default)]
@@ -58,12 +60,14 @@ impl Namespaces {
             state: Mutex::default(),
             changed: Notify::new(),
             working: tokio::sync::Mutex::default(),
+            asked: watch::Sender::new(0),
         }
     }
 
     /// Gives a namespace to a container, if one is ready, and returns its `NetworkMode`. The container keeps it until
     /// [`give_back`](Self::give_back).
     pub(crate) async fn take(&self, tenant: &str, container: &ContainerName) -> Option<String> {
+        self.asked.send_modify(|asked| *asked += 1);
         // A holder may have died unnoticed. Then the next one is tried.
         loop {
             let Some((number, process, records)) = self.choose(tenant, container) else {
@@ -81,6 +85,17 @@ impl Namespaces {
             }
             self.discard(holder, "dead");
         }
+    }
+
+    /// Returns when more containers have asked for one than there would be. Until then, making them costs more than it saves.
+    pub(crate) async fn until_wanted(&self) {
+        let pooled = self.supervisors.duty().map_or(0, |duty| duty.namespaces);
+        drop(self.asked.subscribe().wait_for(|asked| *asked > pooled).await);
+    }
+
+    /// Whether it has looked for holders on the Engine, so that it may have some.
+    pub(crate) fn has_begun(&self) -> bool {
+        self.state().next > 0
     }
 
     /// Marks the best namespace as used: one that this tenant had before, else one that nobody had.

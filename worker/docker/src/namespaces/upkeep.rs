@@ -192,6 +192,9 @@ impl Namespaces {
         self.changed.notify_one();
         let Some(duty) = self.supervisors.duty() else { return };
         let _working = self.working.lock().await;
+        if duty.findings.is_some() && !self.has_begun() {
+            return; // a new worker, which has made none
+        }
         self.state().holders.clear();
         self.count();
         if let Err(error) = self.remove_all(duty).await {

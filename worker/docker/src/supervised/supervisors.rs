@@ -30,6 +30,8 @@ pub(crate) struct Supervisors {
     begun: OnceLock<Begun>,
     /// `None` until it is known whether supervisors work here.
     way: watch::Sender<Option<ExecMode>>,
+    /// Whether `way` is only what an earlier worker found.
+    is_assumed: AtomicBool,
     /// Whether containers can get an OOM score below 0. An Engine without `CAP_SYS_RESOURCE` (rootless, or in a
     /// container) cannot do that, and says only that the start failed.
     lowers_oom_score: AtomicBool,
@@ -113,6 +115,7 @@ impl Supervisors {
             ipv6,
             begun: OnceLock::new(),
             way,
+            is_assumed: AtomicBool::new(false),
             lowers_oom_score: AtomicBool::new(true),
             containers: Mutex::default(),
         }
@@ -161,7 +164,29 @@ impl Supervisors {
         self.way.send_replace(way);
     }
 
-    pub(super) fn lowers_oom_score(&self) -> bool {
+    /// Takes for granted that supervisors work, until a container fails.
+    pub(crate) fn assume(&self) {
+        self.is_assumed.store(true, Ordering::SeqCst);
+        self.set_way(Some(ExecMode::Supervised));
+    }
+
+    /// Returns whether it was still assumed. Only one caller hears that.
+    pub(crate) fn end_assumption(&self) -> bool {
+        self.is_assumed.swap(false, Ordering::SeqCst)
+    }
+
+    /// A container did not start. Returns whether the way is found out again because of that.
+    pub(crate) fn doubt(&self) -> bool {
+        // Under the channel's lock: whoever finds the assumption ended also finds the way unknown.
+        let unless_known = |way: &mut Option<ExecMode>| self.end_assumption() && way.take().is_some();
+        self.way.send_if_modified(unless_known) || self.way.borrow().is_none()
+    }
+
+    pub(crate) async fn until_doubted(&self) {
+        drop(self.way.subscribe().wait_for(Option::is_none).await);
+    }
+
+    pub(crate) fn lowers_oom_score(&self) -> bool {
         self.lowers_oom_score.load(Ordering::Relaxed)
     }
 

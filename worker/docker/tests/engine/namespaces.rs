@@ -53,7 +53,7 @@ impl Rig {
 
     async fn begin(&self) {
         let (worker, dir, namespaces) = (self.worker.clone(), self.dir.path().to_owned(), self.namespaces);
-        let duty = WorkerSetup { worker, dir, namespaces, direct: false, orphan: Duration::from_mins(10) };
+        let duty = WorkerSetup { namespaces, ..WorkerSetup::new(worker, dir, Duration::from_mins(10)) };
         self.engine.begin(duty).await.unwrap();
         // The first holder finds this out.
         assert_eq!(self.engine.exec_mode().await.unwrap(), ExecMode::Supervised);

@@ -105,8 +105,7 @@ async fn address() -> String {
 
 async fn connect(worker: &WorkerId, dir: PathBuf) -> DockerEngine {
     let engine = DockerEngine::connect(Some(&address().await)).await.unwrap();
-    let duty =
-        WorkerSetup { worker: worker.clone(), dir, namespaces: 1, direct: false, orphan: Duration::from_mins(10) };
+    let duty = WorkerSetup::new(worker.clone(), dir, Duration::from_mins(10));
     engine.begin(duty).await.unwrap();
     assert_eq!(engine.exec_mode().await.unwrap(), ExecMode::Supervised);
     engine
@@ -456,7 +455,7 @@ async fn without_a_usable_directory_commands_run_directly() {
     fs::write(&file, "").unwrap();
     fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
     let worker: WorkerId = format!("Test-{}", Uuid::new_v4().simple()).parse().unwrap();
-    let duty = WorkerSetup { worker, dir: file, namespaces: 0, direct: false, orphan: Duration::from_mins(10) };
+    let duty = WorkerSetup { namespaces: 0, ..WorkerSetup::new(worker, file, Duration::from_mins(10)) };
     engine.begin(duty).await.unwrap();
     let ExecMode::Direct { because } = engine.exec_mode().await.unwrap() else { panic!("it cannot work") };
     assert!(because.contains("cannot be unpacked in"), "{because}");

@@ -85,7 +85,7 @@ impl<E: Engine> Bench<E> {
         let dir = tempfile::tempdir().unwrap();
         let worker = format!("Test-{}", Uuid::new_v4().simple()).parse().unwrap();
         let orphan = Duration::from_mins(10);
-        let duty = WorkerSetup { worker, dir: dir.path().to_owned(), namespaces: 1, direct: kit.direct, orphan };
+        let duty = WorkerSetup { direct: kit.direct, ..WorkerSetup::new(worker, dir.path().to_owned(), orphan) };
         Self { engine: (kit.connect)().await, duty, kit, begun: OnceCell::new(), used: AtomicU32::new(0), _dir: dir }
     }
 
