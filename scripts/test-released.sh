@@ -69,7 +69,8 @@ works_with_todays_coordinator() {
     echo 'FROM scratch' >"$state/app/Tools"
     echo '{name: p, defaults: {image: {build: app}}, steps: [{name: a, run: x},
         {name: b, run: x, image: {build: app, file: Tools, name: tools}}]}' >"$state/p.yaml"
-    { "$new" submit "$state/p.yaml" 2>&1 || true; } | grep -F 'is too old for'
+    "$new" submit "$state/p.yaml"
+    prints 'an image that begins with another built image, which the workers of pool default do not know' "$new" why last a
 }
 
 # fleet_is_upgraded ARGUMENTS...: those of the coordinator.

@@ -12,10 +12,10 @@
 //!
 //! 1. [`ids`], [`hashes`], [`snapshot`]: the names of runs, attempts, workers, images and snapshots. [`outcome`]: how
 //!    an attempt ended. [`features`]: what a step has beside its command. [`secret`]: how secrets are sealed.
-//!    [`dockerfile`]: the images that a build starts from.
+//!    [`dockerfile`]: the images that a build starts from. [`capabilities`]: what a worker can do.
 //! 2. The messages: [`job`], [`output`], [`event`], [`heartbeat`], [`control`], [`transfer`]. Beside them [`cache`],
-//!    the keys of cached snapshots, and [`lease`], how much of a lease an exclusive step may use (P18). [`debug`] is what a debug
-//!    session sends over HTTP.
+//!    the keys of cached snapshots; [`fit`], whether a container serves a step; and [`lease`], how much of a lease an
+//!    exclusive step may use (P18). [`debug`] is what a debug session sends over HTTP.
 //! 3. [`wire`]: messages as versioned JSON (P1). [`topology`]: the queues.
 //! 4. [`broker`]: the trait that moves messages, over RabbitMQ or in memory.
 //!

@@ -19,7 +19,7 @@
 //! | [`step`], `transfer` | run one attempt; move snapshots between hosts |
 //! | [`workspace`] | owns containers: acquires, commits, parks, resets and removes them |
 //! | [`output`], [`report`] | send output, events and heartbeats |
-//! | [`state`] | what all tasks share: attempts, leases, parked containers |
+//! | [`state`] | what all tasks share: attempts, leases, the pool of waiting containers |
 //! | [`disk`] | what survives a crash |
 //! | [`metrics`], [`blobs`] | figures, sources |
 //! | `remote` | clients of the blob store and of registries |

@@ -96,10 +96,11 @@ impl Embedded {
         // Each has its own connection, as on a fleet: closing one does not close the other.
         let (coordinator, worker) = tokio::join!(
             Coordinator::open(coordinator_config(&state, run, secrets), Arc::new(broker.another())),
-            Worker::open(
+            Worker::open_knowing(
                 WorkerConfig { allow_privileged, ..worker_config(&state, run, slots, starts_before) },
                 Arc::new(broker.another()),
-                engine.clone()
+                engine.clone(),
+                Some(info.clone())
             ),
         );
         let coordinator = coordinator.map_err(|error| Failure::infra(format!("the run cannot be stored: {error}")))?;

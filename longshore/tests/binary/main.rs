@@ -10,6 +10,7 @@ mod cli;
 mod credentials;
 mod docker_settings;
 mod embedded;
+mod findings;
 mod fleet;
 mod images;
 mod jobs;

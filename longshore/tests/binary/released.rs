@@ -79,3 +79,37 @@ fn a_hit_of_a_step_with_a_service_is_replayed_with_and_without_that_image_in_its
         assert!(printed(&sandbox, &["replay", "last"]).contains("services  same"), "{fixture}");
     }
 }
+
+#[test]
+fn a_run_of_longshore_up_has_its_pin_its_output_and_its_log_in_its_own_blobs_and_in_shared_ones() {
+    for fixture in ["format-4/up", "format-6"] {
+        let sandbox = opened(fixture);
+        let check = || {
+            assert!(printed(&sandbox, &["gc", "--keep", "0s"]).ends_with("pinned\n\nnothing to delete\n"), "{fixture}");
+            assert_eq!(printed(&sandbox, &["logs", "last", "build"]).lines().count(), 200_001, "{fixture}");
+            printed(&sandbox, &["get", "last", "build"]);
+            assert_eq!(std::fs::read_to_string(sandbox.path("built")).unwrap(), "built\n");
+        };
+        check();
+        printed(&sandbox, &["pin", "last"]);
+        assert!(!sandbox.state().join("up/blobs").exists());
+        check();
+        printed(&sandbox, &["unpin", "last"]);
+        assert!(printed(&sandbox, &["gc", "--keep", "0s"]).contains("deleted 1 run"), "{fixture}");
+    }
+}
+
+#[test]
+fn a_missing_damaged_or_outdated_index_is_made_again() {
+    let sandbox = opened("format-5");
+    let (listed, index) = (printed(&sandbox, &["ls"]), sandbox.state().join("index.json"));
+    let saved = std::fs::read_to_string(&index).unwrap();
+    std::fs::write(&index, saved.replace("services", "from-the-index")).unwrap();
+    assert_eq!(printed(&sandbox, &["ls"]).matches("from-the-index").count(), 2, "no store is opened");
+    for store in std::fs::read_dir(sandbox.state().join("runs")).unwrap() {
+        std::fs::File::open(store.unwrap().path()).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    }
+    assert_eq!(printed(&sandbox, &["ls"]), listed);
+    std::fs::write(&index, &saved[..saved.len() / 2]).unwrap();
+    assert_eq!(printed(&sandbox, &["ls"]), listed);
+}

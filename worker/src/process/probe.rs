@@ -39,6 +39,10 @@ async fn watch_engine<E: Engine>(context: &Context<E>) {
     let mut marked = context.config.worker_id.is_some();
     let mut swept = Instant::now();
     let mut wait = WAIT_FIRST;
+    if context.config.findings.is_some() {
+        // The Engine has just answered, and is busy with the first container of a run that may be short.
+        until_due(context).await;
+    }
     loop {
         match probe(context, &mut known).await {
             Ok(()) => {
@@ -53,9 +57,7 @@ async fn watch_engine<E: Engine>(context: &Context<E>) {
                     sweep::sweep(context).await;
                     swept = Instant::now();
                 }
-                // Sooner if another task finds that the Engine does not answer.
-                let mut reachable = context.reachable.subscribe();
-                let _ = timeout(context.config.heartbeat, reachable.wait_for(|reachable| !*reachable)).await;
+                until_due(context).await;
                 continue;
             }
             Err(ProbeError::OtherEngine(error)) => return context.fail(error),
@@ -67,6 +69,12 @@ async fn watch_engine<E: Engine>(context: &Context<E>) {
         tokio::time::sleep(wait).await;
         wait = (wait * 2).min(WAIT_MAX);
     }
+}
+
+/// Waits for the next look at the Engine: sooner if another task finds that it does not answer.
+async fn until_due<E: Engine>(context: &Context<E>) {
+    let mut reachable = context.reachable.subscribe();
+    let _ = timeout(context.config.heartbeat, reachable.wait_for(|reachable| !*reachable)).await;
 }
 
 enum ProbeError {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use longshore_engine::BootTime;
-use longshore_engine::{Engine, WorkerSetup};
+use longshore_engine::{Engine, EngineInfo, WorkerSetup};
 use longshore_protocol::broker::{Broker, BrokerError};
 use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::debug::{DebugInput, DebugOrder, DebugOutput};
@@ -66,13 +66,26 @@ impl<E: Engine> Worker<E> {
     /// Locks the state directory, binds the worker's id to the Engine's, and begins an incarnation (P10). Sends nothing
     /// yet. Needs the Engine, but not the broker.
     pub async fn open(config: Config, broker: Arc<dyn Broker>, engine: E) -> Result<Self, WorkerError> {
+        Self::open_knowing(config, broker, engine, None).await
+    }
+
+    /// The same, perhaps with what the Engine has just said of itself: Docker starts three programs to answer that.
+    pub async fn open_knowing(
+        config: Config,
+        broker: Arc<dyn Broker>,
+        engine: E,
+        info: Option<EngineInfo>,
+    ) -> Result<Self, WorkerError> {
         if config.slots == 0 {
             return Err(WorkerError::NoSlots);
         }
         config.registry.as_deref().map_or(Ok(()), check_registry).map_err(|reason| WorkerError::Registry { reason })?;
         let dir = config.state_dir.clone();
         let disk = Arc::new(blocking(move || Disk::open(&dir)).await?);
-        let info = engine.info().await?;
+        let info = match info {
+            Some(info) => info,
+            None => engine.info().await?,
+        };
         probe::check_identity(&disk, &engine, &info.id).await?;
         let (given, starts_before, reading) = (config.worker_id.clone(), config.starts_before, Arc::clone(&disk));
         let (identity, epoch, log) = blocking(move || {

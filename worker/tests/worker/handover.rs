@@ -153,9 +153,9 @@ async fn a_heavy_chain_of_commits_continues_in_new_containers() {
     let (worker, _) = fleet.started().await;
     let handover = |job: Job| Job { handover: Handover::Snapshot, ..job };
     fleet.engine.takes("commit", Duration::from_secs(1));
-    let heavy = fleet.run_job(&keep(fleet.job("heavy", "head -c 50000000 /dev/zero > /big"))).await;
+    let heavy = fleet.run_job(&handover(fleet.job("heavy", "head -c 50000000 /dev/zero > /big"))).await;
     assert!(heavy.result.snapshot.is_some() && !heavy.result.parked, "{heavy:?}");
-    let light = fleet.run_job(&keep(fleet.child("light", "echo x > /f", &heavy))).await;
+    let light = fleet.run_job(&handover(fleet.child("light", "echo x > /f", &heavy))).await;
     assert!(light.result.snapshot.is_some() && light.result.parked, "its own layer is small again: {light:?}");
     worker.stop().await;
 }
