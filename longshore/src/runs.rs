@@ -1,5 +1,7 @@
 //! Finds runs: on a fleet, or in the history of this machine.
 
+use std::collections::BTreeSet;
+
 use longshore_coordinator::history::{History, Listing, Owner};
 use longshore_coordinator::store::StoreError;
 use longshore_coordinator::store::runs::RunFilter;
@@ -50,7 +52,7 @@ pub(crate) async fn find(remote: &Remote, name: &str) -> Result<(Runs, RunId), F
     let runs = Runs::open(remote)?;
     let run = match name.parse() {
         Ok(run) => run,
-        Err(_) => pick(name, &runs.ids().await?)?,
+        Err(_) => pick(name, &runs.ids(remote).await?)?,
     };
     if let Runs::OnThisMachine(state) = &runs
         && state.history().owner(run) == Owner::Up
@@ -89,11 +91,20 @@ impl Runs {
     }
 
     /// Newest first, also of the runs whose stores are damaged: `last` must not quietly mean an older one.
-    async fn ids(&self) -> Result<Vec<RunId>, Failure> {
+    async fn ids(&self, remote: &Remote) -> Result<Vec<RunId>, Failure> {
         let Self::OnThisMachine(state) = self else {
             return Ok(self.list(SEARCHED_MAX).await?.into_iter().map(|summary| summary.run).collect());
         };
-        let Listing { runs, unreadable, .. } = listing(state, u32::MAX).await?;
+        let Listing { mut runs, unreadable, .. } = listing(state, u32::MAX).await?;
+        if let Some(address) = state.history().up_address() {
+            // It answers only about the runs of the token's tenant.
+            let seen = connect(&address, remote)?.runs(SEARCHED_MAX).await.unwrap_or_else(|error| {
+                tracing::warn!(%error, "the runs of `longshore up` are left out");
+                Vec::new()
+            });
+            let seen: BTreeSet<RunId> = seen.into_iter().map(|summary| summary.run).collect();
+            runs.retain(|run| seen.contains(&run.run) || state.history().owner(run.run) == Owner::Run);
+        }
         // The id of a run of `longshore run` begins with its time.
         let damaged = unreadable.into_iter().map(|run| (run.0.as_u64_pair().0 >> 16, run));
         let mut all: Vec<_> = runs.iter().map(|run| (run.submitted_at_ms, run.run)).chain(damaged).collect();

@@ -30,7 +30,7 @@ impl Capability {
     fn used_by(self) -> &'static str {
         match self {
             Self::Transfers => "snapshots that move between hosts",
-            Self::Features => "keys that came with 0.2.0",
+            Self::Features => "outputs, values, secrets, services, caches, a built image or another key of 0.2.0",
             Self::ChainedBuilds => "an image that begins with another built image",
             Self::Unknown => "something of a later version",
         }
@@ -62,9 +62,9 @@ impl Capabilities {
         Self(self.0 | u32::from(is_wanted) << capability as u32)
     }
 
-    /// Those of both.
+    /// Those that either has.
     #[must_use]
-    pub fn and(self, other: Self) -> Self {
+    pub fn union(self, other: Self) -> Self {
         Self(self.0 | other.0)
     }
 

@@ -3,10 +3,17 @@
 use std::io;
 use std::net::IpAddr;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::{ClientBuilder, Url};
 use tokio_rustls::rustls::RootCertStore;
 
 use crate::tls;
+
+/// Encodes a query value or a path segment: step names hold brackets, commas and equals signs.
+pub fn percent_encoded(text: &str) -> String {
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+    utf8_percent_encode(text, RESERVED).to_string()
+}
 
 /// A client for `http://`. It reads no certificates, so it starts fast, also on a system that has none.
 pub fn plain() -> ClientBuilder {

@@ -43,6 +43,8 @@ def test_the_page_and_the_api_of_up_show_a_run_of_run_and_do_not_change_it(here,
     for action in ["cancel", "retry", "steps/a/cancel", "steps/a/debug"]:
         refused = here.api("POST", f"/v1/runs/{run}/{action}", json={})
         assert (refused.status_code, refused.json()["error"]["code"]) == (409, "other_process"), action
+    plan = json.loads(here.cli("plan", "-", "--format", "json", stdin=pipeline("again", [{"name": "a", "run": "true"}])))
+    assert here.api("POST", "/v1/runs", json={"run": run, "pipeline": plan}).json()["error"]["code"] == "run_exists"
 
     page = browser.new_page(base_url=here.url)
     page.goto("/")
@@ -66,6 +68,8 @@ def test_up_follows_a_run_of_run_and_sees_that_it_was_killed(here):
     assert "interrupted" not in here.api("GET", f"/v1/runs/{run}").json()
     process.kill()
     process.wait()
+    assert list(lines) == []
+    assert "one of `longshore run`" in here.cli("watch", run, "--coordinator", here.url, code=2)
     assert here.api("GET", f"/v1/runs/{run}").json()["interrupted"]
     assert ">interrupted<" in here.api("GET", "/").text
     assert "1 interrupted run" in here.cli("gc")
@@ -149,3 +153,14 @@ def test_up_shares_what_it_had_for_itself_in_format_4(here):
     assert read() == before
     here.stop()
     assert read() == before
+
+
+def test_last_is_the_last_run_that_the_token_sees(tmp_path):
+    here = Longshore(tmp_path).up()
+    try:
+        steps = [{"name": "a", "run": "true"}]
+        own = here.submit("own", steps)
+        here.submit("other", steps, "--token", here.new_token("read,submit", "red"))
+        assert own in here.cli("watch", "last")
+    finally:
+        here.stop()

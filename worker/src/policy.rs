@@ -2,16 +2,16 @@
 //!
 //! | question | answer |
 //! |---|---|
-//! | May a step reuse it? | [`MadeWith::misfit`](longshore_protocol::fit::MadeWith::misfit), which the coordinator asks too |
+//! | May a step reuse it? | A child its parent's parked one, or a spare one that [a sibling](leaves_container_to_sibling) has left; either only without a [misfit](longshore_protocol::fit::MadeWith::misfit) in tenant, network, mounts, services or entrypoint |
 //! | Is it committed after its command? | [`commit_cause`] |
 //! | Does it wait for another step then, or is it removed? | [`fate`] |
-//! | How many wait, and for how long? | [`limit`] |
+//! | How many wait, and for how long? | [`limit`], by `--parked`, `--parked-for` and `--failed-for` |
 //!
 //! These hold if the step ended in order. A container in which something may still run, or whose attempt was abandoned,
 //! is removed at once. A cancelled step's is committed only for a clean-up step, and never parked.
 //!
 //! A waiting container is evicted if it is the oldest of too many of its kind, or has waited for too long, and when the
-//! worker stops. Its own reasons are these:
+//! worker stops. Each kind has further reasons:
 //!
 //! | a container that is | is also removed |
 //! |---|---|

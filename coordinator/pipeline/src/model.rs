@@ -211,7 +211,7 @@ impl Pipeline {
     /// the child, so all steps need the same.
     pub fn needs(&self) -> Capabilities {
         let of_run = Capabilities::NONE.with_if(self.is_extended(), Capability::Features);
-        self.steps.iter().fold(of_run, |needs, step| needs.and(step.spec.extras.needs()))
+        self.steps.iter().fold(of_run, |needs, step| needs.union(step.spec.extras.needs()))
     }
 
     /// The size of its commands, environments and uploaded directories. Each directory counts once.

@@ -38,6 +38,10 @@ pub(super) async fn follow(
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, ApiError> {
     let Path(run) = run?;
     let found = state.run_of(&caller, run).await?;
+    if found.summary.interrupted && !found.is_own {
+        // Nothing will come, and a client connects again after a stream that ends without `end`.
+        return Err(ApiError::OtherProcess(run));
+    }
     let (detached, wake) = (found.summary.detached, state.wake(&found));
     let mut follower =
         Follower { store: found.store.clone(), run, wake, detached, seen: 0, next: VecDeque::new(), over: false };

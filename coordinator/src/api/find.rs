@@ -8,7 +8,7 @@ use longshore_protocol::RunId;
 use super::auth::Caller;
 use super::error::ApiError;
 use super::state::ApiState;
-use super::wake::Wake;
+use super::wake::{OtherProcess, Wake};
 use crate::store::runs::{RunFilter, RunState};
 use crate::store::{Store, StoreError};
 
@@ -72,9 +72,10 @@ impl ApiState {
     /// without a coordinator, or for a run that nobody works on: then a stream ends with what exists.
     pub(super) fn wake(&self, run: &FoundRun) -> Option<Wake> {
         let live = self.live.as_ref().filter(|_| !run.summary.interrupted)?;
+        let other = self.history.clone().filter(|_| !run.is_own);
         Some(Wake {
             saved: live.feed.subscribe(run.summary.run),
-            is_own: run.is_own,
+            other: other.map(|history| OtherProcess { history, run: run.summary.run, has_ended: false }),
             leading: live.leading.clone(),
             closing: live.closing.clone(),
         })

@@ -70,6 +70,9 @@ impl ApiState {
         // Clients other than ours may send anything.
         validate(&pipeline).map_err(ApiError::InvalidPipeline)?;
         let (limits, usage) = (self.limits.of(tenant), Usage::of(&pipeline));
+        if self.history.as_ref().is_some_and(|history| history.is_of_another_process(run)) {
+            return Err(ApiError::RunExists(run));
+        }
         // A repeat succeeds even if the run's blobs are gone.
         if self.repeated(&ticket).await?.is_none() {
             self.admit(tenant, usage)?;

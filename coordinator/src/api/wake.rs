@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
+use longshore_protocol::RunId;
 use longshore_protocol::process::watch;
 use tokio_util::sync::CancellationToken;
+
+use crate::history::History;
 
 /// How often a store is looked at that another process writes: that wakes nobody here.
 const POLL: Duration = Duration::from_secs(1);
@@ -11,16 +14,28 @@ const POLL: Duration = Duration::from_secs(1);
 /// Waits until something of a run was saved.
 pub(super) struct Wake {
     pub(super) saved: watch::Receiver<()>,
-    /// Whether the run is in this coordinator's store.
-    pub(super) is_own: bool,
+    /// For a run that another process of the machine writes.
+    pub(super) other: Option<OtherProcess>,
     pub(super) leading: watch::Receiver<bool>,
     pub(super) closing: CancellationToken,
 }
 
+pub(super) struct OtherProcess {
+    pub(super) history: History,
+    pub(super) run: RunId,
+    pub(super) has_ended: bool,
+}
+
 impl Wake {
-    /// `false` when the process ends. The client connects again and continues where it was.
+    /// `false` when this process ends, or the one that writes the run. The client connects again and continues where it was.
     pub(super) async fn wait(&mut self) -> bool {
-        let writes = self.is_own && *self.leading.borrow();
+        if let Some(other) = &mut self.other
+            && !other.history.is_attended(other.run)
+        {
+            // One more look, at what it wrote last.
+            return !std::mem::replace(&mut other.has_ended, true);
+        }
+        let writes = self.other.is_none() && *self.leading.borrow();
         tokio::select! {
             biased;
             () = self.closing.cancelled() => false,

@@ -62,10 +62,13 @@ impl LogCopies {
     /// Starts the new copies. Call this once the batch is saved: the other log may begin in it.
     pub(super) fn start(&mut self, shared: &Shared, tasks: &TaskHandles) {
         // One pool of connections for each store, however many steps hit.
-        let mut others: BTreeMap<RunId, Option<Arc<dyn Store>>> = BTreeMap::new();
+        let mut others: BTreeMap<_, Option<Arc<dyn Store>>> = BTreeMap::new();
         for (follower, log, closed) in self.new.drain(..).filter(|(.., closed)| !closed.is_cancelled()) {
             let open = || Some(Arc::new(shared.history.as_ref()?.other_store(log.run)?) as Arc<dyn Store>);
-            let other = others.entry(log.run).or_insert_with(open).clone();
+            let other = others
+                .entry(shared.history.as_ref().map(|history| history.store_file(log.run)))
+                .or_insert_with(open)
+                .clone();
             let may_retry = other.is_none();
             // The own store stands in for a deleted one: it has no such log, so the copy has a gap.
             let store = other.unwrap_or_else(|| Arc::clone(&shared.store));

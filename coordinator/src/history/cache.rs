@@ -11,15 +11,15 @@ use longshore_protocol::process::blocking;
 use super::{History, Owner};
 use crate::blobs::unless_missing;
 use crate::store::sqlite::SqliteStore;
-use crate::store::{Store as _, to_json};
+use crate::store::{Store, to_json};
 
 impl History {
-    /// The records of those keys that have one, and whose logs are still there.
-    pub(crate) async fn cache_records(&self, keys: Vec<CacheKey>) -> Vec<CacheRecord> {
+    /// The records of those keys that have one, and whose logs are still there. `own` is this process's store.
+    pub(crate) async fn cache_records(&self, keys: Vec<CacheKey>, own: &dyn Store) -> Vec<CacheRecord> {
         let history = self.clone();
         let read = move || keys.iter().filter_map(|key| read(&history.record_file(key))).collect();
         let mut records: Vec<CacheRecord> = blocking(read).await;
-        let gone = self.deleted_among(records.iter().map(|record| record.log.run).collect()).await;
+        let gone = self.deleted_among(records.iter().map(|record| record.log.run).collect(), Some(own)).await;
         records.retain(|record| !gone.contains(&record.log.run));
         records
     }
@@ -36,7 +36,7 @@ impl History {
     pub async fn remove_unusable_records(&self) -> io::Result<()> {
         let dir = self.records_dir();
         let runs = blocking(move || runs_by_file(&dir)).await?;
-        let gone = self.deleted_among(runs.values().flatten().copied().collect()).await;
+        let gone = self.deleted_among(runs.values().flatten().copied().collect(), None).await;
         let mut unusable = runs.into_iter().filter(move |(_, run)| run.is_none_or(|run| gone.contains(&run)));
         blocking(move || unusable.try_for_each(|(file, _)| unless_missing(fs::remove_file(file)).map(drop))).await
     }
@@ -50,18 +50,26 @@ impl History {
     }
 
     /// Those of these runs that no store has. One that cannot be asked may have them.
-    async fn deleted_among(&self, mut runs: BTreeSet<RunId>) -> BTreeSet<RunId> {
+    async fn deleted_among(&self, mut runs: BTreeSet<RunId>, own: Option<&dyn Store>) -> BTreeSet<RunId> {
         runs.retain(|run| self.owner(*run) == Owner::Up);
-        let Ok(store) = SqliteStore::open_to_read(&self.up_store()) else { return runs };
-        let mut deleted = BTreeSet::new();
-        for run in runs {
-            if matches!(store.is_known(run).await, Ok(false)) {
-                deleted.insert(run);
-            }
+        if let Some(own) = own.filter(|_| self.own == Some(self.up_store())) {
+            return unknown_to(own, runs).await;
         }
+        let Ok(store) = SqliteStore::open_to_read(&self.up_store()) else { return runs };
+        let deleted = unknown_to(&store, runs).await;
         store.close().await;
         deleted
     }
+}
+
+async fn unknown_to(store: &dyn Store, runs: BTreeSet<RunId>) -> BTreeSet<RunId> {
+    let mut unknown = BTreeSet::new();
+    for run in runs {
+        if matches!(store.is_known(run).await, Ok(false)) {
+            unknown.insert(run);
+        }
+    }
+    unknown
 }
 
 fn read(file: &Path) -> Option<CacheRecord> {

@@ -30,7 +30,7 @@ use longshore_protocol::RunId;
 
 use self::index::Index;
 pub use self::index::Listing;
-pub use self::stopped_up::StoppedUp;
+pub use self::stopped_up::{StoppedUp, UpWriter};
 use crate::blobs::unless_missing;
 use crate::store::sqlite::SqliteStore;
 use crate::store::{Store as _, StoreError};
@@ -144,6 +144,11 @@ impl History {
     pub(crate) fn other_store(&self, run: RunId) -> Option<SqliteStore> {
         let file = Some(self.store_file(run)).filter(|file| self.own.as_ref() != Some(file))?;
         SqliteStore::open_to_read(&file).ok()
+    }
+
+    /// Whether a `longshore run` other than this process has a run of this id.
+    pub(crate) fn is_of_another_process(&self, run: RunId) -> bool {
+        self.owner(run) == Owner::Run && self.own != Some(self.run_store(run))
     }
 
     /// Whether a living process works on a run, or would if it were open.

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::{fs, io};
 
-use longshore_protocol::RunId;
 use longshore_protocol::process::blocking;
+use longshore_protocol::{Epoch, RunId};
 
 use super::History;
 use crate::blobs::{Blobs, unless_missing};
@@ -36,21 +36,36 @@ impl StoppedUp {
         Ok(Self(history.clone()))
     }
 
-    /// Deletes the rows of a run. `false` if it is not done, or if the epoch of a killed process has not lapsed yet.
-    pub async fn delete(&self, run: RunId) -> Result<bool, StoreError> {
+    /// Becomes the store's one writer. `None` for three seconds after a process was killed (P21).
+    pub async fn writer(&self) -> Result<Option<UpWriter>, StoreError> {
         let store = SqliteStore::open(&self.0.up_store()).await?;
-        let deleted = async {
-            let Some(epoch) = store.take_epoch("longshore gc").await? else { return Ok(false) };
-            let batch = Batch { deleted: vec![run], ..Batch::default() };
-            while let Some((_, true)) = store.summary(run).await? {
-                store.save(epoch, &batch).await?;
-            }
-            store.release_epoch(epoch).await?;
-            Ok(!store.is_known(run).await?)
-        };
-        let deleted = deleted.await;
-        store.close().await;
-        deleted
+        Ok(store.take_epoch("longshore gc").await?.map(|epoch| UpWriter { store, epoch }))
+    }
+}
+
+/// Deletes runs from the store of a [`StoppedUp`].
+#[derive(Debug)]
+pub struct UpWriter {
+    store: SqliteStore,
+    epoch: Epoch,
+}
+
+impl UpWriter {
+    /// Deletes the rows of a run. `false` if it is not done.
+    pub async fn delete(&self, run: RunId) -> Result<bool, StoreError> {
+        let batch = Batch { deleted: vec![run], ..Batch::default() };
+        while let Some((_, true)) = self.store.summary(run).await? {
+            self.store.save(self.epoch, &batch).await?;
+        }
+        Ok(!self.store.is_known(run).await?)
+    }
+
+    /// Lets the next writer begin at once.
+    pub async fn close(self) {
+        if let Err(error) = self.store.release_epoch(self.epoch).await {
+            tracing::warn!(%error, "cannot release the epoch; it lapses by itself");
+        }
+        self.store.close().await;
     }
 }
 

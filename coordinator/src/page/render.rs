@@ -9,10 +9,10 @@ use axum::http::header::{CACHE_CONTROL, HeaderValue, LOCATION};
 use axum::middleware::Next;
 use axum::response::{Html, IntoResponse, Response};
 use jiff::Timestamp;
+use longshore_protocol::http::percent_encoded;
 use longshore_protocol::version;
 use minijinja::value::Serde;
 use minijinja::{Environment, UndefinedBehavior, Value, context};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use serde_json::json;
 
@@ -24,8 +24,6 @@ use crate::format;
 macro_rules! templates {
     ($($name:literal),+) => { [$(($name, include_str!(concat!("../../page/templates/", $name)))),+] };
 }
-
-const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
 static TEMPLATES: LazyLock<Environment<'static>> = LazyLock::new(|| {
     let mut all = Environment::new();
@@ -115,7 +113,7 @@ pub(super) async fn fill(request: Request, next: Next) -> Response {
 pub(super) fn encoded(text: &str) -> String {
     // Browsers resolve `..` in any spelling. A step is found with a space after its name too.
     let end = if matches!(text, "." | "..") { "%20" } else { "" };
-    utf8_percent_encode(text, RESERVED).to_string() + end
+    percent_encoded(text) + end
 }
 
 impl<E: Into<ApiError>> From<E> for ErrorPage {

@@ -59,6 +59,10 @@ impl Inventory {
     pub async fn of_history(&mut self, history: &History) -> Result<(Vec<KeptRun>, bool), StoreError> {
         let listing = history.list(&RunFilter::default(), u32::MAX).await?;
         let (mut runs, mut all_read, mut up) = (Vec::new(), listing.is_complete, None);
+        if !all_read {
+            let stores: Vec<_> = listing.unreadable.iter().map(|run| history.run_store(*run)).collect();
+            tracing::warn!(?stores, "no blob is deleted while a store cannot be read");
+        }
         for summary in listing.runs {
             let id = summary.run;
             let run = match (self.remembered(&summary), history.owner(id)) {

@@ -15,9 +15,9 @@ use longshore_core::journal::NotPassed;
 use longshore_core::view::{RunSummary, RunView, StepView, WorkerView};
 use longshore_core::why::Why;
 use longshore_pipeline::Pipeline;
+use longshore_protocol::http::percent_encoded;
 use longshore_protocol::secret::SecretValue;
 use longshore_protocol::{Attempt, BlobHash, RunId, StepName, WorkerId};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 use tokio::fs::File;
@@ -248,12 +248,6 @@ pub(super) fn path_segment(text: &str) -> Result<String, ClientError> {
         "." | ".." => Ok(format!("{text}%20")),
         _ => Ok(percent_encoded(text)),
     }
-}
-
-/// Encodes a query value or a path segment: step names hold brackets, commas and equals signs.
-fn percent_encoded(text: &str) -> String {
-    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
-    utf8_percent_encode(text, RESERVED).to_string()
 }
 
 #[cfg(test)]

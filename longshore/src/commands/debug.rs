@@ -35,6 +35,7 @@ pub(super) async fn run(args: DebugArgs) -> Result<u8, Failure> {
         match &runs {
             Runs::OnFleet(client) => Ok(client.debug((run, &step.step), &request, to_send, received).await?),
             Runs::OnThisMachine(state) => {
+                drop(state.up().lock_for(run).await?);
                 let lineage =
                     longshore_coordinator::past_lineage(&state.history().store_file(run), run, step.execution).await;
                 let lineage =

@@ -33,7 +33,9 @@ pub(super) async fn run(args: &GcArgs, output: Output) -> Result<u8, Failure> {
     };
     if collected.held_by_up > 0 {
         let runs = counted(collected.held_by_up as u64, "run");
-        screen::note(&format!("longshore: `longshore up` keeps {runs} by its own limits; stop it to apply these"));
+        screen::note(&format!(
+            "longshore: `longshore up` keeps {runs} by its own limits; these apply once it has stopped"
+        ));
     }
     let text = match output {
         Output::Json => json::line_with("gc", &collected, "dry_run", args.dry_run),

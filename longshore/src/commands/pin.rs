@@ -16,10 +16,9 @@ pub(super) async fn run(args: &PinArgs, pinned: bool, output: Output) -> Result<
         Runs::OnFleet(_) => client.pin(run, pinned).await?,
         Runs::OnThisMachine(state) => {
             if state.history().owner(run) == Owner::Up {
-                client.run(run).await?;
-                // Before format 6 its pins were in its store.
-                state.up().lock().await?;
+                client.run(run).await?; // it may not exist
             }
+            let _lock = state.up().lock_for(run).await?;
             state.history().pin(run, pinned).map_err(|error| unusable(state.root(), &error))?;
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use longshore_coordinator::api::types::ListedSnapshot;
 use longshore_coordinator::blobs::Blobs;
-use longshore_coordinator::history::Owner;
+use longshore_coordinator::history::{Owner, UpWriter};
 use longshore_coordinator::logs::chunks::ChunkFiles;
 use longshore_coordinator::retention::{Garbage, Inventory, KeptRun, OwnRuns, Retention};
 use longshore_core::view::{RunSummary, SnapshotView};
@@ -87,21 +87,31 @@ impl Cleanup<'_> {
         let (history, retention, now) = (self.state.history(), limits(self.keep), wall_ms());
         let (blobs, before) = (Blobs::without_uploads(&history.blobs()), retention.uploaded_before(now));
         let mut listed = blobs.list().await.map_err(|error| self.failed(&error))?;
-        let (runs, all_read) = inventory.of_history(history).await.map_err(|error| self.failed(&error))?;
+        let (mut runs, mut all_read) = inventory.of_history(history).await.map_err(|error| self.failed(&error))?;
         let pins = history.pins().await.map_err(|error| self.failed(&error))?;
         let is_protected = |run: &RunSummary| pins.contains(&run.run) || !self.applies_to(run);
         let mut expired: BTreeSet<RunId> = retention.expired(&runs, is_protected, &listed, now).into_iter().collect();
         let (up, held_by_up) = self.lock_up(&mut expired, dry_run).await?;
-        listed.retain(|_, _| all_read);
         let caches = if dry_run {
             Unused::among(&runs, all_read, &mut expired).caches
+        } else if matches!(self.scope, Scope::OfUp(_)) && !expired.is_empty() {
+            // The runs go first. Until then one may be pinned or retried, or a new run may hit what it has cached.
+            self.delete(&runs, &mut expired, None).await?;
+            let (staying, is_complete) = inventory.of_history(history).await.map_err(|error| self.failed(&error))?;
+            runs.retain(|run| expired.contains(&run.summary.run));
+            runs.extend(staying);
+            all_read &= is_complete;
+            self.remove_from_engine(&runs, all_read, &mut expired.clone()).await?
         } else {
-            // First, because only their runs know that they are ours.
-            self.remove_snapshots(&runs, &mut expired).await?;
-            let caches = Unused::among(&runs, all_read, &mut expired).remove(&mut expired, self.docker).await;
-            self.delete(&runs, &mut expired, up).await?;
+            // The runs go last: only they know that these things are ours, and the Engine may be away.
+            let caches = self.remove_from_engine(&runs, all_read, &mut expired).await?;
+            self.delete(&runs, &mut expired, up.as_ref().map(|(_, writer)| writer)).await?;
             caches
         };
+        if let Some((_lock, writer)) = up {
+            writer.close().await;
+        }
+        listed.retain(|_, _| all_read);
         let (garbage, unused) = Garbage::of(&runs, &expired, listed, before);
         for blob in unused.iter().filter(|_| !dry_run) {
             blobs.remove(blob, before).await.map_err(|error| self.failed(&error))?;
@@ -128,20 +138,38 @@ impl Cleanup<'_> {
     }
 
     /// Locks the store of `longshore up` if runs go from it. If another process has it, they stay, and are counted.
-    async fn lock_up(&self, expired: &mut BTreeSet<RunId>, dry_run: bool) -> Result<(Option<UpLock>, usize), Failure> {
+    async fn lock_up(
+        &self,
+        expired: &mut BTreeSet<RunId>,
+        dry_run: bool,
+    ) -> Result<(Option<(UpLock, UpWriter)>, usize), Failure> {
         let history = self.state.history();
         let of_up: BTreeSet<RunId> = expired.iter().copied().filter(|run| history.owner(*run) == Owner::Up).collect();
         if of_up.is_empty() || matches!(self.scope, Scope::OfUp(_)) || (dry_run && history.up_address().is_none()) {
             return Ok((None, 0));
         }
-        if !dry_run && let Some(lock) = self.state.up().try_lock().await? {
-            return Ok((Some(lock), 0));
+        if !dry_run
+            && let Some(lock) = self.state.up().try_lock().await?
+            && let Some(writer) = lock.store.writer().await.map_err(|error| self.failed(&error))?
+        {
+            expired.retain(|run| !history.is_pinned(*run));
+            return Ok((Some((lock, writer)), 0));
         }
         expired.retain(|run| !of_up.contains(run));
         Ok((None, of_up.len()))
     }
 
-    /// A run whose snapshot cannot be removed is taken out of `expired`.
+    /// Returns the caches and built images that are gone. A run of which something stays is taken out of `expired`.
+    async fn remove_from_engine(
+        &self,
+        runs: &[KeptRun],
+        all_read: bool,
+        expired: &mut BTreeSet<RunId>,
+    ) -> Result<BTreeSet<HostCache>, Failure> {
+        self.remove_snapshots(runs, expired).await?;
+        Ok(Unused::among(runs, all_read, expired).remove(expired, self.docker).await)
+    }
+
     async fn remove_snapshots(&self, runs: &[KeptRun], expired: &mut BTreeSet<RunId>) -> Result<(), Failure> {
         let (Garbage { snapshots, .. }, _) = Garbage::of(runs, expired, BTreeMap::new(), 0);
         if snapshots.is_empty() {
@@ -160,15 +188,20 @@ impl Cleanup<'_> {
     }
 
     /// Leaves in `expired` the runs that are gone.
-    async fn delete(&self, runs: &[KeptRun], expired: &mut BTreeSet<RunId>, up: Option<UpLock>) -> Result<(), Failure> {
+    async fn delete(
+        &self,
+        runs: &[KeptRun],
+        expired: &mut BTreeSet<RunId>,
+        up: Option<&UpWriter>,
+    ) -> Result<(), Failure> {
         let (history, planned) = (self.state.history(), std::mem::take(expired));
         for summary @ RunSummary { run, .. } in
             runs.iter().map(|run| &run.summary).filter(|run| planned.contains(&run.run))
         {
-            let is_gone = match (history.owner(*run), self.scope, &up) {
+            let is_gone = match (history.owner(*run), self.scope, up) {
                 (Owner::Run, ..) => self.state.delete(*run).map_err(|error| self.failed(&error))?,
                 (Owner::Up, Scope::OfUp(own), _) => own.delete(summary).await.map_err(|error| self.failed(&error))?,
-                (Owner::Up, _, Some(up)) => up.store.delete(*run).await.map_err(|error| self.failed(&error))?,
+                (Owner::Up, _, Some(up)) => up.delete(*run).await.map_err(|error| self.failed(&error))?,
                 (Owner::Up, _, None) => false,
             };
             if is_gone {

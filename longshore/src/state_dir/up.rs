@@ -10,8 +10,9 @@ use std::fs::{File, TryLockError};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-use longshore_coordinator::history::{History, StoppedUp};
+use longshore_coordinator::history::{History, Owner, StoppedUp};
 use longshore_coordinator::random;
+use longshore_protocol::RunId;
 use tempfile::NamedTempFile;
 
 use super::{create_private_dir, unusable};
@@ -47,11 +48,16 @@ impl UpDir {
         Ok(Some(UpLock { history: self.0.clone(), store, held: vec![file] }))
     }
 
+    /// Locks it if the run is one of its own. Before format 6, pins and blobs were not where a command looks.
+    pub(crate) async fn lock_for(&self, run: RunId) -> Result<Option<UpLock>, Failure> {
+        if self.0.owner(run) == Owner::Up { self.lock().await.map(Some) } else { Ok(None) }
+    }
+
     pub(crate) async fn lock(&self) -> Result<UpLock, Failure> {
         self.try_lock().await?.ok_or_else(|| match self.0.up_address() {
             Some(url) => Failure::input(format!("`longshore up` is running already at {url}"))
                 .hint("use that one, or name another state directory in LONGSHORE_STATE"),
-            None => Failure::input("`longshore up` is starting already, or `longshore gc` deletes its runs")
+            None => Failure::input("`longshore up` is starting already, or another command changes its files")
                 .hint("try again in a moment"),
         })
     }

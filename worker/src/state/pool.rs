@@ -1,6 +1,6 @@
 //! The containers that wait after their step: for a child (P19), for a sibling, or for a debug session (P31).
 //!
-//! Whoever prepares, commits, takes or removes one holds its lock. Only parked ones have a record on the disk, so the
+//! Whoever prepares, commits or takes one holds its lock. Only parked ones have a record on the disk, so the
 //! next incarnation sweeps the others.
 
 use std::io;
@@ -154,6 +154,11 @@ impl Pool {
     /// All rows, also those that were chosen to go.
     pub(crate) fn all(&self) -> Vec<Arc<Row>> {
         self.rows.lock().iter().map(|(row, _)| Arc::clone(row)).collect()
+    }
+
+    /// How many rows a kind has, also of those that were chosen to go.
+    pub(crate) fn len(&self, kind: Kind) -> usize {
+        self.rows.lock().iter().filter(|(row, _)| row.kind() == kind).count()
     }
 
     /// P7: the attempts whose containers are parked.

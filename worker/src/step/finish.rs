@@ -31,7 +31,7 @@ pub(super) async fn finish<E: Engine>(context: &Arc<Context<E>>, mut task: Task,
         end = Box::pin(snapshot::commit_cancelled(context, &mut task, end, by)).await;
     }
     let output = finish_spool(&mut task, &mut end).await;
-    // With `keep_failed` a cancel was handled above, or is too late: the files could not be committed any more.
+    // With `hands_over_failed` a cancel was handled above, or is too late: the files could not be committed any more.
     let stop =
         task.attempt.stop.reason().filter(|stop| !(hands_over_failed && matches!(stop, StopReason::Cancelled(_))));
     let abandoned = stop == Some(StopReason::Abandoned);

@@ -32,7 +32,7 @@ pub(crate) async fn evict_expired<E: Engine>(context: Arc<Context<E>>) {
         let (changed, was_stopping) = (context.pool.changed(), context.shutdown.stopping.is_cancelled());
         while let Some(row) = context.pool.choose_expired(|kind| context.limit(kind)) {
             let shared = Arc::clone(&context);
-            // The pool's limits bound these tasks. A slow commit must not hold up the others.
+            // Each row is chosen once. A slow commit must not hold up the others.
             context.cleanups.start_now(async move { evict(&shared, row).await });
         }
         let next = OptionFuture::from(context.pool.next_expiry(|kind| context.limit(kind)).map(sleep_until));
@@ -53,8 +53,10 @@ pub(crate) async fn evict_expired<E: Engine>(context: Arc<Context<E>>) {
 /// work first. Lost files are rebuilt from their lineage (P20).
 pub(crate) async fn evict_all<E: Engine>(context: &Context<E>, time: Duration) {
     let deadline = Instant::now() + time;
+    // A debug session may hold the lock of a retired one for longer than there is time.
+    let (parked, others): (Vec<_>, Vec<_>) = context.pool.all().into_iter().partition(|row| row.kind() == Kind::Parked);
     let mut all = Vec::new();
-    for row in context.pool.all() {
+    for row in parked {
         all.push(row.lock().await);
     }
     all.sort_by_key(|locked| match &*locked.container {
@@ -71,6 +73,7 @@ pub(crate) async fn evict_all<E: Engine>(context: &Context<E>, time: Duration) {
         remove(context, locked).await;
     });
     join_all(evictions).await;
+    join_all(others.into_iter().map(|row| evict(context, row))).await;
 }
 
 /// Nobody needs an attempt's files any more: removes its parked and spare containers, and its own snapshot.

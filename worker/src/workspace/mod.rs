@@ -8,8 +8,8 @@
 //! ```
 //!
 //! [`policy`] decides, and these act: [`acquire`], [`commit`], [`release`]; [`evict`] ends the wait in the
-//! [pool](crate::state::pool);
-//! [`adopt`] takes over parked containers after a restart. [`container`] creates and removes any container.
+//! [pool](crate::state::pool); [`adopt`] takes over parked containers after a restart. [`container`] creates and removes
+//! any container.
 
 mod acquire;
 pub(crate) mod adopt;

@@ -41,6 +41,8 @@ impl Workspace {
                     ParkedContainer { claim, container, made_with, chain, committed, committing: false, since_ms };
                 Some(Waiting::Parked(Box::new(parked)))
             }
+            // Those that leave count too: the Engine may be slow to remove them.
+            Fate::Reset if context.pool.len(Kind::Spare) >= 2 * context.limit(Kind::Spare).count => None,
             Fate::Reset => baseline.map(|spare| Waiting::Spare(Box::new(spare))),
             Fate::Retire => Some(Waiting::Retired(AttemptKey::of(&claim), container.clone())),
             Fate::Remove => None,
@@ -85,7 +87,11 @@ impl Release {
                     }
                     evict::evict_surplus(&shared, kind).await;
                 };
-                context.cleanups.start(cleanup).await;
+                match kind {
+                    // A sibling waits for it. The pool limits the number of these tasks.
+                    Kind::Spare => context.cleanups.start_now(cleanup),
+                    Kind::Parked | Kind::Retired => context.cleanups.start(cleanup).await,
+                }
             }
         }
     }

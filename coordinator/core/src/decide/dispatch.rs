@@ -86,7 +86,7 @@ impl Core {
     }
 }
 
-/// What the worker must keep of a step that passes.
+/// What the worker does with the files of a step that passes.
 fn handover_of(run: &Run, index: usize) -> Handover {
     let of = run.original(index);
     let planned = run.planned(index);
@@ -106,8 +106,7 @@ fn handover_of(run: &Run, index: usize) -> Handover {
 }
 
 /// Whether a step's one child can continue in its parked container. Not if it may go to another worker (another pool), does
-/// not fit the container, stands for several, or may need the files again (a `retry`
-/// rule). Other limits are changed in place.
+/// not fit the container, stands for several, or may need the files again (a `retry` rule). Other limits are changed in place.
 fn only_child_can_continue(run: &Run, parent: usize) -> bool {
     let mut children = run.children_of(parent).filter(|child| run.steps[*child].stage != Stage::Settled);
     let Some(child) = children.next() else { return false };

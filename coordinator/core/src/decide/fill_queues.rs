@@ -83,40 +83,55 @@ impl Core {
         }
     }
 
-    /// Whether a step for a worker's own queue lets a step of the whole pool go first. Both want the same slots, and a
-    /// worker takes jobs from its own queue first, so the fair order must be kept here.
+    /// Whether a step lets one of another lane go first. Both want the same slots, and a worker takes jobs from its own
+    /// queue first, so the fair order must be kept here.
     fn yields(&mut self, lane: &Lane, step: &ReadyStep) -> bool {
+        let pool = lane.pool();
+        if self.ready.able_lanes(pool).iter().any(|able| able != lane && self.leaves_slot_to(able, lane, step)) {
+            return true;
+        }
         if matches!(lane, Lane::Pool(_)) {
             return false;
         }
-        let pool = lane.pool();
-        // One without room does not want these slots: its steps need other workers.
-        let mut others = self.ready.able_lanes(pool);
-        others.retain(|other| other != lane && self.lane_has_room(other));
-        others.iter().chain([&Lane::Pool(pool.clone())]).any(|other| self.goes_before(other, step))
+        let pools_lane = Lane::Pool(pool.clone());
+        let first = self.ready.first(&pools_lane, &self.shares);
+        let of_tenant = self.ready.first_of(&pools_lane, &step.tenant, &self.shares);
+        first.iter().chain(&of_tenant).any(|other| self.goes_before(pool, other, step))
             || self.shares.less_is_queued(pool, &step.tenant, step.run)
     }
 
-    /// Whether a step of a lane has its turn before this one.
-    fn goes_before(&mut self, lane: &Lane, step: &ReadyStep) -> bool {
-        let pool = lane.pool();
-        if let Some(first) = self.ready.first(lane, &self.shares)
-            && self.shares.of_tenant(pool, &first.tenant) < self.shares.of_tenant(pool, &step.tenant)
-        {
-            return true;
+    /// P28: steps that need further capabilities take only free slots. While it is their turn, no other lane takes one, or
+    /// queues a job ahead: then no slot would ever be free.
+    fn leaves_slot_to(&mut self, able: &Lane, lane: &Lane, step: &ReadyStep) -> bool {
+        let Lane::Able(pool, needs) = able else { return false };
+        let is_ahead = match lane {
+            Lane::Pool(_) => self.queued_in(pool) >= self.slots.of_pool(pool).spare,
+            Lane::Able(..) | Lane::Engine(..) | Lane::Worker(..) => !self.has_free_slot(lane),
+        };
+        let competes = if is_ahead {
+            self.slots.able(pool, *needs).any(|(_, slots)| slots.slots > 0)
+        } else {
+            // The pool's lane is looked at after those.
+            !matches!(lane, Lane::Pool(_)) && self.lane_has_room(able)
+        };
+        competes && self.ready.first(able, &self.shares).is_some_and(|first| self.goes_before(pool, &first, step))
+    }
+
+    /// Whether one step has its turn before another.
+    fn goes_before(&self, pool: &PoolName, first: &ReadyStep, step: &ReadyStep) -> bool {
+        if first.tenant != step.tenant {
+            return self.shares.of_tenant(pool, &first.tenant) < self.shares.of_tenant(pool, &step.tenant);
         }
-        self.ready.first_of(lane, &step.tenant, &self.shares).is_some_and(|first| {
-            let received = self.shares.of_runs(pool, &step.tenant);
-            let behind = first.priority == step.priority && is_behind(received(first.run), received(step.run));
-            first.priority > step.priority || behind
-        })
+        let received = self.shares.of_runs(pool, &step.tenant);
+        let behind = first.priority == step.priority && is_behind(received(first.run), received(step.run));
+        first.priority > step.priority || behind
     }
 
     pub(super) fn has_free_slot(&self, lane: &Lane) -> bool {
         let free = |worker: &WorkerId| self.slots.of_worker(worker).is_some_and(|slots| slots.free() > slots.queued);
         match lane {
             Lane::Pool(pool) => self.slots.of_pool(pool).spare > 0,
-            Lane::Able(pool, needs) => self.slots.able(pool, *needs).next().is_some_and(|(worker, _)| free(worker)),
+            Lane::Able(..) => self.lane_has_room(lane),
             Lane::Engine(_, engine) => self.slots.beside(engine).any(free),
             Lane::Worker(_, worker) => free(worker),
         }
@@ -125,7 +140,7 @@ impl Core {
     fn lane_has_room(&self, lane: &Lane) -> bool {
         match lane {
             Lane::Pool(pool) => self.pool_has_room(pool),
-            Lane::Able(pool, needs) => self.slots.able_with_room(pool, *needs, self.queued_in(pool)).next().is_some(),
+            Lane::Able(pool, needs) => self.slots.able_and_free(pool, *needs, self.queued_in(pool)).next().is_some(),
             // P23: a queued job cannot move any more. So steps that idle hosts could take are not queued ahead.
             Lane::Engine(pool, _)
                 if self.slots.idle(pool).next().is_some()

@@ -88,7 +88,7 @@ impl Core {
         }
         // A broken host ends its attempts at once, so it is always the freest.
         let before = run.steps[index].attempts.last().and_then(|attempt| attempt.queue.as_ref());
-        let open = self.slots.able_with_room(pool, needs, self.queued_in(pool));
+        let open = self.slots.able_and_free(pool, needs, self.queued_in(pool));
         open.take(2).map(|worker| JobQueue::Worker(worker.clone())).min_by_key(|queue| Some(queue) == before)
     }
 

@@ -149,17 +149,16 @@ impl Slots {
         all.filter(move |(_, slots)| slots.capabilities.covers(needs))
     }
 
-    /// Those of them whose own queue has room for a job, while the pool's queues hold `pool_queued`.
-    pub(crate) fn able_with_room(
+    /// Those of them with a slot for which no job is queued, while the pool's queues hold `pool_queued`. A job cannot leave
+    /// a worker's own queue, so one that may run anywhere must not wait there.
+    pub(crate) fn able_and_free(
         &self,
         pool: &PoolName,
         needs: Capabilities,
         pool_queued: usize,
     ) -> impl Iterator<Item = &WorkerId> {
-        let of_pool = self.of_pool(pool);
-        let may_wait = of_pool.has_room_ahead(pool_queued);
-        let likely = self.able(pool, needs).take_while(move |(_, slots)| may_wait || slots.spare() > 0);
-        likely.filter(move |(_, slots)| slots.has_room(of_pool, pool_queued)).map(|(worker, _)| worker)
+        let has_spare = pool_queued < self.of_pool(pool).spare;
+        self.able(pool, needs).take_while(move |(_, slots)| has_spare && slots.spare() > 0).map(|(worker, _)| worker)
     }
 
     /// The workers of a pool that can push, fetch and resolve.

@@ -58,7 +58,7 @@ impl Core {
         let attempt = step.attempts.last().filter(|attempt| attempt.end.is_none());
         let owner = attempt.and_then(|attempt| attempt.owner.as_ref());
         let files = run.parent(index).and_then(|parent| run.available_files(parent));
-        let out_of_reach = files.filter(|_| self.stranded.contains(&(id, index)));
+        let out_of_reach = files.filter(|_| self.stranded.contains(&(id, index)) && self.lacking(run, index).is_none());
         Some(LiveStep {
             now_ms: now,
             waits: self.waits_for(id, index),

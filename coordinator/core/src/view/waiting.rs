@@ -66,7 +66,7 @@ pub enum WaitsFor {
     Turn {
         /// The pool.
         pool: PoolName,
-        /// The slots of its live workers; 0 if none takes steps.
+        /// The slots of its live workers that can run the step; 0 if none takes steps.
         slots: usize,
         /// Unclaimed jobs in the queue that it waits for.
         queued: usize,
@@ -151,8 +151,7 @@ impl Core {
         }
         let lane = self.ready.lane_of(id, index)?;
         let pool = lane.pool().clone();
-        let slots = self.slots.of_pool(&pool);
-        if slots.workers == 0 {
+        if self.slots.of_pool(&pool).workers == 0 {
             return Some(WaitsFor::Worker { pool });
         }
         let queued = match &**lane {
@@ -165,6 +164,7 @@ impl Core {
             Lane::Worker(_, worker) => self.fleet.queues.len(&JobQueue::Worker(worker.clone())),
         };
         let (waiting, priority) = (self.ready.len(lane), planned.priority);
-        Some(WaitsFor::Turn { pool, slots: slots.slots, queued, waiting, priority })
+        let slots = self.slots.able(&pool, run.pipeline.needs).map(|(_, slots)| slots.slots).sum();
+        Some(WaitsFor::Turn { pool, slots, queued, waiting, priority })
     }
 }

@@ -300,7 +300,7 @@ impl<'a> Timeline<'a> {
             (JournaledBase::Image { .. }, JobQueue::Worker(_)) if cache.is_some() => {
                 ", which has a snapshot for its cache key".to_owned()
             }
-            (JournaledBase::Image { .. }, JobQueue::Worker(_)) => ", which has its image".to_owned(),
+            (JournaledBase::Image { .. }, JobQueue::Worker(_)) => ", which has its image or can make it".to_owned(),
             _ => String::new(),
         };
         let text = format!("attempt {attempt} was put on {}{because}", words::queue(queue));

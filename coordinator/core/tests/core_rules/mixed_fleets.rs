@@ -109,3 +109,12 @@ fn p28_tenants_share_alike_whatever_their_steps_need_and_no_slot_is_idle() {
         assert!(plain + further > 0.97 * 16.0 * 200_000.0, "{older_workers} older: {plain} and {further}");
     }
 }
+
+#[test]
+fn p28_such_a_job_does_not_wait_behind_a_long_step_while_another_worker_is_free() {
+    let mut fleet = SimulatedFleet::new(&[], |job| if job.step.as_str() == "long" { 3_600_000 } else { 10_000 });
+    (0..2).for_each(|_| fleet.join_with(1, Capabilities::of_this_version()));
+    fleet.submit("t", ["long", "a", "b", "c"].map(step).map(on_chained_build).into());
+    fleet.run_until(fleet.now + 30_000);
+    assert_eq!(fleet.started.len(), 4);
+}

@@ -80,7 +80,7 @@ impl Writer {
             return Ok(BTreeMap::new());
         }
         let records = match &self.shared.history {
-            Some(history) => history.cache_records(keys).await,
+            Some(history) => history.cache_records(keys, &*self.shared.store).await,
             None => self.shared.store.cache_records(&keys).await?,
         };
         Ok(records.into_iter().map(|record| (record.key.clone(), record)).collect())
