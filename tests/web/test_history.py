@@ -43,7 +43,8 @@ def test_the_page_and_the_api_of_up_show_a_run_of_run_and_do_not_change_it(here,
     for action in ["cancel", "retry", "steps/a/cancel", "steps/a/debug"]:
         refused = here.api("POST", f"/v1/runs/{run}/{action}", json={})
         assert (refused.status_code, refused.json()["error"]["code"]) == (409, "other_process"), action
-    plan = json.loads(here.cli("plan", "-", "--format", "json", stdin=pipeline("again", [{"name": "a", "run": "true"}])))
+    again = pipeline("again", [{"name": "a", "run": "true"}])
+    plan = json.loads(here.cli("plan", "-", "--format", "json", stdin=again))
     assert here.api("POST", "/v1/runs", json={"run": run, "pipeline": plan}).json()["error"]["code"] == "run_exists"
 
     page = browser.new_page(base_url=here.url)

@@ -60,11 +60,8 @@ fn p28_such_jobs_spread_over_the_able_workers_and_a_retry_goes_to_another() {
     let (run, submitted) = core.submit(["s", "t"].map(step).map(on_chained_build).into());
     assert_eq!(submitted.queues(), [own_queue("a"), own_queue("b")]);
     core.accept("b", &claim(run, "t", 1));
-    let mut retried = core.run("a", &claim(run, "s", 1), Outcome::infra(InfraStage::Prepare, "broken")).queues();
-    if retried.is_empty() {
-        retried = core.wake().queues();
-    }
-    assert_eq!(retried, [own_queue("b")], "although `a` is freer");
+    core.run("a", &claim(run, "s", 1), Outcome::infra(InfraStage::Prepare, "broken"));
+    assert_eq!(core.wake().queues(), [own_queue("b")], "although `a` is freer");
 }
 
 #[test]
@@ -73,7 +70,8 @@ fn p28_a_worker_that_is_replaced_by_an_older_one_loses_such_jobs() {
     core.join_newest("a", 1);
     let (run, _) = core.submit(vec![on_chained_build(step("s"))]);
     core.join_newest("b", 1);
-    assert_eq!(core.restart_worker("a", Vec::new()).queues(), [own_queue("b")]);
+    core.restart_worker("a", Vec::new());
+    assert_eq!(core.wake().queues(), [own_queue("b")]);
     assert!(!core.accept("a", &claim(run, "s", 1)).has("accepted"));
 }
 

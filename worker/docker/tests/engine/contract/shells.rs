@@ -20,6 +20,7 @@ pub async fn a_retired_container_keeps_its_files_until_it_is_destroyed<E: Engine
 
 pub async fn a_shell_has_the_files_of_its_container_its_input_and_an_exit_code<E: Engine>(bench: Bench<E>) {
     let spec = bench.spec("echo file > /f; echo ready; sleep 3600");
+    bench.create(&spec).await;
     let mut running = bench.start(&spec).await;
     read_until(&mut running, "ready").await;
     let mut shell = bench.engine.open_shell(&spec.name, &bench.command("cat /f -; exit 7"), None).await.unwrap();
