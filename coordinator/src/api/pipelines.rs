@@ -3,7 +3,6 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::accounts::Usage;
 use axum::body::Bytes;
 use axum::extract::rejection::{BytesRejection, QueryRejection};
 use axum::extract::{Query, State};
@@ -24,6 +23,7 @@ use super::state::ApiState;
 use super::submit::{Ticket, answer, hash};
 use super::types::SubmittedRun;
 use super::warnings::Warnings;
+use crate::accounts::Usage;
 use crate::blobs::BlobKind;
 use crate::sources::{Archive, Sources, Uploaded};
 

@@ -16,8 +16,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::files::Copied;
 pub use self::restore::{Credential, RestoreOptions, Restored, restore};
-use crate::blobs::{self};
-use crate::blobs::{Bucket, unless_missing};
+use crate::blobs::{self, Bucket, unless_missing};
 use crate::store::postgres::{PostgresAddress, PostgresStore};
 use crate::store::sqlite::SqliteStore;
 use crate::store::{Store as _, StoreError, postgres_dump};

@@ -99,8 +99,8 @@ pub(crate) fn files(dir: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
     Ok(files)
 }
 
-/// Gives the blobs and sealed logs of one directory their names in another, and syncs those.
-pub(super) fn link_all(from: &Path, to: &Path) -> io::Result<()> {
+/// Gives the blobs and sealed logs of one directory their names in another, and syncs those. Blocks.
+pub(crate) fn link_all(from: &Path, to: &Path) -> io::Result<()> {
     for (name, _) in files(from)?.into_iter().filter(|(name, _)| name != OWNER) {
         let (file, place) = (from.join(&name), to.join(&name));
         link(&file, &place);

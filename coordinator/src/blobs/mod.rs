@@ -25,7 +25,7 @@ use tokio::sync::RwLock;
 use tokio_util::io::ReaderStream;
 
 pub use self::bucket::Bucket;
-pub(crate) use self::dir::{HELD, OWNER, SHARED_BY, files, unless_missing};
+pub(crate) use self::dir::{HELD, OWNER, SHARED_BY, files, link_all, unless_missing};
 pub(crate) use self::incoming::Incoming;
 pub use self::listed::Listed;
 
@@ -100,11 +100,6 @@ impl Blobs {
     /// Opens a directory to read and remove blobs.
     pub fn without_uploads(dir: &Path) -> Self {
         Self { dir: dir.to_owned(), bucket: None, bytes_max: 0, removing: Arc::default() }
-    }
-
-    /// Adds the files of one directory to another. Blocks.
-    pub(crate) fn link_all(from: &Path, to: &Path) -> io::Result<()> {
-        dir::link_all(from, to)
     }
 
     /// A directory on the blobs' disk for files of one request.

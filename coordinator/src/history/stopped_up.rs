@@ -7,7 +7,7 @@ use longshore_protocol::process::blocking;
 use longshore_protocol::{Epoch, RunId};
 
 use super::History;
-use crate::blobs::{Blobs, unless_missing};
+use crate::blobs::{link_all, unless_missing};
 use crate::store::batch::Batch;
 use crate::store::sqlite::SqliteStore;
 use crate::store::{Store as _, StoreError};
@@ -25,7 +25,7 @@ impl StoppedUp {
             share_tables(history).await?;
             let (shared, old) = (history.blobs(), old.clone());
             blocking(move || {
-                Blobs::link_all(&blobs, &shared)?;
+                link_all(&blobs, &shared)?;
                 remove_dir(&old)?;
                 // In one step: readers use this directory for as long as it exists.
                 fs::rename(blobs, old)

@@ -4,7 +4,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use longshore_protocol::{EngineId, ExecutionId};
 use rustix::fs::{FlockOperation, flock};
@@ -32,12 +32,12 @@ pub(crate) struct RunLock {
 
 impl RunLock {
     /// Creates a lock. Holds it before it has its name, so that nobody takes it for that of a dead process.
-    pub(super) fn create(dir: &Path, name: &str, note: &LockNote) -> io::Result<Self> {
+    pub(super) fn create(path: PathBuf, note: &LockNote) -> io::Result<Self> {
+        let dir = path.parent().expect("a lock is in the directory of locks");
         let mut file = tempfile::Builder::new().prefix(".new-").tempfile_in(dir)?;
         flock(file.as_file(), FlockOperation::NonBlockingLockExclusive)?;
         serde_json::to_writer(&mut file, note)?;
         file.as_file().sync_all()?;
-        let path = dir.join(name);
         let file = file.persist_noclobber(&path).map_err(|error| error.error)?;
         Ok(Self { file, path })
     }

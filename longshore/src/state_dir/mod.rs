@@ -114,7 +114,7 @@ impl StateDir {
 
     /// Takes the lock of a new run.
     pub(crate) fn lock(&self, run: RunId, note: &LockNote) -> io::Result<RunLock> {
-        RunLock::create(&self.history.locks_dir(), &lock_name(run), note)
+        RunLock::create(self.history.run_lock(run), note)
     }
 
     /// Takes the lock of a past run, also from a dead process.
