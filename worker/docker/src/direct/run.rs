@@ -1,11 +1,12 @@
 //! Runs a container's own process: attaches, starts, and reports its output and its exit.
 
+use std::collections::HashMap;
 use std::io;
 use std::pin::pin;
 use std::time::Duration;
 
 use bollard::errors::Error as ClientError;
-use bollard::query_parameters::{AttachContainerOptionsBuilder, WaitContainerOptionsBuilder};
+use bollard::query_parameters::{AttachContainerOptionsBuilder, EventsOptionsBuilder, WaitContainerOptionsBuilder};
 use futures_util::stream::StreamExt;
 use longshore_engine::{
     ContainerName, EngineError, Exit, ExitStatus, OUTPUT_PIECES_MAX, Piece, Provided, Running, StepFile,
@@ -25,11 +26,9 @@ const START: Duration = Duration::from_mins(2);
 /// How long to read on when the Engine is lost: what it had sent is here in less, and the stream may never close.
 const REST_OF_THE_LOST: Duration = Duration::from_secs(1);
 
-/// The Engine learns of an OOM kill and of an exit separately, in either order. Eight looks take 2.5 s: twenty times any
-/// delay seen on a machine that was not busy.
-const OOM_LOOKS: u32 = 8;
-/// From the first look to the second; then it doubles.
-const OOM_PAUSE: Duration = Duration::from_millis(20);
+/// The Engine learns of an OOM kill and of an exit separately, in either order. On a busy machine the first came up to
+/// 0.12 s after the second.
+const LATE_OOM: Duration = Duration::from_millis(2500);
 
 pub(crate) async fn start(api: &Api, container: &ContainerName, provided: &Provided) -> Result<Running, EngineError> {
     provided.check_direct()?;
@@ -175,17 +174,24 @@ async fn runs(api: &Api, container: &ContainerName) -> Result<bool, EngineError>
 }
 
 async fn oom_killed(api: &Api, container: &ContainerName, code: u8) -> Result<bool, EngineError> {
-    let mut pause = OOM_PAUSE;
-    for _ in 0..OOM_LOOKS {
-        let inspected = api.inspect(container.as_str()).await?;
-        let oom_killed = inspected.state.and_then(|state| state.oom_killed).unwrap_or(false);
-        let limited = inspected.host_config.and_then(|config| config.memory).is_some_and(|bytes| bytes > 0);
-        // A notice can only be missing if the command ended by SIGKILL, under a memory limit.
-        if oom_killed || code != 128 + 9 || !limited {
-            return Ok(oom_killed);
-        }
-        tokio::time::sleep(pause).await;
-        pause *= 2;
+    let inspected = api.inspect(container.as_str()).await?;
+    let oom_killed = inspected.state.and_then(|state| state.oom_killed).unwrap_or(false);
+    let limited = inspected.host_config.and_then(|config| config.memory).is_some_and(|bytes| bytes > 0);
+    // A notice can only be missing if the command ended by SIGKILL, under a memory limit.
+    match inspected.id {
+        Some(id) if !oom_killed && code == 128 + 9 && limited => has_oom_event(api, &id).await,
+        _ => Ok(oom_killed),
     }
-    Ok(false)
+}
+
+/// Engine 20.10 sets `OOMKilled` only at the exit. A notice that comes after it is nowhere but in the events.
+async fn has_oom_event(api: &Api, id: &str) -> Result<bool, EngineError> {
+    let filters = HashMap::from([("container", vec![id]), ("event", vec!["oom"])]);
+    // With all past events that the Engine has kept.
+    let options = EventsOptionsBuilder::new().since("1").filters(&filters).build();
+    match tokio::time::timeout(LATE_OOM, api.client().events(Some(options)).next()).await {
+        Ok(Some(event)) => event.map(|_| true).map_err(|error| api.error("events", error)),
+        Ok(None) => Err(api.lost("its events ended")),
+        Err(_) => Ok(false),
+    }
 }

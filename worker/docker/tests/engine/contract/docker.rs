@@ -18,7 +18,7 @@ use longshore_test_kit::wait::poll;
 use longshore_worker_docker::DockerEngine;
 use uuid::Uuid;
 
-use crate::contract::bench::{IMAGE, read, tar_of};
+use crate::contract::bench::{Bench, IMAGE, Ran, read, tar_of};
 use crate::contract::docker_kit::{behind, in_both_ways, supervised as bench};
 
 /// An image with USER tester, WORKDIR /home/tester, ENV, ENTRYPOINT and CMD.
@@ -188,18 +188,22 @@ async fn the_kernel_enforces_limits_and_hardening() {
     }
 }
 
+pub async fn run_out_of_memory(bench: &Bench<DockerEngine>) -> Ran {
+    // tail keeps the last line, which never ends. It waits: the Engine watches the memory only after the start.
+    let mut spec = bench.spec("until [ -e /started ]; do usleep 20000; done; exec tail /dev/zero");
+    spec.resources.memory_bytes = Some(16 << 20);
+    bench.create(&spec).await;
+    let running = bench.start(&spec).await;
+    let options = UploadToContainerOptionsBuilder::new().path("/").build();
+    let started = bollard::body_full(tar_of(&[("started", "")]).into());
+    behind().await.upload_to_container(spec.name.as_str(), Some(options), started).await.unwrap();
+    read(running).await
+}
+
 #[tokio::test]
 async fn an_oom_kill_differs_from_a_kill() {
     for bench in in_both_ways().await {
-        // tail keeps the last line, which never ends. It waits: the Engine watches the memory only after the start.
-        let mut spec = bench.spec("until [ -e /started ]; do usleep 20000; done; exec tail /dev/zero");
-        spec.resources.memory_bytes = Some(16 << 20);
-        bench.create(&spec).await;
-        let running = bench.start(&spec).await;
-        let options = UploadToContainerOptionsBuilder::new().path("/").build();
-        let started = bollard::body_full(tar_of(&[("started", "")]).into());
-        behind().await.upload_to_container(spec.name.as_str(), Some(options), started).await.unwrap();
-        let ran = read(running).await;
+        let ran = run_out_of_memory(&bench).await;
         assert_eq!(ran.status(), bench.killed());
         assert!(ran.exit.unwrap().oom_killed);
         bench.clean().await;

@@ -14,6 +14,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::time::timeout;
 
 use crate::contract::bench::{Bench, Connect, FOR_EVER, Kit, PATIENCE, create, read, read_until};
+use crate::contract::docker::run_out_of_memory;
 use crate::contract::docker_kit::{address, behind, in_both_ways, kit, supervised as bench};
 
 /// Docker behind a proxy that can cut off all calls of one kind.
@@ -24,6 +25,11 @@ struct Proxied {
 }
 
 async fn proxied(direct: bool) -> Proxied {
+    proxied_with(direct, |_| {}).await
+}
+
+/// `change` gets each piece of the Engine's answers.
+async fn proxied_with(direct: bool, change: fn(&mut [u8])) -> Proxied {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("docker.sock");
     let address = address().await;
@@ -42,7 +48,7 @@ async fn proxied(direct: bool) -> Proxied {
                 tokio::select! {
                     biased;
                     _ = told.wait_for(|kind| line.contains(kind)) => {}
-                    _ = tokio::io::copy_bidirectional(&mut near, &mut far) => {}
+                    _ = relay(&mut near, &mut far, change) => {}
                 }
             });
         }
@@ -54,6 +60,42 @@ async fn proxied(direct: bool) -> Proxied {
     });
     let bench = Bench::new(Kit { connect, ..kit(direct) }).await;
     Proxied { bench, cut, _dir: dir }
+}
+
+async fn relay(near: &mut UnixStream, far: &mut UnixStream, change: fn(&mut [u8])) -> std::io::Result<((), ())> {
+    let ((mut from_near, mut to_near), (mut from_far, mut to_far)) = (near.split(), far.split());
+    let requests = async {
+        tokio::io::copy(&mut from_near, &mut to_far).await?;
+        to_far.shutdown().await
+    };
+    let answers = async {
+        let mut piece = vec![0; 64 << 10];
+        while let count @ 1.. = from_far.read(&mut piece).await? {
+            change(&mut piece[..count]);
+            to_near.write_all(&piece[..count]).await?;
+        }
+        to_near.shutdown().await
+    };
+    tokio::try_join!(requests, answers)
+}
+
+/// On a busy machine, Engine 20.10 hears of one such kill in twenty after the exit, and leaves `OOMKilled` unset.
+#[tokio::test]
+async fn an_oom_kill_is_known_although_the_containers_state_lacks_it() {
+    fn unset(answer: &mut [u8]) {
+        let (set, unset) = (br#""OOMKilled":true"#, br#""OOMKilled":null"#);
+        if let Some(at) = answer.windows(set.len()).position(|bytes| bytes == set) {
+            answer[at..][..unset.len()].copy_from_slice(unset);
+        }
+    }
+    let Proxied { bench, cut: _cut, _dir } = proxied_with(true, unset).await;
+    assert!(run_out_of_memory(&bench).await.exit.unwrap().oom_killed);
+
+    // The same exit code under the same limit, and the other container's event is still there.
+    let mut spec = bench.spec("exit 137");
+    spec.resources.memory_bytes = Some(16 << 20);
+    assert!(!bench.run(&spec).await.exit.unwrap().oom_killed);
+    bench.clean().await;
 }
 
 #[tokio::test]
