@@ -3,9 +3,18 @@
 //! | question | answer |
 //! |---|---|
 //! | May a step reuse it? | A child its parent's parked one, or a spare one that [a sibling](leaves_container_to_sibling) has left; either only without a [misfit](longshore_protocol::fit::MadeWith::misfit) in tenant, network, mounts, services or entrypoint |
-//! | Is it committed after its command? | [`commit_cause`] |
+//! | Is it committed after its command? | [`commit_cause`], by the job's [`Handover`] |
 //! | Does it wait for another step then, or is it removed? | [`fate`] |
 //! | How many wait, and for how long? | [`limit`], by `--parked`, `--parked-for` and `--failed-for` |
+//!
+//! The core chooses that hand-over, since it knows the step's children (`handover_of` in `decide/dispatch.rs`):
+//!
+//! | a step that passes, and | hands over | committed |
+//! |---|---|---|
+//! | has no child, or caches only its result | `Nothing` | no |
+//! | has one child, which fits the container, is in the same pool and has no `retry` | `Live` | only when needed |
+//! | has another child or several, or is exclusive | `Snapshot` | at once |
+//! | caches its files, or has `snapshot: always` | `Cached`, `Always` | at once |
 //!
 //! These hold if the step ended in order. A container in which something may still run, or whose attempt was abandoned,
 //! is removed at once. A cancelled step's is committed only for a clean-up step, and never parked.
@@ -16,8 +25,11 @@
 //! | a container that is | is also removed |
 //! |---|---|
 //! | parked | if it cannot be cleaned or take its child's limits, or the child does not fit; if a commit of it is in doubt. It is committed first, unless nobody needs its files. A second waiting child has it committed too |
-//! | spare | if a sibling changed its parent's files; with its snapshot |
-//! | retired | when an image has lost a layer |
+//! | spare | if a sibling changed its parent's files; if it cannot take a sibling's limits; with its snapshot; at once, while twice the limit wait or leave |
+//! | retired | if it cannot be stopped; when an image has lost a layer |
+//!
+//! A worker that starts takes back the containers that its records name, and removes its others. A debug session's own
+//! container is no workspace, and goes with the session.
 
 use std::time::Duration;
 
@@ -162,7 +174,7 @@ pub(crate) fn leaves_container_to_sibling(job: &Job) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, strum::VariantNames)]
 #[strum(serialize_all = "snake_case")]
 pub(crate) enum Cause {
-    /// The job asks for it: several children need the files, or one child may need them twice.
+    /// The job asks for it: no single child can continue in the container, or a clean-up step needs the files.
     Asked,
     /// The step has a cache key.
     Key,
