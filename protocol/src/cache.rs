@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::features::Extras;
+use crate::features::Features;
 use crate::hashes::BlobHash;
 pub use crate::hashes::RecipeHash;
 use crate::ids::PoolName;
@@ -39,8 +39,8 @@ pub struct Recipe<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     pool: Option<&'a PoolName>,
     /// Secrets count by their names. Inputs and values of other steps come later: see [`RecipeHash::with`].
-    #[serde(skip_serializing_if = "Extras::is_empty")]
-    extras: Extras,
+    #[serde(rename = "extras", skip_serializing_if = "Features::is_empty")] // released cache keys hash this name
+    features: Features,
 }
 
 impl<'a> Recipe<'a> {
@@ -65,7 +65,7 @@ impl<'a> Recipe<'a> {
             files: None,
             network: (spec.network != Network::default()).then_some(spec.network),
             pool: (spec.pool != PoolName::default()).then_some(&spec.pool),
-            extras: deciding(&spec.extras),
+            features: deciding(&spec.features),
         }
     }
 
@@ -85,14 +85,14 @@ impl<'a> Recipe<'a> {
 }
 
 /// Without limits and without builds' packs, whose times differ in every checkout.
-fn deciding(extras: &Extras) -> Extras {
-    let mut extras = Extras { build: None, ..extras.clone() }; // the build counts as the image
-    extras.shape.shm_bytes = None;
-    extras.shape.ulimits.clear();
-    for build in extras.services.iter_mut().filter_map(|service| service.build.as_mut()) {
+fn deciding(features: &Features) -> Features {
+    let mut features = Features { build: None, ..features.clone() }; // the build counts as the image
+    features.shape.shm_bytes = None;
+    features.shape.ulimits.clear();
+    for build in features.services.iter_mut().filter_map(|service| service.build.as_mut()) {
         build.blob.take_if(|_| build.content.is_some());
     }
-    extras
+    features
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! What a worker can do, and what a job needs (P28).
 //!
 //! A worker ignores the fields that it does not know, so it would run a newer job wrongly and pass it. A feature that
-//! workers must know gets a [`Capability`], and [`Extras::needs`](crate::features::Extras::needs) says when it is used.
+//! workers must know gets a [`Capability`], and [`Features::needs`](crate::features::Features::needs) says when
+//! it is used.
 
 use std::borrow::Cow;
 use std::fmt;

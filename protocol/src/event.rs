@@ -149,7 +149,7 @@ pub struct AttemptResult {
     /// The image that its files started from. Older workers send `None`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<ImageHash>,
-    /// What its [other images](crate::features::Extras::other_images) were on its Engine. Older workers send none.
+    /// What its [other images](crate::features::Features::other_images) were on its Engine. Older workers send none.
     #[serde(default, skip_serializing_if = "ImageContents::is_empty")]
     pub other_images: ImageContents,
     /// The files and values that it handed out, if any.

@@ -21,7 +21,7 @@ pub struct MadeWith {
 impl MadeWith {
     /// That of a new container for a tenant's step.
     pub fn of(tenant: &str, step: &StepSpec) -> Self {
-        Self { tenant: tenant.to_owned(), network: step.network, shape: step.extras.shape.clone() }
+        Self { tenant: tenant.to_owned(), network: step.network, shape: step.features.shape.clone() }
     }
 
     /// Why a tenant's step cannot run in the container, although that has its parent's files. For the step's log.
@@ -29,9 +29,9 @@ impl MadeWith {
         let misfits = [
             (self.tenant != tenant, "it belongs to another tenant"),
             (self.network != step.network, "it has another network"),
-            (self.shape != step.extras.shape, "it has other `caches`, `shm`, `tmpfs` or `ulimits`"),
-            (!step.extras.shares_containers(), "it does not know the step's services"),
-            (step.extras.entrypoint, "only an image or a snapshot says what the entrypoint is"),
+            (self.shape != step.features.shape, "it has other `caches`, `shm`, `tmpfs` or `ulimits`"),
+            (!step.features.shares_containers(), "it does not know the step's services"),
+            (step.features.entrypoint, "only an image or a snapshot says what the entrypoint is"),
         ];
         misfits.into_iter().find_map(|(is_so, because)| is_so.then_some(because))
     }

@@ -5,7 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::capabilities::Capabilities;
-use crate::features::Extras;
+use crate::features::Features;
 use crate::hashes::{BlobHash, ImageHash};
 use crate::ids::{Attempt, Epoch, ExecutionId, PoolName, RunId, Shard, StepName};
 pub use crate::resources::Resources;
@@ -152,8 +152,8 @@ pub struct StepSpec {
     #[serde(default)]
     pub pool: PoolName,
     /// What it has beside its command.
-    #[serde(default, skip_serializing_if = "Extras::is_empty")]
-    pub extras: Extras,
+    #[serde(rename = "extras", default, skip_serializing_if = "Features::is_empty")]
+    pub features: Features,
 }
 
 /// A script for a shell, or an argv without one.

@@ -167,7 +167,7 @@ pub(crate) fn limit(kind: Kind, config: &Config, needs_disk: bool, is_stopping: 
 
 /// Whether a step may leave its container to a sibling. It is then never committed, so no commit can be in doubt.
 pub(crate) fn leaves_container_to_sibling(job: &Job) -> bool {
-    job.handover == Handover::Nothing && !job.hands_over_failed && job.spec.extras.shares_containers()
+    job.handover == Handover::Nothing && !job.hands_over_failed && job.spec.features.shares_containers()
 }
 
 /// Why a container is committed: the values of the label `cause`.

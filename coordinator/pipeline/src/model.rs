@@ -204,14 +204,15 @@ pub enum SnapshotRule {
 impl Pipeline {
     /// Whether it has something that 0.1.0 does not know. No worker or coordinator of that version may get it (P28).
     pub fn is_extended(&self) -> bool {
-        self.concurrency.is_some() || self.steps.iter().any(|step| step.is_evaluated() || !step.spec.extras.is_empty())
+        self.concurrency.is_some()
+            || self.steps.iter().any(|step| step.is_evaluated() || !step.spec.features.is_empty())
     }
 
     /// What a worker must be able to do for any of its steps. A parent must not leave its files on a host that cannot run
     /// the child, so all steps need the same.
     pub fn needs(&self) -> Capabilities {
         let of_run = Capabilities::NONE.with_if(self.is_extended(), Capability::Features);
-        self.steps.iter().fold(of_run, |needs, step| needs.union(step.spec.extras.needs()))
+        self.steps.iter().fold(of_run, |needs, step| needs.union(step.spec.features.needs()))
     }
 
     /// The size of its commands, environments and uploaded directories. Each directory counts once.
@@ -231,12 +232,12 @@ impl Pipeline {
 
     /// The images that its steps and their services build, and those that these begin with.
     pub fn builds(&self) -> impl Iterator<Item = &Build> {
-        self.steps.iter().flat_map(|step| step.spec.extras.builds()).flat_map(Build::with_parents)
+        self.steps.iter().flat_map(|step| step.spec.features.builds()).flat_map(Build::with_parents)
     }
 
     /// Those of its steps and their services, to fill in their blobs.
     pub fn builds_mut(&mut self) -> impl Iterator<Item = &mut Build> {
-        self.steps.iter_mut().flat_map(|step| step.spec.extras.builds_mut())
+        self.steps.iter_mut().flat_map(|step| step.spec.features.builds_mut())
     }
 }
 

@@ -152,7 +152,7 @@ fn with(step: &PlannedStep) -> String {
     for source in &step.sources {
         words.push(format!("{} → {}", source.path, source.target));
     }
-    words.extend(extras(step));
+    words.extend(features(step));
     if step.keep_going && step.when.is_passed() {
         words.push("keep going".to_owned());
     }
@@ -162,8 +162,8 @@ fn with(step: &PlannedStep) -> String {
     words.join(", ")
 }
 
-fn extras(step: &PlannedStep) -> Vec<String> {
-    let (extras, mut words) = (&step.spec.extras, Vec::new());
+fn features(step: &PlannedStep) -> Vec<String> {
+    let (features, mut words) = (&step.spec.features, Vec::new());
     let deferred = step.deferred.as_deref();
     words.extend(match step.when {
         When::Failed => Some("when failed".to_owned()),
@@ -177,11 +177,11 @@ fn extras(step: &PlannedStep) -> Vec<String> {
     let matrix = deferred.and_then(|deferred| deferred.matrix.as_ref());
     list("computed matrix", matrix.iter().flat_map(|matrix| matrix.axes.keys()).map(String::as_str).collect());
     list("inputs", step.inputs.iter().map(|input| input.from.base()).collect());
-    list("outputs", extras.outputs.iter().map(String::as_str).collect());
-    list("secrets", extras.secrets.iter().map(|secret| &*secret.name).collect());
-    list("services", extras.services.iter().map(|service| &*service.name).collect());
-    list("caches", extras.shape.caches.iter().map(|cache| &*cache.path).collect());
-    words.extend(extras.entrypoint.then(|| "entrypoint".to_owned()));
+    list("outputs", features.outputs.iter().map(String::as_str).collect());
+    list("secrets", features.secrets.iter().map(|secret| &*secret.name).collect());
+    list("services", features.services.iter().map(|service| &*service.name).collect());
+    list("caches", features.shape.caches.iter().map(|cache| &*cache.path).collect());
+    words.extend(features.entrypoint.then(|| "entrypoint".to_owned()));
     words
 }
 

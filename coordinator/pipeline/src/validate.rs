@@ -65,10 +65,10 @@ fn step(step: &PlannedStep) -> Result<(), String> {
     let spec = &step.spec;
     limits::instance_name(step.name.as_str())?;
     match &step.parent {
-        Parent::Image(_) if spec.extras.build.is_some() => {}
+        Parent::Image(_) if spec.features.build.is_some() => {}
         Parent::Image(_) if step.deferred.as_ref().is_some_and(|deferred| deferred.image.is_some()) => {}
         Parent::Image(reference) => limits::image(reference)?,
-        Parent::Step(_) if spec.extras.build.is_some() => return Err("it has both a parent and a build".to_owned()),
+        Parent::Step(_) if spec.features.build.is_some() => return Err("it has both a parent and a build".to_owned()),
         Parent::Step(parent) if step.needs.contains(parent) => {
             return Err("its parent is also in `needs`".to_owned());
         }
@@ -77,11 +77,11 @@ fn step(step: &PlannedStep) -> Result<(), String> {
     if step.needs.iter().collect::<HashSet<_>>().len() != step.needs.len() {
         return Err("`needs` has a step twice".to_owned());
     }
-    if !spec.extras.entrypoint || spec.command != Command::Argv(Vec::new()) {
+    if !spec.features.entrypoint || spec.command != Command::Argv(Vec::new()) {
         limits::command(&spec.command)?;
     }
     limits::env(&spec.env)?;
-    features::check(&spec.extras)?;
+    features::check(&spec.features)?;
     evaluated(step)?;
     limits::total(spec)?;
     spec.workdir.as_deref().map_or(Ok(()), |path| limits::absolute("`workdir`", path))?;
@@ -126,7 +126,7 @@ fn evaluated(step: &PlannedStep) -> Result<(), String> {
 fn deferred(step: &PlannedStep, deferred: &Deferred) -> Result<(), String> {
     deferred.codes().try_for_each(deferred::check_code)?;
     deferred.env.keys().try_for_each(|name| limits::env_name(name))?;
-    let names_image = matches!(step.parent, Parent::Image(_)) && step.spec.extras.build.is_none();
+    let names_image = matches!(step.parent, Parent::Image(_)) && step.spec.features.build.is_none();
     if deferred.image.is_some() && !(names_image && deferred.matrix.is_some()) {
         return Err("only the name of an image in a computed matrix can be deferred".to_owned());
     }

@@ -62,7 +62,7 @@ fn other_pool(child: &PlannedStep, parent: &PlannedStep) -> Option<String> {
 }
 
 fn sources_in_cache(step: &PlannedStep) -> Option<String> {
-    let caches = &step.spec.extras.shape.caches;
+    let caches = &step.spec.features.shape.caches;
     let within = |source: &SourceDir| caches.iter().find(|cache| is_within(&source.target, &cache.path));
     let cache = step.sources.iter().find_map(within)?;
     Some(format!(

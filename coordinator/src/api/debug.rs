@@ -100,7 +100,7 @@ fn candidates(lineage: &Lineage, workers: &[WorkerView], snapshots: &[SnapshotVi
         let nearest = lineage.nearest_first().position(holds).unwrap_or(usize::MAX);
         (nearest != 0, !ran_it || step.passed, nearest, !ran_it)
     };
-    let needs = lineage.nearest_first().fold(Capabilities::NONE, |needs, past| needs.union(past.spec.extras.needs()));
+    let needs = lineage.nearest_first().fold(Capabilities::NONE, |needs, past| needs.union(past.spec.features.needs()));
     let able = workers.iter().filter(|view| view.pool == step.spec.pool && view.capabilities.covers(needs));
     let serving = able.filter(|view| !view.draining && !view.disk_full);
     let mut serving: Vec<WorkerId> = serving.map(|view| view.worker.clone()).collect();

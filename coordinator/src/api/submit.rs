@@ -145,7 +145,7 @@ async fn check_blobs(state: &ApiState, pipeline: &Pipeline) -> Result<(), ApiErr
                 step.name
             )));
         }
-        let builds = step.spec.extras.builds().flat_map(Build::with_parents).map(|build| (&build.path, &build.blob));
+        let builds = step.spec.features.builds().flat_map(Build::with_parents).map(|build| (&build.path, &build.blob));
         let sources = step.sources.iter().map(|source| (&source.path, &source.blob));
         for (path, blob) in sources.chain(builds) {
             let Some((hash, bytes)) = blob else {

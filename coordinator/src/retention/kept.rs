@@ -79,7 +79,7 @@ impl KeptRun {
                     let sources = pipeline.steps.iter().flat_map(|step| &step.sources);
                     kept.blobs.extend(sources.filter_map(|source| Some(source.blob.clone()?.0)));
                     kept.blobs.extend(pipeline.builds().filter_map(|build| Some(build.blob.clone()?.0)));
-                    let caches = pipeline.steps.iter().flat_map(|step| &step.spec.extras.shape.caches);
+                    let caches = pipeline.steps.iter().flat_map(|step| &step.spec.features.shape.caches);
                     kept.cache_keys.extend(caches.map(|cache| cache.key.clone()));
                     kept.built_images.extend(pipeline.builds().map(|build| build.reference(&kept.summary.tenant)));
                 }

@@ -1,6 +1,6 @@
 //! What a step has beside its command, one module for each feature. A job carries them in its field `extras`.
 //!
-//! A worker would ignore one that it does not know, so each [needs](Extras::needs) a capability (P28).
+//! A worker would ignore one that it does not know, so each [needs](Features::needs) a capability (P28).
 
 mod builds;
 mod caches;
@@ -26,8 +26,8 @@ use crate::capabilities::{Capabilities, Capability};
 
 /// What a step has beside its command.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(default)]
-pub struct Extras {
+#[serde(rename = "Extras", default)] // its released name in the OpenAPI document, and so in generated clients
+pub struct Features {
     /// Patterns of the files that it hands out, relative to its working directory or absolute.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub outputs: Vec<String>,
@@ -60,7 +60,7 @@ pub struct Extras {
     pub shape: Shape,
 }
 
-impl Extras {
+impl Features {
     /// What a worker must be able to do for the step.
     pub fn needs(&self) -> Capabilities {
         Capabilities::NONE

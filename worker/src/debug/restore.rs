@@ -74,7 +74,7 @@ async fn start_from<E: Engine>(sandbox: &mut Sandbox<'_, E>, step: &PastStep, us
 /// Pulls or builds it, unless the Engine has it.
 async fn find_image<E: Engine>(context: &Context<E>, lineage: &Lineage, user: &User) -> Result<String, Failed> {
     let root = lineage.ancestors.first().unwrap_or(&lineage.step);
-    let Some(build) = &root.spec.extras.build else {
+    let Some(build) = &root.spec.features.build else {
         return Ok(image::find(context, &lineage.image, lineage.pinned).await?.id.0);
     };
     let present = builds::find(context, &lineage.tenant, build).await?;
@@ -97,15 +97,15 @@ fn obstacle(step: &PastStep, no_rebuild: bool) -> Option<&'static str> {
         (no_rebuild, "you asked for no rebuild"),
         (!step.passed, "it has not passed"),
         (step.spec.exclusive, "an exclusive step never runs again"), // P18
-        (!step.spec.extras.secrets.is_empty(), "it needs secrets"),
-        (!step.spec.extras.services.is_empty(), "it needs services"),
+        (!step.spec.features.secrets.is_empty(), "it needs secrets"),
+        (!step.spec.features.services.is_empty(), "it needs services"),
     ];
     obstacles.into_iter().find_map(|(applies, why)| applies.then_some(why))
 }
 
 /// Runs a step on the sandbox's files. Returns whether it has passed.
 async fn rebuild<E: Engine>(sandbox: &mut Sandbox<'_, E>, step: &PastStep, user: &User) -> Result<bool, Failed> {
-    let entrypoint = if step.spec.extras.entrypoint { sandbox.entrypoint().await? } else { Entrypoint::default() };
+    let entrypoint = if step.spec.features.entrypoint { sandbox.entrypoint().await? } else { Entrypoint::default() };
     let (context, command) = (sandbox.context, sandbox.command(step, &entrypoint));
     let container = sandbox.container_for(step, &command).await?;
     user.waits_for(inputs::inject_all(context, &container, &step.spec)).await?;

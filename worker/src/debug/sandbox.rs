@@ -61,14 +61,14 @@ impl<'a, E: Engine> Sandbox<'a, E> {
         command: &CommandSpec,
     ) -> Result<ContainerName, EngineError> {
         let name = self.reuse_or_create(step, command).await?;
-        for cache in &step.spec.extras.shape.caches {
+        for cache in &step.spec.features.shape.caches {
             self.context.engine.inject(&name, step.spec.user.as_deref(), &cache.path, Cursor::new(EMPTY_TAR)).await?;
         }
         Ok(name)
     }
 
     async fn reuse_or_create(&mut self, step: &PastStep, command: &CommandSpec) -> Result<ContainerName, EngineError> {
-        let shape = Shape { caches: Vec::new(), ..step.spec.extras.shape.clone() };
+        let shape = Shape { caches: Vec::new(), ..step.spec.features.shape.clone() };
         if let Some(ContainerSpec { name, network, shape: had, .. }) = self.container.clone() {
             let engine = &self.context.engine;
             let is_clean = self.context.supervised().await && engine.clean(&name).await? == Cleaned::Ready;

@@ -64,9 +64,12 @@ fn script(text: &str) -> Vec<String> {
 }
 
 fn left_out(step: &PastStep) -> Option<String> {
-    let extras = &step.spec.extras;
-    let all =
-        [("secrets", extras.secrets.len()), ("services", extras.services.len()), ("caches", extras.shape.caches.len())];
+    let features = &step.spec.features;
+    let all = [
+        ("secrets", features.secrets.len()),
+        ("services", features.services.len()),
+        ("caches", features.shape.caches.len()),
+    ];
     let used: Vec<&str> = all.into_iter().filter(|(_, count)| *count > 0).map(|(what, _)| what).collect();
     (!used.is_empty()).then(|| used.join(" and "))
 }

@@ -328,7 +328,7 @@ pub(crate) mod tests {
             resources: Resources::default(),
             network: Network::None,
             pool: longshore_protocol::PoolName::default(),
-            extras: longshore_protocol::features::Extras::default(),
+            features: longshore_protocol::features::Features::default(),
         };
         let job = Job {
             run,

@@ -24,7 +24,7 @@ pub(crate) enum Secrets {
 impl Secrets {
     /// Before the coordinator has answered.
     pub(super) fn of(job: &Job) -> Self {
-        if job.spec.extras.secrets.is_empty() { Self::Unneeded } else { Self::Wanted }
+        if job.spec.features.secrets.is_empty() { Self::Unneeded } else { Self::Wanted }
     }
 
     pub(crate) fn is_wanted(&self) -> bool {

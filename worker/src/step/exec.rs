@@ -59,7 +59,7 @@ pub(super) async fn exec<E: Engine>(context: &Context<E>, task: &mut Task) -> En
             task.note(&format!("the command cannot be started: {reason}")).await;
             End::of(Outcome::Failed { exit })
         }
-        Err(EngineError::CannotStart { reason, exit: None }) if !task.job.spec.extras.shape.is_empty() => {
+        Err(EngineError::CannotStart { reason, exit: None }) if !task.job.spec.features.shape.is_empty() => {
             let end = End::wrong_shape(&task.mask_text(&reason));
             noted(task, end).await
         }

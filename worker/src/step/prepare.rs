@@ -91,7 +91,7 @@ async fn find_image<E: Engine>(
     reference: &str,
     pinned: Option<ImageHash>,
 ) -> Result<Image, End> {
-    if let Some(build) = task.job.spec.extras.build.clone() {
+    if let Some(build) = task.job.spec.features.build.clone() {
         return Box::pin(builds::ensure(context, task, &build)).await;
     }
     unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, image::find(context, reference, pinned)).await?
@@ -99,8 +99,8 @@ async fn find_image<E: Engine>(
 
 /// The snapshot of the step's cache key, if the Engine has it and it stands for all that the step gives.
 async fn find_cached<E: Engine>(context: &Context<E>, task: &Task) -> Result<Option<SnapshotId>, End> {
-    let extras = &task.job.spec.extras;
-    if extras.values || extras.summary || !extras.outputs.is_empty() {
+    let features = &task.job.spec.features;
+    if features.values || features.summary || !features.outputs.is_empty() {
         return Ok(None);
     }
     let Some(id) = task.cache_snapshot() else { return Ok(None) };
@@ -110,7 +110,7 @@ async fn find_cached<E: Engine>(context: &Context<E>, task: &Task) -> Result<Opt
 
 async fn create_container<E: Engine>(context: &Context<E>, task: &mut Task, image: String) -> Result<(), End> {
     check_stop(&task.attempt.stop)?;
-    if task.job.spec.extras.entrypoint {
+    if task.job.spec.features.entrypoint {
         task.entrypoint = match context.retrying("entrypoint", || context.engine.entrypoint(&image)).await {
             Ok(entrypoint) => entrypoint,
             Err(error @ EngineError::NoImage { .. }) => return Err(image_lost(context, task, image, error).await),
@@ -124,7 +124,7 @@ async fn create_container<E: Engine>(context: &Context<E>, task: &mut Task, imag
         match task.workspace.create(context, &task.job, image.clone(), features::command_of(task)).await {
             Ok(created) => created,
             Err(error @ EngineError::NoImage { .. }) => return Err(image_lost(context, task, image, error).await),
-            Err(EngineError::CannotStart { reason, .. }) if !task.job.spec.extras.shape.is_empty() => {
+            Err(EngineError::CannotStart { reason, .. }) if !task.job.spec.features.shape.is_empty() => {
                 return Err(End::wrong_shape(&reason));
             }
             // The container may exist although no answer came.
@@ -166,7 +166,7 @@ async fn note_excess_cpus<E: Engine>(context: &Context<E>, task: &mut Task) {
 /// If this is dropped half-way, the container has only half of the files, and is removed.
 async fn inject_files<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
     let (container, job) = (task.workspace.container(), &task.job);
-    if job.spec.sources.is_empty() && job.spec.extras.inputs.is_empty() {
+    if job.spec.sources.is_empty() && job.spec.features.inputs.is_empty() {
         return Ok(());
     }
     let all = inputs::inject_all(context, container, &job.spec);

@@ -86,7 +86,7 @@ async fn open_spool<E: Engine>(
 }
 
 async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: FoundState) -> End {
-    let has_services = !task.job.spec.extras.services.is_empty();
+    let has_services = !task.job.spec.features.services.is_empty();
     let is_collected = matches!(found, FoundState::Result(_));
     let end = match found {
         FoundState::Nothing => match prepare::prepare(context, task).await {

@@ -92,7 +92,7 @@ impl Workspace {
         command: CommandSpec,
     ) -> Result<Created, EngineError> {
         let (name, MadeWith { tenant, network, shape }) = (self.container.clone(), self.made_with.clone());
-        let hosts = job.spec.extras.services.iter().map(|service| service.name.clone()).collect();
+        let hosts = job.spec.features.services.iter().map(|service| service.name.clone()).collect();
         let spec = ContainerSpec { name, image, command, resources: job.spec.resources, network, tenant, shape, hosts };
         let created = container::create(context, &spec).await?;
         // The findings of an earlier worker were outdated, and the command was made for a supervisor. A retry knows.

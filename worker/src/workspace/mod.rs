@@ -114,12 +114,13 @@ impl Workspace {
     }
 
     fn facts<'a, E: Engine>(&self, context: &Context<E>, job: &'a Job, outcome: &'a Outcome) -> Facts<'a> {
-        let is_reusable = self.supervised && self.condition != Condition::Spent && job.spec.extras.shares_containers();
+        let is_reusable =
+            self.supervised && self.condition != Condition::Spent && job.spec.features.shares_containers();
         let retired = context.limit(Kind::Retired);
         Facts {
             handover: &job.handover,
             hands_over_failed: job.hands_over_failed,
-            has_secrets: !job.spec.extras.secrets.is_empty(),
+            has_secrets: !job.spec.features.secrets.is_empty(),
             outcome,
             is_committed: false,
             supervised: self.supervised,

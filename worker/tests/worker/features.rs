@@ -10,9 +10,9 @@ use longshore_protocol::{BlobHash, Outcome};
 
 use crate::fleet::Fleet;
 
-/// The job with these extras, written as in `docs/internals/messages.md`.
-pub(crate) fn with(mut job: Job, extras: serde_json::Value) -> Job {
-    job.spec.extras = serde_json::from_value(extras).unwrap();
+/// The job with these features, written as in `docs/internals/messages.md`.
+pub(crate) fn with(mut job: Job, features: serde_json::Value) -> Job {
+    job.spec.features = serde_json::from_value(features).unwrap();
     job
 }
 

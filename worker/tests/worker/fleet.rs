@@ -10,7 +10,7 @@ use longshore_protocol::broker::memory::MemoryBroker;
 use longshore_protocol::broker::{Broker as _, Consumer, Delivery, Outgoing};
 use longshore_protocol::control::{Control, ControlMessage};
 use longshore_protocol::event::{AttemptId, AttemptRecord, Event, EventMessage, Finished, Hello};
-use longshore_protocol::features::Extras;
+use longshore_protocol::features::Features;
 use longshore_protocol::heartbeat::{Heartbeat, HeartbeatMessage};
 use longshore_protocol::job::{Base, Command, Handover, Job, Network, Resources, StepSpec};
 use longshore_protocol::output::{Offsets, OutputMessage, Stream};
@@ -169,7 +169,7 @@ impl Fleet {
                 resources: Resources::default(),
                 network: Network::None,
                 pool: PoolName::default(),
-                extras: Extras::default(),
+                features: Features::default(),
             },
             base: Base::Image { reference: "base".to_owned(), pinned: None },
             handover: Handover::Nothing,
@@ -193,7 +193,7 @@ impl Fleet {
 
     pub(crate) async fn dispatch(&self, job: &Job) {
         let second = self.topology.pool2_jobs(Shard(0), &PoolName::default());
-        let queue = if job.spec.extras.is_empty() { self.pool_queue() } else { second };
+        let queue = if job.spec.features.is_empty() { self.pool_queue() } else { second };
         self.publish(&queue, wire::encode(job)).await;
     }
 

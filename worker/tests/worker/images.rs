@@ -68,7 +68,7 @@ async fn the_entrypoint_gets_the_command_or_the_images_own_also_in_a_child() {
     let (worker, _) = fleet.started().await;
     let passing = |mut job: Job, words: &[&str]| {
         job.spec.command = Command::Argv(words.iter().map(ToString::to_string).collect());
-        job.spec.extras.entrypoint = true;
+        job.spec.features.entrypoint = true;
         job
     };
     let build = upload(&fleet, "FROM base\nENTRYPOINT [\"echo\", \"to\"]\nCMD [\"all\"]");

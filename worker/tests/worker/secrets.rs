@@ -124,12 +124,12 @@ async fn without_a_supervisor_secrets_services_and_exclusive_caches_are_refused(
     let mut fleet = Fleet::new().await;
     fleet.direct = true;
     let (worker, _) = fleet.started().await;
-    for (what, extras) in [
+    for (what, features) in [
         ("secrets", json!({"secrets": [{"name": "TOKEN"}]})),
         ("services", json!({"services": [{"name": "db", "image": "base", "ready_timeout_ms": 1}]})),
         ("caches", json!({"shape": {"caches": [{"path": "/c", "key": "c", "exclusive": true}]}})),
     ] {
-        let finished = fleet.run_job(&with(fleet.job(what, "true"), extras)).await;
+        let finished = fleet.run_job(&with(fleet.job(what, "true"), features)).await;
         assert_error(&finished, &format!("{what} need the supervisor"));
     }
     assert_eq!(fleet.heartbeat_where(|_| true).await.needs_secrets, []);

@@ -31,8 +31,8 @@ async fn a_step_starts_once_its_service_is_ready_and_hands_out_its_masked_log() 
     let (worker, _) = fleet.started().await;
     let script = format!("echo login {VALUE}; await boot; echo > /up; await never");
     let mut job = with_db(Job { handover: Handover::Live, ..fleet.job("a", "echo r > /report") }, &script, &json!({}));
-    job.spec.extras.secrets = serde_json::from_value(json!([{"name": "TOKEN"}])).unwrap();
-    job.spec.extras.outputs = vec!["report".to_owned()];
+    job.spec.features.secrets = serde_json::from_value(json!([{"name": "TOKEN"}])).unwrap();
+    job.spec.features.outputs = vec!["report".to_owned()];
     let _container_stays = fleet.engine.hold("destroy");
     fleet.dispatch(&job).await;
     give(&mut fleet, &worker, &job).await;

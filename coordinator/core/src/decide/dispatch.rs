@@ -113,7 +113,7 @@ fn only_child_can_continue(run: &Run, parent: usize) -> bool {
     let (from, to) = (run.planned(parent), run.planned(child));
     let once = to.retry.max == 0 || run.steps[child].rebuild_of.is_some();
     let misfit = MadeWith::of(&run.tenant, &from.spec).misfit(&run.tenant, &to.spec);
-    let fits = from.spec.extras.shares_containers() && misfit.is_none();
+    let fits = from.spec.features.shares_containers() && misfit.is_none();
     once && fits && !to.is_placeholder() && from.spec.pool == to.spec.pool
 }
 
@@ -129,17 +129,17 @@ pub(crate) fn spec_of(run: &Run, index: usize) -> Result<StepSpec, String> {
         let Rendered { command, env } = evaluated.rendered.clone();
         spec.command = command.unwrap_or(spec.command);
         spec.env.extend(env);
-        spec.extras.inputs = evaluated.inputs.to_vec();
+        spec.features.inputs = evaluated.inputs.to_vec();
     }
-    spec.extras.builds_mut().for_each(|build| build.no_cache = run.pipeline.no_cache);
+    spec.features.builds_mut().for_each(|build| build.no_cache = run.pipeline.no_cache);
     let of_parent =
-        run.parent(index).into_iter().flat_map(|parent| run.planned(parent).spec.extras.shape.mount_points());
-    let is_unmounted = |path: &&String| planned.spec.extras.shape.mount_points().all(|own| own != *path);
-    spec.extras.unmounted = of_parent.filter(is_unmounted).cloned().collect();
+        run.parent(index).into_iter().flat_map(|parent| run.planned(parent).spec.features.shape.mount_points());
+    let is_unmounted = |path: &&String| planned.spec.features.shape.mount_points().all(|own| own != *path);
+    spec.features.unmounted = of_parent.filter(is_unmounted).cloned().collect();
     if run.steps[index].rebuild_of.is_some() {
         // P20: what the step handed out stays.
-        spec.extras.outputs.clear();
-        spec.extras.values = false;
+        spec.features.outputs.clear();
+        spec.features.values = false;
     }
     Ok(spec)
 }

@@ -10,7 +10,7 @@ impl Core {
     pub(super) fn grant_secrets(&self, sender: Sender, claim: &AttemptId, out: &mut Decision) {
         let Ownership::Owner(attempt) = self.state.ownership(sender.worker, claim) else { return };
         let run = &self.state.runs[&attempt.run];
-        let secrets = &run.planned(attempt.step).spec.extras.secrets;
+        let secrets = &run.planned(attempt.step).spec.features.secrets;
         if let Some(key) = self.state.workers[sender.worker].hello.key.as_ref().filter(|_| !secrets.is_empty()) {
             out.secrets.push(SecretsWanted {
                 worker: sender.worker.clone(),

@@ -114,7 +114,7 @@ fn split(tenant: &str, step: &PlannedStep) -> (Text, Common) {
     };
     let image = match parent {
         Parent::Image(image) => {
-            Some(spec.extras.build.as_ref().map_or_else(|| image.clone(), |it| it.reference(tenant)))
+            Some(spec.features.build.as_ref().map_or_else(|| image.clone(), |it| it.reference(tenant)))
         }
         Parent::Step(_) => None,
     };

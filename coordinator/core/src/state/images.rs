@@ -36,7 +36,7 @@ impl Run {
 
     /// How the image that a step's files start from is built, if it is not pulled.
     pub(crate) fn build(&self, step: usize) -> Option<&Build> {
-        self.pipeline.steps[self.graph.root[self.original(step)]].spec.extras.build.as_deref()
+        self.pipeline.steps[self.graph.root[self.original(step)]].spec.features.build.as_deref()
     }
 
     /// What stands for a step's image in its cache key. Two builds of the same files differ, so those count instead.
@@ -59,7 +59,9 @@ impl Run {
     /// The images of a step's services, and the bases of its builds.
     pub(crate) fn other_images(&self, step: usize) -> impl Iterator<Item = ImageName> {
         let spec = &self.planned(step).spec;
-        spec.extras.other_images().map(|reference| ImageName { reference: reference.clone(), pool: spec.pool.clone() })
+        spec.features
+            .other_images()
+            .map(|reference| ImageName { reference: reference.clone(), pool: spec.pool.clone() })
     }
 
     /// What those are in this run; `None` until all are resolved. One that no host has is left out: a stage of a

@@ -32,7 +32,7 @@ fn one_entry_appends_the_instances_and_what_waits_gets_the_outputs_of_each() {
     assert!(core.explained(run, "test[dir=api]").contains("the matrix of test was computed, with this instance"));
     let last = core.hand_out(&jobs[1].1, Outcome::Passed, outputs("web", &[]));
     assert_eq!(orders(&last), ["a: remove"], "no step needs the files of find any more");
-    let targets: Vec<_> = last.first_job().spec.extras.inputs.into_iter().map(|input| input.target).collect();
+    let targets: Vec<_> = last.first_job().spec.features.inputs.into_iter().map(|input| input.target).collect();
     assert_eq!(targets, ["/all/dir=api", "/all/dir=web"]);
 }
 

@@ -45,7 +45,7 @@ fn a_fan_in_gets_what_passed_and_failed_instances_handed_out_and_keeps_it_apart(
     let jobs = submitted.jobs();
     core.hand_out(&jobs[0].1, Outcome::Passed, outputs("one", &[]));
     core.hand_out(&jobs[1].1, FAILED, outputs("two", &[]));
-    let inputs = core.end(&jobs[2].1, FAILED).first_job().spec.extras.inputs;
+    let inputs = core.end(&jobs[2].1, FAILED).first_job().spec.features.inputs;
     let inputs: Vec<_> = inputs.iter().map(|input| (&*input.target, input.optional)).collect();
     assert_eq!(inputs, [("/reports/v=1", false), ("/reports/v=2", true)]);
 }
@@ -63,7 +63,7 @@ fn p20_a_rebuild_gets_the_same_values_and_replaces_no_outputs() {
     let test = core.hand_out(&build, Outcome::Passed, outputs("first", &[])).first_job();
     core.restart();
     let rebuild = core.files_not_found("a", &claim_of(&test)).first_job();
-    assert_eq!((&*rebuild.spec.env["V"], rebuild.spec.extras.outputs.len()), ("7", 0));
+    assert_eq!((&*rebuild.spec.env["V"], rebuild.spec.features.outputs.len()), ("7", 0));
     core.hand_out(&rebuild, Outcome::Passed, outputs("second", &[]));
     assert_eq!(core.view(run, "build").outputs.as_deref(), Some(&outputs("first", &[])));
 }
@@ -90,7 +90,7 @@ fn p25_a_hit_needs_the_same_values_and_inputs_and_brings_its_outputs_back() {
 
     let publish = after_version(&mut core, outputs("a", &[("v", "1")])).first_job();
     assert_eq!((publish.step.as_str(), &*publish.spec.env["ID"]), ("publish", "42"));
-    assert_eq!(Some(&publish.spec.extras.inputs[0].files), outputs("dist", &[]).files.as_ref());
+    assert_eq!(Some(&publish.spec.features.inputs[0].files), outputs("dist", &[]).files.as_ref());
 
     assert_eq!(names(&after_version(&mut core, outputs("a", &[("v", "2")]))), ["build"]);
     assert_eq!(names(&after_version(&mut core, outputs("b", &[("v", "1")]))), ["build"]);

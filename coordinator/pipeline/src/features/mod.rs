@@ -7,14 +7,14 @@ pub(crate) mod secrets;
 pub(crate) mod services;
 pub(crate) mod shape;
 
-use longshore_protocol::features::Extras;
+use longshore_protocol::features::Features;
 
 use crate::limits::Check;
 
 /// Checks the features of a resolved step.
-pub(crate) fn check(extras: &Extras) -> Check {
-    let Extras { outputs, values: _, summary: _, inputs, unmounted, secrets, services, build, entrypoint: _, shape } =
-        extras;
+pub(crate) fn check(features: &Features) -> Check {
+    let Features { outputs, values: _, summary: _, inputs, unmounted, secrets, services, build, entrypoint: _, shape } =
+        features;
     if !inputs.is_empty() {
         return Err("`spec.extras.inputs` must be empty: the coordinator fills it from `inputs`".to_owned());
     }

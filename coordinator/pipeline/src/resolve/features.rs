@@ -1,6 +1,6 @@
 //! Gives each [feature](crate::features) its keys of a step. A step's list replaces that of `defaults`.
 
-use longshore_protocol::features::{Extras, Shape};
+use longshore_protocol::features::{Features, Shape};
 
 use super::resolver::Resolver;
 use crate::features::{caches, outputs, secrets, services, shape};
@@ -11,7 +11,7 @@ use crate::syntax::tree::Node;
 
 impl Resolver<'_> {
     /// Without the build, and whether its values are read. `shape` is that of its `resources`.
-    pub(super) fn features(&mut self, step: &RawStep, node: &Node, shape: Shape, values: &Values) -> Option<Extras> {
+    pub(super) fn features(&mut self, step: &RawStep, node: &Node, shape: Shape, values: &Values) -> Option<Features> {
         let (defaults, named) = (&self.raw.defaults, self.builds);
         let [of_secrets, of_services, of_caches] =
             ["secrets", "services", "caches"].map(|key| self.own_or_default(node, key));
@@ -25,7 +25,7 @@ impl Resolver<'_> {
         let secrets = secrets?;
         self.check(secrets::check_outside(&secrets, &shape.caches), of_secrets)?;
         let entrypoint = step.entrypoint.unwrap_or_default();
-        Some(Extras { outputs: outputs?, secrets, services: services?, entrypoint, shape, ..Extras::default() })
+        Some(Features { outputs: outputs?, secrets, services: services?, entrypoint, shape, ..Features::default() })
     }
 }
 

@@ -46,7 +46,7 @@ impl Resolver<'_> {
         let of_defaults = root.get("defaults").and_then(|defaults| defaults.get("resources"));
         let resources =
             shape::read(self, &[(&defaults.resources, of_defaults), (&step.resources, node.get("resources"))]);
-        let extras = self.features(step, node, resources.clone().map(|(_, shape)| shape).unwrap_or_default(), values);
+        let features = self.features(step, node, resources.clone().map(|(_, shape)| shape).unwrap_or_default(), values);
         Some(StepSpec {
             command: command?,
             env: env?,
@@ -60,7 +60,7 @@ impl Resolver<'_> {
             resources: resources?.0,
             network: step.network.or(defaults.network).unwrap_or_default(),
             pool: pool?,
-            extras: extras?,
+            features: features?,
         })
     }
 

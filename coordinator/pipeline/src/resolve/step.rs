@@ -37,8 +37,8 @@ impl Resolver<'_> {
         for spec in instances.iter_mut().map(|instance| &mut instance.spec) {
             let argv = spec.command.argv();
             let mentions = |variable| argv.iter().any(|word| word.contains(variable));
-            spec.extras.values = has_readers || mentions(VALUES_VARIABLE);
-            spec.extras.summary = mentions(SUMMARY_VARIABLE);
+            spec.features.values = has_readers || mentions(VALUES_VARIABLE);
+            spec.features.summary = mentions(SUMMARY_VARIABLE);
         }
         instances
     }
@@ -64,7 +64,7 @@ impl Resolver<'_> {
         let deferred = self.take_deferred(at, links, values)?;
         let (mut spec, sources, (cache_key, cache), (parent, build), when) = (spec?, sources?, cache?, parent?, when?);
         self.check(limits::total(&spec), node.get("name"))?;
-        spec.extras.build = build;
+        spec.features.build = build;
         let follows_failures = !when.is_passed() || !deferred.may_fail.is_empty();
         Some(PlannedStep {
             name: StepName::from(name),

@@ -76,7 +76,7 @@ fn a_value_is_never_taken_for_a_template() {
          - {name: b, run: 'echo ${{ \"${{\" }} ${{ steps.a.x }} ${{ run.name }}', env: {A: '${{ steps.a.x | upper }}'}}",
     );
     let b = step(&pipeline, "b");
-    assert!(needs(b) == ["a"] && step(&pipeline, "a").spec.extras.values && !b.spec.extras.values);
+    assert!(needs(b) == ["a"] && step(&pipeline, "a").spec.features.values && !b.spec.features.values);
     let (command, env) =
         evaluate(b, &[("x", "${{ steps.a.y }}"), ("y", "no")], |it| it.command_and_env(&b.spec)).unwrap();
     assert!(matches!(command, Some(Command::Script { script, .. }) if script == "echo ${{ ${{ steps.a.y }} p"));
@@ -162,8 +162,8 @@ fn the_lists_of_defaults_hold_unless_a_step_has_its_own() {
           {name: c, run: x, sources: [], caches: [], secrets: [], services: []}]}",
     );
     let counts = pipeline.steps.iter().map(|step| {
-        let extras = &step.spec.extras;
-        [step.sources.len(), extras.shape.caches.len(), extras.secrets.len(), extras.services.len()]
+        let features = &step.spec.features;
+        [step.sources.len(), features.shape.caches.len(), features.secrets.len(), features.services.len()]
     });
     assert_eq!(counts.collect::<Vec<_>>(), [[1, 1, 1, 1], [0, 1, 1, 1], [0, 0, 0, 0]]);
 }
@@ -220,8 +220,8 @@ fn a_submitted_job_is_validated() {
     let changes: [(&str, Change); 6] = [
         ("does not wait for it", |p| p.steps[2].needs.clear()),
         ("absolute", |p| p.steps[2].inputs[0].target = "app".to_owned()),
-        ("`..`", |p| p.steps[0].spec.extras.outputs.push("../x".to_owned())),
-        ("name of a secret", |p| p.steps[2].spec.extras.secrets[0].name = "A=B".to_owned()),
+        ("`..`", |p| p.steps[0].spec.features.outputs.push("../x".to_owned())),
+        ("name of a secret", |p| p.steps[2].spec.features.secrets[0].name = "A=B".to_owned()),
         ("cannot multiply", |p| p.steps[2].deferred.as_mut().unwrap().condition = Some("'a' * 9999".to_owned())),
         ("computed matrix", |p| {
             p.steps[3].needs.clear();
@@ -350,7 +350,7 @@ fn a_secrets_file_is_not_in_a_cache() {
     let file = |path| format!("- {{name: a, run: x, caches: [{{path: /c/}}], secrets: [{{name: A, file: {path}}}]}}");
     assert!(refusal(&file("/c/a")).contains("must not be in the cache"));
     let mut pipeline = steps(&file("/cc/a"));
-    pipeline.steps[0].spec.extras.secrets[0].file = Some("/c/a".to_owned());
+    pipeline.steps[0].spec.features.secrets[0].file = Some("/c/a".to_owned());
     assert!(pipeline::validate(&pipeline).unwrap_err().contains("must not be in the cache"));
 }
 

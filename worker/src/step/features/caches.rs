@@ -7,12 +7,12 @@ use crate::state::context::Context;
 
 /// The cleanup of the disk removes those that were not used for long.
 pub(super) fn note_use<E: Engine>(context: &Context<E>, job: &Job) {
-    for cache in &job.spec.extras.shape.caches {
+    for cache in &job.spec.features.shape.caches {
         context.host_caches.note_use(&HostCache::volume(&job.tenant, &cache.key));
     }
 }
 
 pub(super) fn mounts(job: &Job) -> Vec<CacheMount> {
-    let caches = job.spec.extras.shape.caches.iter();
+    let caches = job.spec.features.shape.caches.iter();
     caches.map(|cache| CacheMount { path: cache.path.clone(), exclusive: cache.exclusive }).collect()
 }

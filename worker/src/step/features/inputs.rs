@@ -31,7 +31,7 @@ pub(crate) async fn inject_all<E: Engine>(
             hidden.map(|path| format!("{} is left out, with all else that a cache there hides", path.display())),
         );
     }
-    for input in &spec.extras.inputs {
+    for input in &spec.features.inputs {
         Box::pin(inject_input(context, container, spec.user.as_deref(), input)).await?;
     }
     Ok(notes)
@@ -44,7 +44,7 @@ async fn inject_source<E: Engine>(
     spec: &StepSpec,
     source: &Source,
 ) -> Result<Option<PathBuf>, End> {
-    let hidden = caches_below(&source.target, &spec.extras.shape.caches);
+    let hidden = caches_below(&source.target, &spec.features.shape.caches);
     let inject = |tar| context.engine.inject(container, spec.user.as_deref(), &source.target, tar);
     // The first error wins: a damaged blob is dropped, so later tries only find it missing.
     let first = OnceLock::new();

@@ -26,12 +26,12 @@ use crate::state::context::Context;
 /// Before anything is created or taken, so that a step that cannot run leaves its parent's container alone.
 pub(super) async fn before_workspace<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
     support::check_needs(context, &task.job)?;
-    if task.job.spec.extras.is_empty() {
+    if task.job.spec.features.is_empty() {
         return Ok(());
     }
     let prepare = async {
         caches::note_use(context, &task.job);
-        support::check_host(context, &task.job.spec.extras).await?;
+        support::check_host(context, &task.job.spec.features).await?;
         secrets::receive(task, InfraStage::Prepare).await?;
         services::find_images(context, task).await
     };
@@ -42,12 +42,12 @@ pub(super) async fn before_workspace<E: Engine>(context: &Context<E>, task: &mut
 pub(super) fn command_of(task: &Task) -> CommandSpec {
     let (Job { run, step, attempt, spec, .. }, is_supervised) = (&task.job, task.workspace.is_supervised());
     // Without a supervisor the file costs two calls to the Engine, and stays in the snapshot.
-    let (values, summary) = (spec.extras.values, is_supervised || spec.extras.summary);
+    let (values, summary) = (spec.features.values, is_supervised || spec.features.summary);
     let paths = Paths {
         values: values.then(|| StepFile::Values.path(is_supervised)),
         summary: summary.then(|| StepFile::Summary.path(is_supervised)),
     };
-    let (secrets, unmounted) = (task.secrets.clone(), spec.extras.unmounted.clone());
+    let (secrets, unmounted) = (task.secrets.clone(), spec.features.unmounted.clone());
     CommandSpec {
         provided: Provided { secrets, values, summary, caches: caches::mounts(&task.job), unmounted },
         ..command::of(&task.fence, spec, &task.entrypoint, command::environment(*run, step, *attempt, spec, paths))
@@ -56,7 +56,7 @@ pub(super) fn command_of(task: &Task) -> CommandSpec {
 
 /// The container is there, and has its files.
 pub(super) async fn before_command<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
-    if task.job.spec.extras.services.is_empty() { Ok(()) } else { Box::pin(services::start(context, task)).await }
+    if task.job.spec.features.services.is_empty() { Ok(()) } else { Box::pin(services::start(context, task)).await }
 }
 
 /// The container is not cleaned yet. `is_collected`: an earlier incarnation has recorded what the step hands out.
@@ -66,8 +66,8 @@ pub(super) async fn after_command<E: Engine>(
     mut end: End,
     is_collected: bool,
 ) -> End {
-    let extras = &task.job.spec.extras;
-    let hands_out = extras.values || !extras.outputs.is_empty() || !extras.services.is_empty();
+    let features = &task.job.spec.features;
+    let hands_out = features.values || !features.outputs.is_empty() || !features.services.is_empty();
     if hands_out && !is_collected {
         end = Box::pin(outputs::collect(context, task, end)).await;
     }

@@ -70,9 +70,9 @@ async fn note_problems(task: &mut Task, mut problems: Vec<Problem>) -> Option<En
 
 /// Hands out all that it can. `Err`: the attempt was stopped, and hands out nothing.
 async fn collect_all<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<Vec<Problem>, End> {
-    let extras = &task.job.spec.extras;
+    let features = &task.job.spec.features;
     let (mut outputs, mut logs, mut problems) = (Outputs::default(), Vec::new(), Vec::new());
-    if extras.values || !extras.services.is_empty() {
+    if features.values || !features.services.is_empty() {
         if let Some(missing) = missing_secret(task).await? {
             problems.push(missing);
         } else {
@@ -136,7 +136,7 @@ async fn pack<E: Engine>(
     logs: &[Log],
     problems: &mut Vec<Problem>,
 ) -> Result<Option<(Archive, u64)>, EngineError> {
-    let (patterns, bytes_max) = (&task.job.spec.extras.outputs, context.config.outputs_bytes_max);
+    let (patterns, bytes_max) = (&task.job.spec.features.outputs, context.config.outputs_bytes_max);
     if !patterns.is_empty() {
         let request = Extract { workdir: task.job.spec.workdir.clone(), patterns: patterns.clone(), bytes_max };
         match context.retrying("extract", || extract(context, task, logs, &request)).await? {

@@ -11,7 +11,7 @@ use crate::step::task::{End, Task, in_time, unless_stopped};
 /// P29: waits for the coordinator's answer, unless the task has it. Heartbeats ask for it meanwhile, so a lost one comes again.
 pub(super) async fn receive(task: &mut Task, stage: InfraStage) -> Result<(), End> {
     // They are received all at once.
-    let (needs_none, has_them) = (task.job.spec.extras.secrets.is_empty(), !task.secrets.is_empty());
+    let (needs_none, has_them) = (task.job.spec.features.secrets.is_empty(), !task.secrets.is_empty());
     if needs_none || has_them {
         return Ok(());
     }
@@ -34,7 +34,7 @@ pub(super) async fn receive(task: &mut Task, stage: InfraStage) -> Result<(), En
         let value = values.get(name).ok_or_else(|| End::error(format!("there is no secret `{name}`")))?;
         Ok(Secret { name: name.clone(), value: value.0.clone(), file: file.clone() })
     };
-    task.secrets = task.job.spec.extras.secrets.iter().map(secret).collect::<Result<_, End>>()?;
+    task.secrets = task.job.spec.features.secrets.iter().map(secret).collect::<Result<_, End>>()?;
     Ok(())
 }
 

@@ -40,7 +40,7 @@ pub(super) struct Found {
 
 /// Pulls or builds the images. Call before the step's container is created.
 pub(super) async fn find_images<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
-    let services = task.job.spec.extras.services.clone();
+    let services = task.job.spec.features.services.clone();
     for build in services.iter().filter_map(|service| service.build.as_deref()) {
         builds::ensure(context, task, build).await?;
     }
@@ -56,7 +56,7 @@ pub(super) async fn find_images<E: Engine>(context: &Context<E>, task: &mut Task
 
 /// Starts all services, and waits until they are ready. The log of one that is not goes into the step's.
 pub(super) async fn start<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
-    let (began, services) = (Instant::now(), task.job.spec.extras.services.clone());
+    let (began, services) = (Instant::now(), task.job.spec.features.services.clone());
     let ready = async {
         // Never dropped half-way: the Engine could create a service after its step was removed.
         let started = join_all(services.iter().map(|service| start_one(context, task, service))).await;
@@ -140,7 +140,7 @@ async fn wait_until_ready<E: Engine>(
 /// Reads the exits and logs of all services. Writes nothing, so it may be dropped half-way.
 pub(super) async fn read_all<E: Engine>(context: &Context<E>, task: &Task) -> Vec<Found> {
     let mut found = Vec::new();
-    for Service { name, .. } in &task.job.spec.extras.services {
+    for Service { name, .. } in &task.job.spec.features.services {
         let exit = exit_of(context, task.workspace.container(), name).await.ok().flatten();
         found.push(Found { name: name.clone(), exit, log: read_log(context, task, name).await });
     }

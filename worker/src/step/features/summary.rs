@@ -22,7 +22,7 @@ const UPLOAD_RETRIES: usize = 6;
 /// Adds the summary to [`Task::outputs`], or says in the log why not. Call before the container is cleaned.
 pub(super) async fn upload<E: Engine>(context: &Context<E>, task: &mut Task, end: &End) {
     // Without a supervisor nothing tells whether the command wrote one.
-    if !(task.wrote_summary || task.started && !task.workspace.is_supervised() && task.job.spec.extras.summary) {
+    if !(task.wrote_summary || task.started && !task.workspace.is_supervised() && task.job.spec.features.summary) {
         return;
     }
     // After adoption the secrets are not here yet, and without them nothing can be masked.

@@ -3,7 +3,7 @@
 use longshore_engine::{Engine, ExecMode};
 use longshore_protocol::InfraStage;
 use longshore_protocol::capabilities::Capabilities;
-use longshore_protocol::features::Extras;
+use longshore_protocol::features::Features;
 use longshore_protocol::job::Job;
 
 use crate::state::context::Context;
@@ -22,16 +22,17 @@ pub(super) fn check_needs<E: Engine>(context: &Context<E>, job: &Job) -> Result<
 }
 
 /// Refuses what this host does not allow.
-pub(super) async fn check_host<E: Engine>(context: &Context<E>, extras: &Extras) -> Result<(), End> {
+pub(super) async fn check_host<E: Engine>(context: &Context<E>, features: &Features) -> Result<(), End> {
     let mode = context.retrying("exec_mode", || context.engine.exec_mode()).await.map_err(End::unprepared)?;
-    if let (ExecMode::Direct { because }, Some(what)) = (&mode, needs_supervisor(extras)) {
+    if let (ExecMode::Direct { because }, Some(what)) = (&mode, needs_supervisor(features)) {
         return Err(End::error(format!(
             "{what} need the supervisor, and worker {} cannot use it: {because}. Run `longshore doctor` on its host for \
              details, or give the step a `pool` of workers that can use it",
             context.id
         )));
     }
-    if let Some(service) = extras.services.iter().find(|service| service.privileged && !context.config.allow_privileged)
+    if let Some(service) =
+        features.services.iter().find(|service| service.privileged && !context.config.allow_privileged)
     {
         return Err(End::error(format!(
             "the service `{}` is privileged, and worker {} was not started with `--allow-privileged`",
@@ -41,11 +42,11 @@ pub(super) async fn check_host<E: Engine>(context: &Context<E>, extras: &Extras)
     Ok(())
 }
 
-fn needs_supervisor(extras: &Extras) -> Option<&'static str> {
+fn needs_supervisor(features: &Features) -> Option<&'static str> {
     let needs = [
-        ("secrets", !extras.secrets.is_empty()),
-        ("services", !extras.services.is_empty()),
-        ("exclusive caches", extras.shape.caches.iter().any(|cache| cache.exclusive)),
+        ("secrets", !features.secrets.is_empty()),
+        ("services", !features.services.is_empty()),
+        ("exclusive caches", features.shape.caches.iter().any(|cache| cache.exclusive)),
     ];
     needs.into_iter().find_map(|(what, is_used)| is_used.then_some(what))
 }

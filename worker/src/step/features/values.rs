@@ -20,7 +20,7 @@ use crate::state::context::Context;
 use crate::step::task::{End, Task, in_time};
 
 pub(super) async fn read<E: Engine>(context: &Context<E>, task: &Task) -> Result<BTreeMap<String, String>, Problem> {
-    if !task.job.spec.extras.values {
+    if !task.job.spec.features.values {
         return Ok(BTreeMap::new());
     }
     let refused = |why: String| Problem::Own(format!("the file ${VALUES_VARIABLE} is refused: {why}"));

@@ -2,7 +2,7 @@
 
 use longshore_pipeline::{CacheRule, Concurrency, Parent, Pipeline, PlannedStep, Retry, SnapshotRule, When};
 use longshore_protocol::PoolName;
-use longshore_protocol::features::{Build, Extras};
+use longshore_protocol::features::{Build, Features};
 use longshore_protocol::job::{Command, Network, Resources, StepSpec};
 
 pub(crate) fn pipeline(steps: Vec<PlannedStep>) -> Pipeline {
@@ -28,7 +28,7 @@ pub(crate) fn step(name: &str) -> PlannedStep {
             resources: Resources::default(),
             network: Network::default(),
             pool: PoolName::default(),
-            extras: Extras::default(),
+            features: Features::default(),
         },
         sources: Vec::new(),
         retry: Retry::default(),
@@ -80,7 +80,7 @@ pub(crate) fn grouped(max: u32, step: PlannedStep) -> PlannedStep {
 
 /// Its image begins with another built one, so it needs a worker of 0.3.0.
 pub(crate) fn on_chained_build(mut step: PlannedStep) -> PlannedStep {
-    step.spec.extras.build = Some(Box::new(Build { from: vec![Build::default()], ..Build::default() }));
+    step.spec.features.build = Some(Box::new(Build { from: vec![Build::default()], ..Build::default() }));
     step
 }
 
