@@ -9,7 +9,7 @@ use axum::body::{Body, Bytes};
 use futures_util::{StreamExt as _, stream};
 use longshore_protocol::debug::{DebugOrder, DebugOutput, KEEP_ALIVE, SILENCE_MAX, lines};
 use longshore_protocol::{ExecutionId, WorkerId};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -42,7 +42,7 @@ pub(super) struct Side {
 
 impl Drop for Side {
     fn drop(&mut self) {
-        self.sessions.lock().remove(&self.id);
+        self.sessions.0.lock().remove(&self.id);
     }
 }
 
@@ -51,7 +51,7 @@ impl Sessions {
     pub(super) fn open(&self, id: ExecutionId, order: &DebugOrder) -> Result<Side, ApiError> {
         let ((to_worker, of_worker), (to_user, pipe)) = (mpsc::channel(1), mpsc::channel(1));
         let (tenant, unattached) = (order.lineage.tenant.clone(), Some((lines(&[order]), of_worker)));
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         if all.len() == SESSIONS_MAX {
             return Err(ApiError::Busy("too many debug sessions are open"));
         }
@@ -61,7 +61,7 @@ impl Sessions {
 
     /// The worker's stream. Only the first call gets it.
     pub(super) fn attach(&self, id: ExecutionId, closing: CancellationToken) -> Result<Body, ApiError> {
-        let unattached = self.lock().get_mut(&id).and_then(|session| session.unattached.take());
+        let unattached = self.0.lock().get_mut(&id).and_then(|session| session.unattached.take());
         let (order, pipe) = unattached.ok_or(ApiError::NotFound("session"))?;
         let rest = stream::unfold(Side { sessions: self.clone(), id, pipe }, async |mut side| {
             let next = timeout(KEEP_ALIVE, side.pipe.recv()).await.unwrap_or(Some(lines::<()>(&[])));
@@ -77,17 +77,13 @@ impl Sessions {
         may_use: impl Fn(&str) -> bool,
         lines: Bytes,
     ) -> Result<(), ApiError> {
-        let pipe = self.lock().get(&id).filter(|session| may_use(&session.tenant)).map(|it| it.to_worker.clone());
+        let pipe = self.0.lock().get(&id).filter(|session| may_use(&session.tenant)).map(|it| it.to_worker.clone());
         send(pipe, lines).await
     }
 
     pub(super) async fn to_user(&self, id: ExecutionId, lines: Bytes) -> Result<(), ApiError> {
-        let pipe = self.lock().get(&id).map(|session| session.to_user.clone());
+        let pipe = self.0.lock().get(&id).map(|session| session.to_user.clone());
         send(pipe, lines).await
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<ExecutionId, Session>> {
-        self.0.lock()
     }
 }
 

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::Instant;
 
@@ -85,7 +85,7 @@ impl Process {
         F: Future<Output: Send + 'static> + Send + 'static,
     {
         let handle = tokio::spawn(Confined { process: self.clone(), task: Box::pin(task) });
-        let mut tasks = lock(&self.0.tasks);
+        let mut tasks = self.0.tasks.lock();
         // Removes ended tasks only before the list would grow.
         if tasks.len() == tasks.capacity() {
             tasks.retain(|task| !task.is_finished());
@@ -98,7 +98,7 @@ impl Process {
     /// [`is_dead`](Self::is_dead) and ignore effects of those drops.
     pub fn kill(&self) {
         self.0.dead.store(true, Ordering::Relaxed);
-        for task in lock(&self.0.tasks).drain(..) {
+        for task in self.0.tasks.lock().drain(..) {
             task.abort();
         }
     }
@@ -116,7 +116,7 @@ impl Process {
     /// SIGCONT.
     pub fn thaw(&self) {
         self.0.frozen.store(false, Ordering::Relaxed);
-        for waker in lock(&self.0.woken).drain(..) {
+        for waker in self.0.woken.lock().drain(..) {
             waker.wake();
         }
     }
@@ -256,7 +256,7 @@ impl<F: Future> Future for Confined<F> {
             return Poll::Pending; // `kill` has aborted the task, too
         }
         if self.process.is_frozen() {
-            lock(&self.process.0.woken).push(context.waker().clone());
+            self.process.0.woken.lock().push(context.waker().clone());
             return Poll::Pending;
         }
         let _current = SetCurrent::to(self.process.clone());
@@ -287,8 +287,4 @@ impl Drop for SetCurrent {
     fn drop(&mut self) {
         CURRENT.set(self.0.take());
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }

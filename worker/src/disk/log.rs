@@ -126,19 +126,15 @@ impl RecordLog {
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
-        lock(&self.queue)
+        self.queue.lock()
     }
-}
-
-fn lock(queue: &Mutex<Queue>) -> MutexGuard<'_, Queue> {
-    queue.lock()
 }
 
 impl LogFile {
     /// Writes the queued entries, and answers all callers that wait for them.
     fn write(&mut self, queue: &Mutex<Queue>) {
         let (bytes, sync, waiting, whole) = {
-            let mut queue = lock(queue);
+            let mut queue = queue.lock();
             let appended = std::mem::take(&mut queue.frames);
             let whole = self.broken || self.bytes + appended.len() as u64 > self.bytes_max;
             // The whole records include the queued entries: both are read under the same lock.

@@ -8,7 +8,7 @@ use longshore_engine::layers::SnapshotInfo;
 use longshore_protocol::SnapshotId;
 use longshore_protocol::heartbeat::{EVICTABLE_MAX, SNAPSHOTS_MAX};
 use longshore_protocol::process::{wall_ms, watch};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// The Engine hears of a snapshot's use once in this time, however many steps start from it.
@@ -61,7 +61,7 @@ pub(crate) struct InUse {
 
 impl Drop for InUse {
     fn drop(&mut self) {
-        let held = &mut self.disk.lock().held;
+        let held = &mut self.disk.state.lock().held;
         for name in &self.names {
             if let Some(at) = held.iter().position(|other| other == name) {
                 held.swap_remove(at);
@@ -73,13 +73,13 @@ impl Drop for InUse {
 impl HostDisk {
     /// Protects the snapshots [under](SnapshotId::is_under) these names. They need not exist.
     pub(crate) fn hold(self: &Arc<Self>, names: Vec<SnapshotId>) -> InUse {
-        self.lock().held.extend_from_slice(&names);
+        self.state.lock().held.extend_from_slice(&names);
         InUse { disk: Arc::clone(self), names }
     }
 
     /// Notes that a snapshot is used now. It need not exist.
     pub(crate) fn note_use(&self, snapshot: &SnapshotId) {
-        let (now, mut state) = (wall_ms(), self.lock());
+        let (now, mut state) = (wall_ms(), self.state.lock());
         state.ranked.retain(|other| other != snapshot);
         let before = state.used.insert(snapshot.clone(), now);
         let is_due = before.is_none_or(|before| before / TOUCH_EVERY_MS != now / TOUCH_EVERY_MS);
@@ -97,26 +97,26 @@ impl HostDisk {
     /// Waits for uses that the Engine should hear of.
     pub(crate) async fn untouched(&self) -> BTreeSet<SnapshotId> {
         self.touches.notified().await;
-        std::mem::take(&mut self.lock().untouched)
+        std::mem::take(&mut self.state.lock().untouched)
     }
 
     /// Replaces the order of eviction.
     pub(crate) fn rank(&self, mut snapshots: Vec<SnapshotInfo>) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         snapshots.sort_by_key(|info| state.used.get(&info.id).map_or(info.used_at_ms, |at| info.used_at_ms.max(*at)));
         state.ranked = snapshots.into_iter().map(|info| info.id).collect();
     }
 
     /// Stops offering a snapshot, until the next ranking finds it.
     pub(crate) fn unrank(&self, snapshot: &SnapshotId) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.ranked.retain(|other| other != snapshot);
         state.offers = 0;
     }
 
     /// What the next heartbeat offers. The oldest snapshots may all be needed, or belong to another fleet.
     pub(crate) fn offer(&self) -> Vec<SnapshotId> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.offers += 1;
         if state.offers > OFFERS_MAX {
             (state.offers, state.skipped) = (1, state.skipped + EVICTABLE_MAX);
@@ -136,7 +136,7 @@ impl HostDisk {
         if !*self.pressure.borrow() {
             return Vec::new();
         }
-        let state = self.lock();
+        let state = self.state.lock();
         state
             .ranked
             .iter()
@@ -145,10 +145,6 @@ impl HostDisk {
             .take(EVICTABLE_MAX)
             .cloned()
             .collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
     }
 }
 

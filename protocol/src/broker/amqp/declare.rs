@@ -34,7 +34,7 @@ impl Declared {
         let (mut differ, mut first) = (Vec::new(), None);
         for queue in queues {
             match declare_one(session, &mut channel, queue).await? {
-                None => drop(self.lock().insert(queue.name.clone(), queue.clone())),
+                None => drop(self.queues.lock().insert(queue.name.clone(), queue.clone())),
                 Some(difference) => {
                     differ.push(queue);
                     first.get_or_insert(difference);
@@ -51,7 +51,7 @@ impl Declared {
     /// Declares all queues again. Only warns about a queue that now exists with other settings, so that the others stay
     /// usable.
     pub(super) async fn restore(&self, session: &Session) -> Result<(), BrokerError> {
-        let queues: Vec<Queue> = self.lock().values().cloned().collect();
+        let queues: Vec<Queue> = self.queues.lock().values().cloned().collect();
         for queue in queues {
             match self.declare(session, std::slice::from_ref(&queue)).await {
                 Err(error @ BrokerError::Refused { .. }) => tracing::warn!(%error, "a queue now has other settings"),
@@ -63,15 +63,11 @@ impl Declared {
 
     /// Stops declaring a queue again.
     pub(super) fn forget(&self, queue: &str) {
-        self.lock().remove(queue);
+        self.queues.lock().remove(queue);
     }
 
     pub(super) fn contains(&self, queue: &str) -> bool {
-        self.lock().contains_key(queue)
-    }
-
-    fn lock(&self) -> parking_lot::MutexGuard<'_, BTreeMap<String, Queue>> {
-        self.queues.lock()
+        self.queues.lock().contains_key(queue)
     }
 }
 

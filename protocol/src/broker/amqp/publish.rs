@@ -57,7 +57,7 @@ impl Publisher {
             }
         };
         if channel.status().connected() && !matches!(outcome, Err(PublishError::Broker(_))) {
-            self.lock().push((session.number, channel));
+            self.idle.lock().push((session.number, channel));
         }
         outcome
     }
@@ -65,7 +65,7 @@ impl Publisher {
     /// A channel in confirm mode for one batch.
     async fn channel(&self, session: &Session) -> lapin::Result<Channel> {
         {
-            let mut idle = self.lock();
+            let mut idle = self.idle.lock();
             idle.retain(|(number, channel)| *number == session.number && channel.status().connected());
             if let Some((_, channel)) = idle.pop() {
                 return Ok(channel);
@@ -74,10 +74,6 @@ impl Publisher {
         let channel = session.channel().await?;
         session.answer(channel.confirm_select(ConfirmSelectOptions::default())).await?;
         Ok(channel)
-    }
-
-    fn lock(&self) -> parking_lot::MutexGuard<'_, Vec<(u64, Channel)>> {
-        self.idle.lock()
     }
 }
 
