@@ -401,7 +401,9 @@ async fn a_past_runs_file_can_be_read_and_not_written() {
 async fn the_file_of_a_killed_run_can_be_read() {
     let mut fleet = Fleet::start().await;
     let run = fleet.submitted(ONE_STEP).await;
-    fleet.router = reader(&as_local_run(&fleet, run), run).unwrap();
+    let history = as_local_run(&fleet, run);
+    assert!(history.run_store(run).with_extension("db-wal").exists());
+    fleet.router = reader(&history, run).unwrap();
     let view = fleet.show(run).await;
     assert_eq!((view.summary.outcome, view.steps.len()), (None, 1));
     assert_eq!(fleet.text(&format!("/v1/runs/{run}/logs?follow=true")).await, b"");

@@ -1,5 +1,7 @@
 //! `coordinator --blobs s3://…`
 
+use std::time::{Duration, Instant};
+
 use longshore_core::view::RunOutcome;
 use longshore_protocol::RunId;
 use longshore_tests::api::body_of;
@@ -16,6 +18,9 @@ use crate::scenario::{HOSTS, Scenario, hosts, until};
 /// 5 MiB with 100 digits each: several sealed chunks.
 const LINES: usize = 52_000;
 
+/// `--keep-uploads 1s`, and one more: S3 dates its objects in whole seconds.
+const UPLOADS_EXPIRED: Duration = Duration::from_secs(2);
+
 const BLOBS: &str = "s3://longshore/fleet";
 
 pub(super) async fn fan_out() -> String {
@@ -29,18 +34,17 @@ pub(super) async fn fan_out() -> String {
     scenario.fleet.kill_coordinator().await;
     std::fs::remove_dir_all(files::blob_dir(&scenario.fleet)).expect("it has a blob directory");
     through_a_backup(&scenario).await;
+    let restored = Instant::now();
     scenario.fleet.add_coordinator_args(&["--keep", "1s", "--keep-uploads", "1s"]);
     scenario.fleet.start_coordinator().await;
     // The restore has just written them, and gc spares a blob for `--keep-uploads`.
-    until("gc has left only the pinned log", || async {
-        scenario.fleet.cli(&["gc"]).await;
-        objects().await.iter().all(|name| name.contains("/logs/"))
-    })
-    .await;
+    until("the restored blobs are old enough", || async { restored.elapsed() > UPLOADS_EXPIRED }).await;
+    scenario.fleet.cli(&["gc"]).await;
     let log = scenario.fleet.run(long).log("print").await;
     assert!(log.lines().eq((1..=LINES).map(|n| format!("{n:0100}"))), "the log differs; it has {} bytes", log.len());
 
     let chunks = objects().await;
+    assert!(chunks.iter().all(|name| name.contains("/logs/")), "gc left blobs: {chunks:?}");
     scenario.fleet.cli(&["unpin", &long.to_string()]).await;
     scenario.fleet.cli(&["gc"]).await;
     until("the bucket is empty", || async { objects().await.is_empty() }).await;
