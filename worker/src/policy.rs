@@ -13,7 +13,7 @@
 //! |---|---|---|
 //! | has no child, or caches only its result | `Nothing` | no |
 //! | has one child, which fits the container, is in the same pool and has no `retry` | `Live` | only when needed |
-//! | has another child or several, or is exclusive | `Snapshot` | at once |
+//! | has any other child (a placeholder too) or several, or has services, or is exclusive | `Snapshot` | at once |
 //! | caches its files, or has `snapshot: always` | `Cached`, `Always` | at once |
 //!
 //! These hold if the step ended in order. A container in which something may still run, or whose attempt was abandoned,
@@ -24,8 +24,8 @@
 //!
 //! | a container that is | is also removed |
 //! |---|---|
-//! | parked | if it cannot be cleaned or take its child's limits, or the child does not fit; if a commit of it is in doubt. It is committed first, unless nobody needs its files. A second waiting child has it committed too |
-//! | spare | if a sibling changed its parent's files; if it cannot take a sibling's limits; with its snapshot; at once, while twice the limit wait or leave |
+//! | parked | if it cannot be cleaned or take its child's limits, or the child does not fit; if a commit of it is in doubt. It is committed first, unless nobody needs its files; they are lost if that fails, or if a stopping worker runs out of time. A second waiting child has it committed too |
+//! | spare | if a sibling changed its parent's files; if it cannot take a sibling's limits; with its snapshot |
 //! | retired | if it cannot be stopped; when an image has lost a layer |
 //!
 //! A worker that starts takes back the containers that its records name, and removes its others. A debug session's own
@@ -49,7 +49,7 @@ const RETIRED_MAX: usize = 16;
 /// If so many steps fail within this time that they fill all places, siblings go before debug sessions.
 pub(crate) const FLOOD: Duration = Duration::from_mins(1);
 
-/// What is known when a command has ended, and nothing of it runs any more.
+/// What is known when a command has ended.
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Facts<'a> {
@@ -59,6 +59,8 @@ pub(crate) struct Facts<'a> {
     pub(crate) hands_over_failed: bool,
     pub(crate) has_secrets: bool,
     pub(crate) outcome: &'a Outcome,
+    /// The container exists, and neither the command nor a commit may still be running.
+    pub(crate) is_idle: bool,
     /// A snapshot has the files.
     pub(crate) is_committed: bool,
     pub(crate) supervised: bool,
@@ -66,6 +68,10 @@ pub(crate) struct Facts<'a> {
     pub(crate) may_park: bool,
     /// The container can return to its parent's files, and the worker is not stopping.
     pub(crate) may_reset: bool,
+    /// The spare containers. Those that leave count too: the Engine may be slow to remove them.
+    pub(crate) spares: usize,
+    /// Their [`limit`].
+    pub(crate) spares_max: usize,
     /// This worker keeps the containers of failed steps, and its disk has room.
     pub(crate) may_retire: bool,
     /// So many steps fail that their containers stay for less than [`FLOOD`].
@@ -116,11 +122,13 @@ pub(crate) fn fate(facts: &Facts<'_>) -> Fate {
     let serves_debugging = failed && !facts.is_committed && !facts.has_secrets;
     // Where most siblings fail, they must not lose the reuse of containers.
     let siblings_need_it = facts.may_reset && facts.is_flooded;
-    if passed && serves_a_child && facts.may_park {
+    if !facts.is_idle {
+        Fate::Remove
+    } else if passed && serves_a_child && facts.may_park {
         Fate::Park
     } else if serves_debugging && facts.may_retire && !siblings_need_it {
         Fate::Retire
-    } else if (passed || failed) && facts.may_reset {
+    } else if (passed || failed) && facts.may_reset && facts.spares < 2 * facts.spares_max {
         Fate::Reset
     } else {
         Fate::Remove
@@ -218,10 +226,13 @@ mod tests {
             hands_over_failed: false,
             has_secrets: false,
             outcome,
+            is_idle: true,
             is_committed: false,
             supervised: true,
             may_park: true,
             may_reset: false,
+            spares: 0,
+            spares_max: 2,
             may_retire: false,
             is_flooded: false,
             chain: Chain::default(),
@@ -254,6 +265,22 @@ mod tests {
         assert_eq!(decide(&Handover::Live, &Outcome::Passed, true, 600_000), (Some(Cause::Checkpoint), Park));
         let direct = Facts { supervised: false, may_park: false, ..facts(&Handover::Live, &Outcome::Passed) };
         assert_eq!((commit_cause(&direct), fate(&direct)), (Some(Cause::Direct), Remove));
+    }
+
+    #[test]
+    fn only_an_idle_container_waits() {
+        let parent = facts(&Handover::Live, &Outcome::Passed);
+        let sibling = Facts { may_reset: true, ..facts(&Handover::Nothing, &Outcome::Passed) };
+        let failed = Facts { may_retire: true, ..facts(&Handover::Nothing, &FAILED) };
+        for (idle, waits) in [(parent, Fate::Park), (sibling, Fate::Reset), (failed, Fate::Retire)] {
+            assert_eq!((fate(&idle), fate(&Facts { is_idle: false, ..idle })), (waits, Fate::Remove));
+        }
+    }
+
+    #[test]
+    fn spares_do_not_pile_up_behind_a_slow_engine() {
+        let sibling = Facts { may_reset: true, spares_max: 2, ..facts(&Handover::Nothing, &Outcome::Passed) };
+        assert_eq!([3, 4].map(|spares| fate(&Facts { spares, ..sibling })), [Fate::Reset, Fate::Remove]);
     }
 
     #[test]

@@ -52,11 +52,7 @@ pub(super) async fn finish<E: Engine>(context: &Arc<Context<E>>, mut task: Task,
         return context.attempts.forget(task.attempt.key).await;
     }
 
-    let fate = if end.may_still_run {
-        Fate::Remove
-    } else {
-        task.workspace.fate(context, &task.job, &end.outcome, end.snapshot.is_some())
-    };
+    let fate = task.workspace.fate(context, &task.job, &end.outcome, end.snapshot.is_some(), end.may_still_run);
     let mut snapshot = end.snapshot.clone();
     let finished = finished(&task, end, output, fate == Fate::Park);
     let release = task.workspace.release(context, fate, task.attempt.claim.clone(), snapshot.clone());

@@ -98,34 +98,36 @@ impl Workspace {
         policy::commit_cause(&self.facts(context, job, outcome))
     }
 
-    /// What becomes of it now that nothing runs in it.
+    /// What becomes of it after its step.
     pub(crate) fn fate<E: Engine>(
         &self,
         context: &Context<E>,
         job: &Job,
         outcome: &Outcome,
         is_committed: bool,
+        may_still_run: bool,
     ) -> Fate {
         // A step that was cached, or could not be prepared, has no container.
-        if !context.containers.has(&self.container) {
-            return Fate::Remove;
-        }
-        policy::fate(&Facts { is_committed, ..self.facts(context, job, outcome) })
+        let is_idle = context.containers.has(&self.container) && !may_still_run;
+        policy::fate(&Facts { is_idle, is_committed, ..self.facts(context, job, outcome) })
     }
 
     fn facts<'a, E: Engine>(&self, context: &Context<E>, job: &'a Job, outcome: &'a Outcome) -> Facts<'a> {
         let is_reusable =
             self.supervised && self.condition != Condition::Spent && job.spec.features.shares_containers();
-        let retired = context.limit(Kind::Retired);
+        let (spare, retired) = (context.limit(Kind::Spare), context.limit(Kind::Retired));
         Facts {
             handover: &job.handover,
             hands_over_failed: job.hands_over_failed,
             has_secrets: !job.spec.features.secrets.is_empty(),
             outcome,
+            is_idle: true,
             is_committed: false,
             supervised: self.supervised,
             may_park: is_reusable && context.config.parked_max() > 0,
-            may_reset: self.baseline.is_some() && context.limit(Kind::Spare).admits_any(),
+            may_reset: self.baseline.is_some() && spare.admits_any(),
+            spares: context.pool.len(Kind::Spare),
+            spares_max: spare.count,
             may_retire: retired.admits_any(),
             is_flooded: outcome.is_users_failure() && context.pool.filled_within(Kind::Retired, retired, policy::FLOOD),
             chain: self.chain,

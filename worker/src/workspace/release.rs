@@ -41,8 +41,6 @@ impl Workspace {
                     ParkedContainer { claim, container, made_with, chain, committed, committing: false, since_ms };
                 Some(Waiting::Parked(Box::new(parked)))
             }
-            // Those that leave count too: the Engine may be slow to remove them.
-            Fate::Reset if context.pool.len(Kind::Spare) >= 2 * context.limit(Kind::Spare).count => None,
             Fate::Reset => baseline.map(|spare| Waiting::Spare(Box::new(spare))),
             Fate::Retire => Some(Waiting::Retired(AttemptKey::of(&claim), container.clone())),
             Fate::Remove => None,
