@@ -99,8 +99,7 @@ async fn find_image<E: Engine>(
 
 /// The snapshot of the step's cache key, if the Engine has it and it stands for all that the step gives.
 async fn find_cached<E: Engine>(context: &Context<E>, task: &Task) -> Result<Option<SnapshotId>, End> {
-    let features = &task.job.spec.features;
-    if features.values || features.summary || !features.outputs.is_empty() {
+    if !features::gives_only_files(&task.job) {
         return Ok(None);
     }
     let Some(id) = task.cache_snapshot() else { return Ok(None) };

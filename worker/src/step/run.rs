@@ -86,7 +86,6 @@ async fn open_spool<E: Engine>(
 }
 
 async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: FoundState) -> End {
-    let has_services = !task.job.spec.features.services.is_empty();
     let is_collected = matches!(found, FoundState::Result(_));
     let end = match found {
         FoundState::Nothing => match prepare::prepare(context, task).await {
@@ -123,16 +122,7 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
     let end = unless_files_lost(context, task, end).await;
     let end = features::after_command(context, task, end, is_collected).await;
     let end = snapshot::snapshot(context, task, end).await;
-    if has_services && !end.may_still_run {
-        // Their logs cannot be read again after a crash, so a record must name the outputs first. A commit wrote one.
-        if (task.started || task.outputs.is_some())
-            && end.snapshot.is_none()
-            && let Err(error) = snapshot::record_result(context, task, &end).await
-        {
-            tracing::error!(%error, "cannot write the result of a step before its services are removed");
-        }
-        features::after_result(context, task).await;
-    }
+    features::after_snapshot(context, task, &end).await;
     end
 }
 

@@ -20,6 +20,7 @@ use longshore_protocol::InfraStage;
 use longshore_protocol::job::Job;
 
 use super::command::{self, Paths};
+use super::snapshot::record_result;
 use super::task::{End, Task};
 use crate::state::context::Context;
 
@@ -36,6 +37,12 @@ pub(super) async fn before_workspace<E: Engine>(context: &Context<E>, task: &mut
         services::find_images(context, task).await
     };
     Box::pin(prepare).await
+}
+
+/// Whether a cached snapshot stands for all that the step gives.
+pub(super) fn gives_only_files(job: &Job) -> bool {
+    let features = &job.spec.features;
+    !features.values && !features.summary && features.outputs.is_empty()
 }
 
 /// The command to start in the step's container, with what the features give it.
@@ -79,7 +86,17 @@ pub(super) async fn after_command<E: Engine>(
     end
 }
 
-/// The step's result is recorded, if it has one.
-pub(super) async fn after_result<E: Engine>(context: &Context<E>, task: &Task) {
+/// The files are committed, if they had to be.
+pub(super) async fn after_snapshot<E: Engine>(context: &Context<E>, task: &mut Task, end: &End) {
+    if task.job.spec.features.services.is_empty() || end.may_still_run {
+        return;
+    }
+    // Their logs cannot be read again after a crash, so a record must name the outputs first. A commit wrote one.
+    if (task.started || task.outputs.is_some())
+        && end.snapshot.is_none()
+        && let Err(error) = record_result(context, task, end).await
+    {
+        tracing::error!(%error, "cannot write the result of a step before its services are removed");
+    }
     services::remove(context, task.workspace.container()).await;
 }
