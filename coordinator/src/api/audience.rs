@@ -22,7 +22,7 @@ const CROWD_INTERVAL: Duration = Duration::from_millis(200);
 const OTHERS_READ_MAX: Duration = Duration::from_millis(100);
 
 /// The followers at a log's end need two: the new lines, and the empty page after them.
-const PAGES_KEPT: usize = 4;
+const PAGES_CACHED: usize = 4;
 
 /// What one read found after a position.
 #[derive(Clone)]
@@ -99,7 +99,7 @@ impl<T> Audience<T> {
             return Ok(read.page.clone());
         }
         let (sender, page) = watch::channel(None);
-        reads.truncate(PAGES_KEPT - 1);
+        reads.truncate(PAGES_CACHED - 1);
         reads.push_front(Read { after, began: Instant::now(), page });
         Err(sender)
     }

@@ -15,7 +15,7 @@ use super::types::{IDEMPOTENCY_KEY, answer_timeout};
 pub(super) const FORWARDED: HeaderName = HeaderName::from_static("x-longshore-passed-on");
 
 /// The headers that are forwarded: who sends the request, and what the body is.
-const KEPT: [HeaderName; 5] = [AUTHORIZATION, COOKIE, ORIGIN, CONTENT_TYPE, IDEMPOTENCY_KEY];
+const FORWARDED_HEADERS: [HeaderName; 5] = [AUTHORIZATION, COOKIE, ORIGIN, CONTENT_TYPE, IDEMPOTENCY_KEY];
 
 /// On a working network, a leader accepts a connection at once.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
@@ -48,7 +48,7 @@ impl Forwarder {
     pub(super) async fn send(&self, leader: &str, parts: &Parts, body: Bytes) -> Result<reqwest::Response, SendError> {
         let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
         let mut request = self.client.request(parts.method.clone(), format!("{}{path}", leader.trim_end_matches('/')));
-        for name in KEPT {
+        for name in FORWARDED_HEADERS {
             if let Some(value) = parts.headers.get(&name) {
                 request = request.header(name, value);
             }

@@ -44,7 +44,7 @@ impl Blobs {
         if received.hash != *hash {
             return Err(BlobError::Mismatch { wanted: hash.clone(), found: received.hash });
         }
-        self.keep(kind, received).await.map(|()| true)
+        self.put_received(kind, received).await.map(|()| true)
     }
 
     /// Stores a blob whose sender does not know its hash in advance. Returns the hash.
@@ -59,7 +59,7 @@ impl Blobs {
         let received = self.receive(kind, bytes).await?;
         let hash = received.hash.clone();
         if self.renew(&hash).await?.is_none() {
-            self.keep(kind, received).await?;
+            self.put_received(kind, received).await?;
         }
         Ok(hash)
     }
@@ -89,7 +89,7 @@ impl Blobs {
         Ok(Received { incoming, file, hash: BlobHash::finish(&hasher) })
     }
 
-    async fn keep(&self, kind: BlobKind, received: Received) -> Result<(), BlobError> {
+    async fn put_received(&self, kind: BlobKind, received: Received) -> Result<(), BlobError> {
         let Received { incoming, mut file, hash } = received;
         match &self.bucket {
             Some(bucket) => {

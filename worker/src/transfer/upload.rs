@@ -22,7 +22,7 @@ const IN_MEMORY_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Where a packed blob is.
 enum Packed {
     Sent,
-    Kept(Content),
+    Buffered(Content),
 }
 
 pub(super) async fn upload(
@@ -33,9 +33,9 @@ pub(super) async fn upload(
     progress: &mut Progress,
 ) -> Result<Descriptor, TransferError> {
     let (packing, bytes) = pack(tar, diff_id);
-    let (blob, packed) = tokio::try_join!(packing, send_or_keep(target, bytes, scratch))?;
+    let (blob, packed) = tokio::try_join!(packing, send_or_buffer(target, bytes, scratch))?;
     let is_moved = match packed {
-        Packed::Kept(content) => target.put(&blob, &content, progress).await?,
+        Packed::Buffered(content) => target.put(&blob, &content, progress).await?,
         Packed::Sent if target.has(&blob).await? => true,
         Packed::Sent => {
             return Err(RemoteError::transient(format!("blob {} was damaged on its way", blob.digest)).into());
@@ -47,18 +47,18 @@ pub(super) async fn upload(
     Ok(blob)
 }
 
-async fn send_or_keep(target: &Target<'_>, mut bytes: Upload, scratch: &Path) -> Result<Packed, TransferError> {
+async fn send_or_buffer(target: &Target<'_>, mut bytes: Upload, scratch: &Path) -> Result<Packed, TransferError> {
     let mut first = Vec::new();
     while first.len() <= IN_MEMORY_BYTES_MAX {
         match bytes.try_next().await.map_err(TransferError::Disk)? {
             Some(piece) => first.extend_from_slice(&piece),
-            None => return Ok(Packed::Kept(Content::Memory(first.into()))),
+            None => return Ok(Packed::Buffered(Content::Memory(first.into()))),
         }
     }
     let bytes = stream::iter([Ok(first.into())]).chain(bytes).boxed();
     match target {
         Target::Store(store) if store.takes_streams() => Ok(store.post(bytes).await.map(|()| Packed::Sent)?),
-        _ => Ok(Packed::Kept(Content::File(write(bytes, scratch).await.map_err(TransferError::Disk)?))),
+        _ => Ok(Packed::Buffered(Content::File(write(bytes, scratch).await.map_err(TransferError::Disk)?))),
     }
 }
 

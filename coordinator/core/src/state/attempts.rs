@@ -124,7 +124,7 @@ impl State {
             && !detached
         {
             let engine = worker.hello.engine.clone();
-            self.run(id)?.keep_files(index, result, engine, owner);
+            self.run(id)?.note_files(index, result, engine, owner);
         }
         Ok(())
     }

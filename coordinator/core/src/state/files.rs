@@ -82,7 +82,7 @@ pub(crate) struct StartSnapshot<'a> {
 
 impl Run {
     /// Notes the files that a step's last attempt kept.
-    pub(super) fn keep_files(&mut self, index: usize, result: &AttemptResult, engine: EngineId, worker: WorkerId) {
+    pub(super) fn note_files(&mut self, index: usize, result: &AttemptResult, engine: EngineId, worker: WorkerId) {
         let failed = !result.outcome.is_passed();
         let counts = !failed || (self.pipeline.is_extended && !result.outcome.is_infra());
         if !counts || (result.snapshot.is_none() && !result.parked) {

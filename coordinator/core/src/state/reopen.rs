@@ -75,12 +75,12 @@ impl Run {
         let Some(parent) = self.parent(index) else { return };
         self.steps[parent].children += 1;
         self.steps[parent].files_needed_by += 1;
-        self.keep_ancestors(parent);
+        self.hold_ancestors(parent);
     }
 
     /// The reverse of [`Run::release_ancestors`]: a step without committed files needs its parent's, to be rebuilt from
     /// them, even if that happens much later.
-    fn keep_ancestors(&mut self, step: usize) {
+    fn hold_ancestors(&mut self, step: usize) {
         let mut at = Some(step);
         while let Some(step) = at {
             let committed = self.available_files(step).is_some_and(|files| files.snapshot.is_some());

@@ -137,7 +137,7 @@ impl State {
         current.end = Some(End::Finished(shared.result.clone()));
         current.ended_at = Some(at);
         run.steps[step].stage = Stage::Ended;
-        run.keep_files(step, &shared.result, shared.engine.clone(), shared.worker.clone());
+        run.note_files(step, &shared.result, shared.engine.clone(), shared.worker.clone());
         Ok(())
     }
 

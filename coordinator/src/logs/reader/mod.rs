@@ -24,7 +24,7 @@ const TAIL_ROWS: u32 = 256;
 
 /// Unpacked chunks that a reader keeps, because several logs of a run alternate. Others are unpacked again, which takes
 /// a few milliseconds.
-const CHUNKS_KEPT: usize = 8;
+const CHUNKS_CACHED: usize = 8;
 
 /// A position in the order of storing: the id of an SSE event. The client has everything up to it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -150,7 +150,7 @@ impl LogReader {
             opened => opened?,
         };
         let runs = Arc::new(CountedRuns::new(runs));
-        if self.chunks.len() == CHUNKS_KEPT {
+        if self.chunks.len() == CHUNKS_CACHED {
             self.chunks.pop_front();
         }
         self.chunks.push_back((key, Arc::clone(&runs)));
