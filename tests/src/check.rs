@@ -59,9 +59,9 @@ impl Fleet {
 
     async fn stop_and_check_worker(&mut self, name: &str, id: &WorkerId) {
         self.no_container_left(name, id).await;
-        self.terminate_worker(name).await;
+        let output = self.terminate_worker(name).await;
         let left = containers(self.engine_of(name), &format!("longshore.{id}."));
-        assert!(left.is_empty(), "{name} was terminated and left {left:?}");
+        assert!(left.is_empty(), "{name} was terminated and left {left:?}:\n{}", output.join("\n"));
     }
 
     /// Checks that the store has every output byte that an attempt's worker counted, unless the log itself says that

@@ -161,9 +161,9 @@ impl Fleet {
         self.member(name).process.take().expect("the worker runs").kill().await;
     }
 
-    /// Sends a worker SIGTERM and waits until it exits.
-    pub async fn terminate_worker(&mut self, name: &str) {
-        self.member(name).process.take().expect("the worker runs").terminate().await;
+    /// Sends a worker SIGTERM and waits until it exits. Returns its output.
+    pub async fn terminate_worker(&mut self, name: &str) -> Vec<String> {
+        self.member(name).process.take().expect("the worker runs").terminate().await
     }
 
     fn member(&mut self, name: &str) -> &mut Worker {

@@ -113,12 +113,13 @@ impl Process {
         (code, self.output())
     }
 
-    /// Sends SIGTERM and waits until it exits.
-    pub async fn terminate(self) {
+    /// Sends SIGTERM and waits until it exits. Returns its output.
+    pub async fn terminate(self) -> Vec<String> {
         self.signal("TERM").await;
         let name = self.name.clone();
         let (code, output) = self.exits().await;
         assert_eq!(code, 0, "{name}:\n{}", output.join("\n"));
+        output
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use longshore_engine::namespace_metrics::MADE;
-use longshore_engine::{EngineError, WorkerSetup};
+use longshore_engine::{EngineError, ErrorClass, WorkerSetup};
 use longshore_protocol::process::blocking;
 
 use super::holder::{Found, Holder, Use, name};
@@ -22,6 +22,9 @@ const LOOK_EVERY: Duration = Duration::from_secs(30);
 /// When the Engine fails to make one, it is asked again after this, which doubles up to the maximum.
 const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(30);
+
+/// The pauses of a stopping worker before it asks again for a removal that failed. They are short: somebody waits.
+const END_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(500)];
 
 impl Namespaces {
     /// Makes sure that there is one, either of an earlier incarnation or new. This shows that containers with a
@@ -206,8 +209,23 @@ impl Namespaces {
         let _ = erased.inspect_err(|error| tracing::debug!(%error, "the records of namespaces could not be removed"));
     }
 
-    /// Removes every holder that the Engine lists, also those that could not be removed earlier.
+    /// Removes every holder. A healthy Engine can fail at that: Docker 20.10 answers 500 if a container ends just before
+    /// it is killed, and these are told to end.
     async fn remove_all(&self, duty: &WorkerSetup) -> Result<(), EngineError> {
+        for pause in END_PAUSES {
+            match self.remove_listed(duty).await {
+                Err(error) if error.class() == ErrorClass::Retry && !matches!(error, EngineError::Slow { .. }) => {
+                    tracing::debug!(%error, "trying again to remove the pooled network namespaces");
+                    tokio::time::sleep(pause).await;
+                }
+                result => return result,
+            }
+        }
+        self.remove_listed(duty).await
+    }
+
+    /// Removes the holders that the Engine lists, also those that could not be removed earlier.
+    async fn remove_listed(&self, duty: &WorkerSetup) -> Result<(), EngineError> {
         let found = self.containers.list(&duty.worker).await?;
         let names: Vec<String> = found.iter().map(|found| name(&duty.worker, found.number)).collect();
         if !self.containers.api.client().may_deadlock_on_parallel_exits() {

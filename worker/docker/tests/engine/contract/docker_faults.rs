@@ -1,6 +1,7 @@
 //! Failures between the worker, a real Engine, and its containers.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bollard::query_parameters::{KillContainerOptionsBuilder, TopOptionsBuilder, WaitContainerOptions};
@@ -96,6 +97,29 @@ async fn an_oom_kill_is_known_although_the_containers_state_lacks_it() {
     spec.resources.memory_bytes = Some(16 << 20);
     assert!(!bench.run(&spec).await.exit.unwrap().oom_killed);
     bench.clean().await;
+}
+
+#[tokio::test]
+async fn one_error_of_the_engine_leaves_no_namespace_after_the_end() {
+    static FAILS: AtomicBool = AtomicBool::new(false);
+    fn fail_one_list(answer: &mut [u8]) {
+        let (passed, failed, names) = (b"HTTP/1.1 200", b"HTTP/1.1 500", br#""Names":["/"#);
+        let lists_containers = answer.starts_with(passed) && answer.windows(names.len()).any(|bytes| bytes == names);
+        if lists_containers && FAILS.swap(false, Ordering::SeqCst) {
+            answer[..failed.len()].copy_from_slice(failed);
+        }
+    }
+    let Proxied { mut bench, cut: _cut, _dir } = proxied_with(false, fail_one_list).await;
+    bench.duty.namespaces = 2;
+    let spec = bench.spec("true");
+    assert_eq!(bench.run(&spec).await.code(), 0);
+    bench.engine.destroy(&spec.name).await.unwrap();
+    assert!(bench.engine.holds(&bench.duty.worker).await.unwrap());
+
+    FAILS.store(true, Ordering::SeqCst);
+    bench.engine.end().await;
+    assert!(!FAILS.load(Ordering::SeqCst), "no call has failed");
+    assert!(!bench.engine.holds(&bench.duty.worker).await.unwrap());
 }
 
 #[tokio::test]
