@@ -21,6 +21,12 @@ pub enum Capability {
     Features,
     /// It builds an image that begins with another built one. Since 0.3.0.
     ChainedBuilds,
+    /// It gives a command its row. Since 0.3.0.
+    Rows,
+    /// It knows `fresh`. Since 0.3.0.
+    Fresh,
+    /// It has devices for `resources.gpus`. Since 0.3.0.
+    Gpus,
     /// A name from a later version. No worker of this one has it.
     #[serde(other)]
     Unknown,
@@ -33,6 +39,9 @@ impl Capability {
             Self::Transfers => "snapshots that move between hosts",
             Self::Features => "outputs, values, secrets, services, caches, a built image or another key of 0.2.0",
             Self::ChainedBuilds => "an image that begins with another built image",
+            Self::Rows => "`for_each`",
+            Self::Fresh => "`fresh`",
+            Self::Gpus => "`resources.gpus`",
             Self::Unknown => "something of a later version",
         }
     }
@@ -150,7 +159,10 @@ mod tests {
     fn p28_no_worker_has_what_it_does_not_know() {
         let read = |json| serde_json::from_str::<Capabilities>(json).unwrap();
         let own = Capabilities::of_this_version();
-        assert_eq!(serde_json::to_string(&own).unwrap(), r#"["transfers","features","chained_builds"]"#);
+        assert_eq!(
+            serde_json::to_string(&own).unwrap(),
+            r#"["transfers","features","chained_builds","rows","fresh","gpus"]"#
+        );
         assert!(own.covers(read(r#"["chained_builds"]"#)));
         assert!(!own.covers(read(r#"["chained_builds", "teleport"]"#)));
         assert!(read(r#"["transfers", "teleport", "features"]"#).covers(Capabilities::of_second_queue()));

@@ -14,6 +14,7 @@ use crate::hashes::ImageHash;
 use crate::ids::{EngineId, Incarnation, PoolName, RunId, WorkerId};
 use crate::outcome::Outcome;
 use crate::output::Offsets;
+use crate::reuse::ContainerUse;
 use crate::secret::PublicKey;
 use crate::snapshot::SnapshotId;
 use crate::transfer::Transfer;
@@ -155,6 +156,9 @@ pub struct AttemptResult {
     /// The files and values that it handed out, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outputs: Option<Box<Outputs>>,
+    /// Of a row: where its container came from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub container_use: Option<ContainerUse>,
 }
 
 impl AttemptResult {
@@ -172,6 +176,7 @@ impl AttemptResult {
             image: None,
             other_images: ImageContents::new(),
             outputs: None,
+            container_use: None,
         }
     }
 }

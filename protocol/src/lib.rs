@@ -46,6 +46,7 @@ pub mod outcome;
 pub mod output;
 pub mod process;
 mod resources;
+pub mod reuse;
 pub mod secret;
 pub mod snapshot;
 mod tls;

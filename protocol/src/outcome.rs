@@ -127,6 +127,8 @@ pub enum InfraCause {
     ReservedNames,
     /// Several workers were lost while they ran the step: not retried (promise 5).
     Poison,
+    /// A row declared itself unscored: retried after a longer pause, and counted apart from the fleet's faults.
+    Unscored,
 }
 
 /// Why the fleet failed: a text for people, and the cause if the coordinator handles it specially.

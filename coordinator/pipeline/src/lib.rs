@@ -34,6 +34,7 @@ mod operators;
 mod reader;
 mod resolve;
 mod retry;
+mod rows;
 mod scope;
 mod select;
 mod show;
@@ -54,6 +55,7 @@ pub use model::{
 };
 pub use normalize::{find_name, normalized};
 pub use retry::{Retry, RetryOn};
+pub use rows::{ForEach, REPEAT_MAX, ROWS_MAX, RowData, RowId, RowLimits, RowLine, RowSource};
 pub use scope::{Instance, Scope, StepResult};
 pub use select::select_names;
 pub use show::{to_dot, to_text};

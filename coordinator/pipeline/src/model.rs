@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::deferred::Deferred;
 use super::retry::Retry;
+use super::rows::ForEach;
 
 /// A resolved pipeline: only what depends on steps is left to [evaluate](Deferred). Its JSON is submitted over HTTP and journalled.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -84,6 +85,9 @@ pub struct PlannedStep {
     /// What depends on the values and outcomes of other steps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deferred: Option<Box<Deferred>>,
+    /// The rows for which it runs, and with it every step that continues with its files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub for_each: Option<Box<ForEach>>,
 }
 
 /// When a step runs. `Failed` and `Always` make it a *clean-up step*, which a first cancel does not end.
@@ -211,7 +215,9 @@ impl Pipeline {
     /// What a worker must be able to do for any of its steps. A parent must not leave its files on a host that cannot run
     /// the child, so all steps need the same.
     pub fn needs(&self) -> Capabilities {
-        let of_run = Capabilities::NONE.with_if(self.is_extended(), Capability::Features);
+        let has_rows = self.steps.iter().any(|step| step.for_each.is_some());
+        let of_run =
+            Capabilities::NONE.with_if(self.is_extended(), Capability::Features).with_if(has_rows, Capability::Rows);
         self.steps.iter().fold(of_run, |needs, step| needs.union(step.spec.features.needs()))
     }
 
@@ -250,7 +256,7 @@ impl PlannedStep {
 
     /// Whether the core must look at other steps' results before it runs this one.
     pub fn is_evaluated(&self) -> bool {
-        !self.when.is_passed() || !self.inputs.is_empty() || self.deferred.is_some()
+        !self.when.is_passed() || !self.inputs.is_empty() || self.deferred.is_some() || self.for_each.is_some()
     }
 
     /// Whether it stands for the instances of a computed matrix.

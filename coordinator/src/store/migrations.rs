@@ -13,6 +13,7 @@ pub(super) const SQLITE: &[(&str, &str)] = &[
     ("cache and pins", include_str!("../../migrations/sqlite/0004_cache_and_pins.sql")),
     ("secrets", include_str!("../../migrations/sqlite/0005_secrets.sql")),
     ("service", include_str!("../../migrations/sqlite/0006_service.sql")),
+    ("results", include_str!("../../migrations/sqlite/0007_results.sql")),
 ];
 
 pub(super) const POSTGRES: &[(&str, &str)] = &[
@@ -20,6 +21,7 @@ pub(super) const POSTGRES: &[(&str, &str)] = &[
     ("cache and pins", include_str!("../../migrations/postgres/0002_cache_and_pins.sql")),
     ("secrets", include_str!("../../migrations/postgres/0003_secrets.sql")),
     ("service", include_str!("../../migrations/postgres/0004_service.sql")),
+    ("results", include_str!("../../migrations/postgres/0005_results.sql")),
 ];
 
 pub(super) fn migrator(steps: &'static [(&str, &str)]) -> Migrator {

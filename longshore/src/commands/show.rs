@@ -177,6 +177,7 @@ mod tests {
             usage,
             log_closed: true,
             origin: None,
+            container_use: None,
         }
     }
 
@@ -203,6 +204,7 @@ mod tests {
             cached: false,
             attempts: vec![attempt("east", Some(usage))],
             rebuilds: vec![rebuild],
+            rows: None,
             outputs: None,
         };
         let summary = RunSummary {

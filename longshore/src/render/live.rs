@@ -82,6 +82,7 @@ fn as_step(rebuild: &RebuildView) -> StepView {
         cached: false,
         attempts: rebuild.attempts.clone(),
         rebuilds: Vec::new(),
+        rows: None,
         outputs: None,
     }
 }

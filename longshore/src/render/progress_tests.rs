@@ -20,6 +20,7 @@ fn step(name: &str) -> StepView {
         cached: false,
         attempts: Vec::new(),
         rebuilds: Vec::new(),
+        rows: None,
         outputs: None,
     }
 }
@@ -41,6 +42,7 @@ fn attempt(n: u32, outcome: Option<Outcome>, stdout: u64) -> AttemptView {
         usage: None,
         log_closed: false,
         origin: None,
+        container_use: None,
     }
 }
 

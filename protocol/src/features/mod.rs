@@ -5,6 +5,7 @@
 mod builds;
 mod caches;
 mod outputs;
+mod rows;
 mod secrets;
 mod services;
 mod shape;
@@ -18,6 +19,7 @@ use serde::{Deserialize, Serialize};
 pub use self::builds::{Build, ImageContents};
 pub use self::caches::CacheDir;
 pub use self::outputs::{Input, OutputFiles, Outputs, SERVICE_LOGS_DIR};
+pub use self::rows::{REPEAT_VARIABLE, ROW_BYTES_MAX, ROW_KEY_VARIABLE, ROW_VARIABLE, Row, UNSCORED_VALUE};
 pub use self::secrets::SecretUse;
 pub use self::services::{Probe, Service};
 pub use self::shape::Shape;
@@ -27,6 +29,7 @@ use crate::capabilities::{Capabilities, Capability};
 /// What a step has beside its command.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename = "Extras", default)] // its released name in the OpenAPI document, and so in generated clients
+#[expect(clippy::struct_excessive_bools, reason = "independent keys of a step")]
 pub struct Features {
     /// Patterns of the files that it hands out, relative to its working directory or absolute.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -58,6 +61,12 @@ pub struct Features {
     /// What its container is created with.
     #[serde(skip_serializing_if = "Shape::is_empty")]
     pub shape: Shape,
+    /// Whether it takes a new container, although one with the same files is waiting.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub fresh: bool,
+    /// The row that it runs. The coordinator fills this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub row: Option<Box<Row>>,
 }
 
 impl Features {
@@ -66,6 +75,9 @@ impl Features {
         Capabilities::NONE
             .with_if(!self.is_empty(), Capability::Features)
             .with_if(self.builds().any(|build| !build.from.is_empty()), Capability::ChainedBuilds)
+            .with_if(self.fresh, Capability::Fresh)
+            .with_if(self.shape.gpus > 0, Capability::Gpus)
+            .with_if(self.row.is_some(), Capability::Rows)
     }
 
     /// Whether the step has only its command.

@@ -23,6 +23,14 @@ pub struct Shape {
     /// Limits by their names in `setrlimit(2)`, such as `nofile`: soft and hard alike, -1 for none.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub ulimits: BTreeMap<String, i64>,
+    /// How many of its host's devices it has for itself.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub gpus: u32,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_zero(count: &u32) -> bool {
+    *count == 0
 }
 
 impl Shape {

@@ -88,6 +88,7 @@ pub fn step_row(change: u64, run: RunId, index: usize, phase: StepPhase) -> Step
         attempts,
         rebuilds,
         outputs: None,
+        rows: None,
     };
     StepRow { change, run, index, view }
 }

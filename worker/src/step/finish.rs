@@ -100,6 +100,7 @@ fn finished(task: &Task, end: End, output: Offsets, parked: bool) -> Finished {
         image,
         other_images: task.other_images.clone(),
         outputs,
+        container_use: None,
     };
     Finished { claim: task.attempt.claim.clone(), result }
 }

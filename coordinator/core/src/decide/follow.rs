@@ -80,6 +80,7 @@ impl Core {
                 snapshot: result.snapshot.clone().filter(|_| result.outcome.is_passed()),
                 phases: Phases::default(),
                 usage: None,
+                container_use: None,
                 ..result.clone()
             },
             engine: self.state.workers[&worker].hello.engine.clone(),

@@ -7,6 +7,7 @@ mod entry;
 mod evaluation;
 mod input;
 mod outcome;
+mod row_counts;
 
 pub use attempt::{CacheLook, End, JournaledBase, LogGap, RetryCause};
 pub use cache::{CacheChange, CacheKey, CacheRecord, ImageName, Origin, ResolvedImage, SharedResult};
@@ -16,3 +17,4 @@ pub(crate) use evaluation::input_bytes;
 pub use evaluation::{Evaluation, PlannedInstance, Rendered, Runs};
 pub use input::{Input, Millis};
 pub use outcome::{NotPassed, RunOutcome};
+pub use row_counts::{Counted, RowCounts, Verdict};

@@ -3,6 +3,7 @@
 mod backlog;
 mod live;
 mod missing;
+mod rows;
 mod steps;
 mod waiting;
 
@@ -12,6 +13,7 @@ use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::event::{Phases, Usage};
 use longshore_protocol::features::Outputs;
 use longshore_protocol::output::Offsets;
+use longshore_protocol::reuse::ContainerUse;
 use longshore_protocol::{Attempt, EngineId, ExecutionId, Outcome, PoolName, RunId, SnapshotId, StepName, WorkerId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -19,9 +21,10 @@ use serde::{Deserialize, Serialize};
 pub use self::backlog::Waited;
 pub use self::live::{LiveStep, Reach};
 pub use self::missing::Missing;
+pub use self::rows::{RowView, RowsView};
 pub use self::waiting::WaitsFor;
 use super::journal::Millis;
-pub use super::journal::{Origin, RunOutcome};
+pub use super::journal::{Origin, RowCounts, RunOutcome, Verdict};
 
 /// A run in a list.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -109,6 +112,9 @@ pub struct StepView {
     /// Rebuilds of its files after they were lost (P20). They change nothing above.
     #[serde(default, rename = "remakes")]
     pub rebuilds: Vec<RebuildView>,
+    /// Its rows, if it has `for_each` or continues a step that has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rows: Option<Box<RowsView>>,
 }
 
 /// A rebuild of a step's files (P20).
@@ -181,6 +187,9 @@ pub struct AttemptView {
     /// The equal step that ran the command in its place.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<Origin>,
+    /// Of a row: where its container came from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub container_use: Option<ContainerUse>,
 }
 
 /// A worker, as the coordinator sees it.

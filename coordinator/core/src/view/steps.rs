@@ -131,6 +131,7 @@ fn step_view(run: &Run, index: usize) -> StepView {
         outputs: run.outputs(index).cloned().map(Box::new),
         attempts: attempt_views(step),
         rebuilds: step.rebuilds.iter().map(|rebuild| rebuild_view(run, *rebuild)).collect(),
+        rows: None,
     }
 }
 
@@ -180,5 +181,6 @@ fn attempt_view(number: u32, attempt: &AttemptState) -> AttemptView {
         usage: result.and_then(|result| result.usage),
         log_closed: attempt.log.is_some() || (attempt.end.is_some() && !attempt.has_log()),
         origin: attempt.follows.as_ref().map(|follows| follows.origin.clone()),
+        container_use: result.and_then(|result| result.container_use),
     }
 }

@@ -13,13 +13,28 @@ use crate::limits::Check;
 
 /// Checks the features of a resolved step.
 pub(crate) fn check(features: &Features) -> Check {
-    let Features { outputs, values: _, summary: _, inputs, unmounted, secrets, services, build, entrypoint: _, shape } =
-        features;
+    let Features {
+        outputs,
+        values: _,
+        summary: _,
+        inputs,
+        unmounted,
+        secrets,
+        services,
+        build,
+        entrypoint: _,
+        shape,
+        fresh: _,
+        row,
+    } = features;
     if !inputs.is_empty() {
         return Err("`spec.extras.inputs` must be empty: the coordinator fills it from `inputs`".to_owned());
     }
     if !unmounted.is_empty() {
         return Err("`spec.extras.unmounted` must be empty: the coordinator fills it".to_owned());
+    }
+    if row.is_some() {
+        return Err("`spec.extras.row` must be empty: the coordinator fills it from `for_each`".to_owned());
     }
     outputs::check(outputs)?;
     secrets::check(secrets, &shape.caches)?;

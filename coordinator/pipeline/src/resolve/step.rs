@@ -83,6 +83,7 @@ impl Resolver<'_> {
             when,
             inputs: inputs?,
             deferred: (deferred != Deferred::default()).then(|| Box::new(deferred)),
+            for_each: None,
         })
     }
 

@@ -42,6 +42,7 @@ pub(crate) fn step(name: &str) -> PlannedStep {
         when: When::Passed,
         inputs: Vec::new(),
         deferred: None,
+        for_each: None,
     }
 }
 

@@ -1,0 +1,74 @@
+//! What people see of rows.
+
+use std::collections::BTreeMap;
+
+use longshore_pipeline::{RowData, RowId};
+use longshore_protocol::StepName;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::StepView;
+use crate::journal::{Millis, RowCounts, Verdict};
+
+/// The rows of a step. Its size does not depend on their number.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct RowsView {
+    /// The step that has the `for_each`: this one, or an ancestor.
+    pub head: StepName,
+    /// How often each row runs.
+    pub repeat: u32,
+    /// The share of its scored rows that must pass, 0 to 100.
+    pub min_passed_percent: f64,
+    /// Rows times repeats. `None` until the rows are read.
+    pub total: Option<u64>,
+    /// Where the rows are stored. `None` likewise.
+    pub data: Option<RowData>,
+    /// The rows that have a result. Once the step is settled, all others were cancelled or skipped with it.
+    pub counts: RowCounts,
+    /// The rows that have begun, and have no result yet.
+    pub open: u64,
+    /// When the first row began, since the run was submitted or last retried.
+    pub began_at_ms: Option<Millis>,
+    /// The results since then.
+    pub done: u64,
+    /// The rows that are still to get one, the open ones included.
+    pub left: u64,
+}
+
+/// One repeat of one row in one step, from when it begins.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct RowView {
+    /// The step that stands for the rows.
+    pub of: StepName,
+    /// Which row.
+    #[serde(flatten)]
+    pub id: RowId,
+    /// Its key.
+    pub key: String,
+    /// Where its line begins in the [rows as they run](RowData::in_running_order).
+    pub offset: u64,
+    /// Its short fields that are no lists or objects: what results are grouped by.
+    pub fields: BTreeMap<String, serde_json::Value>,
+    /// How it counts. `None` while it is open.
+    pub verdict: Option<Verdict>,
+    /// The host of the worker that had its last attempt.
+    pub host: Option<String>,
+    /// Its attempts before the user last retried it.
+    pub earlier_attempts: u32,
+    /// Whether it passed after it had failed, by a `retry` rule or the user's retry.
+    pub flaky: bool,
+    /// The hosts on which attempts of it ended as `infra`, once for each.
+    pub infra_hosts: Vec<String>,
+    /// If it did not pass: the last line that it printed, on stderr if there is one. Cut to 200 bytes.
+    pub last_line: Option<String>,
+    /// As for any step. Its name is [`RowId::name`].
+    pub view: StepView,
+}
+
+impl RowView {
+    /// How long its command ran, ms. `None` if it did not run, or is still running.
+    pub fn exec_ms(&self) -> Option<u64> {
+        let last = self.view.attempts.last().filter(|last| last.started_at_ms.is_some())?;
+        Some(last.phases?.exec_ms)
+    }
+}

@@ -1,0 +1,148 @@
+//! A step with `for_each`: where its rows come from, and how they are named.
+//!
+//! Such a step is a *head*. With the steps that continue its files, its *members*, it stands for one instance of each per
+//! row and repeat.
+
+use longshore_protocol::StepName;
+use longshore_protocol::job::Resources;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::model::Blob;
+
+/// Most rows of a step, with their repeats.
+pub const ROWS_MAX: u64 = 10_000_000;
+
+/// Most repeats of a row.
+pub const REPEAT_MAX: u32 = 1000;
+
+/// The rows of a step.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ForEach {
+    /// Where they come from.
+    pub source: RowSource,
+    /// The field that identifies a row. `None`: its number.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    /// How often each row runs, 1 to [`REPEAT_MAX`].
+    pub repeat: u32,
+    /// How many rows may be open at once. `None`: as many as the pool can take.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parallel: Option<u32>,
+    /// The share of its scored rows that must pass, 0 to 100. It holds for each member.
+    pub min_passed_percent: f64,
+    /// The fields that every row must have, because templates use them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fields: Vec<String>,
+    /// Those of them that decide a row's image.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub image_fields: Vec<String>,
+    /// Only the rows with these keys run. Empty: all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub only_keys: Vec<String>,
+    /// Only the first so many of those run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limit: Option<u64>,
+    /// The rows of a [file](RowSource::File), once the submitter has read it. The coordinator reads the other sources.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data: Option<RowData>,
+}
+
+/// Where rows come from.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum RowSource {
+    /// A file of the submitter.
+    File {
+        /// Relative to the pipeline file.
+        path: String,
+    },
+    /// The rows `{"n": first}` to `{"n": last}`.
+    Range {
+        /// The first number.
+        first: i64,
+        /// The last number, which is included.
+        last: i64,
+    },
+    /// A file among the outputs of an earlier step, for which the head waits.
+    Output {
+        /// That step.
+        step: StepName,
+        /// The file among its outputs, without a leading `/`.
+        path: String,
+    },
+}
+
+/// Rows that were read and checked: one [`RowLine`] on each line of a blob.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RowData {
+    /// How many, without their repeats.
+    pub count: u64,
+    /// In the order of their numbers.
+    pub lines: Blob,
+    /// The same lines, those with equal [image fields](ForEach::image_fields) together. `None` if that is their order
+    /// anyway.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by_image: Option<Blob>,
+}
+
+impl RowData {
+    /// The lines in the order in which they run.
+    pub fn in_running_order(&self) -> &Blob {
+        self.by_image.as_ref().unwrap_or(&self.lines)
+    }
+
+    /// Its blobs.
+    pub fn blobs(&self) -> impl Iterator<Item = &Blob> {
+        std::iter::once(&self.lines).chain(&self.by_image)
+    }
+}
+
+/// One line of [`RowData`].
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RowLine {
+    /// The row's place in its source, from 1, at most [`ROWS_MAX`].
+    pub number: u64,
+    /// Its key.
+    pub key: String,
+    /// A JSON object.
+    pub row: Box<serde_json::value::RawValue>,
+}
+
+/// One repeat of one row. Results are listed in this order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub struct RowId {
+    /// The row's place in its source, from 1.
+    pub number: u64,
+    /// From 1.
+    pub repeat: u32,
+}
+
+impl RowId {
+    /// The name of a step's instance for this row: `solve#17`, and `solve#17.2` for the second repeat. A key may be any
+    /// text, so it is in no name.
+    pub fn name(self, step: &StepName) -> StepName {
+        match self {
+            Self { number, repeat: 1 } => format!("{step}#{number}").into(),
+            Self { number, repeat } => format!("{step}#{number}.{repeat}").into(),
+        }
+    }
+
+    /// The reverse of [`name`](Self::name). `None` if it is not the name of a row.
+    pub fn of_name(name: &str) -> Option<(StepName, Self)> {
+        let (step, id) = name.rsplit_once('#')?;
+        let (number, repeat) = id.split_once('.').unwrap_or((id, "1"));
+        Some((step.into(), Self { number: number.parse().ok()?, repeat: repeat.parse().ok()? }))
+    }
+}
+
+/// The limits of a step, with the values of a row in them.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RowLimits {
+    /// Replaces the step's.
+    pub resources: Resources,
+    /// Likewise.
+    pub gpus: u32,
+    /// Likewise.
+    pub timeout_ms: u64,
+}
