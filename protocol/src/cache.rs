@@ -87,6 +87,7 @@ impl<'a> Recipe<'a> {
 /// Without limits and without builds' packs, whose times differ in every checkout.
 fn deciding(features: &Features) -> Features {
     let mut features = Features { build: None, ..features.clone() }; // the build counts as the image
+    features.fresh = false;
     features.shape.shm_bytes = None;
     features.shape.ulimits.clear();
     for build in features.services.iter_mut().filter_map(|service| service.build.as_mut()) {
@@ -149,6 +150,7 @@ mod tests {
         let mut changed = StepSpec { timeout_ms: 5, exclusive: true, ..plain.clone() };
         changed.env.swap_indices(0, 1);
         changed.resources.cpus = Some(2.0);
+        changed.features.fresh = true;
         assert_eq!(hash(None, &changed), hash(None, &plain));
     }
 

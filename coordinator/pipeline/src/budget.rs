@@ -11,6 +11,7 @@ use minijinja::{Error, ErrorKind, State, Value};
 
 use super::expression::Token::{Quoted, Sign, Word};
 use super::expression::{self, Token};
+use super::row_value::RowValue;
 
 const UNITS_MAX: usize = 1_000_000_000;
 const PER_EXPRESSION: usize = 2000;
@@ -98,7 +99,7 @@ fn follow(mut value: Value, mut path: &[Token]) -> Value {
 }
 
 fn bytes(value: &Value) -> usize {
-    if let Some(text) = value.as_str() {
+    if let Some(text) = value.as_str().or_else(|| RowValue::json_of(value)) {
         return text.len();
     }
     let is_map = value.kind() == ValueKind::Map;

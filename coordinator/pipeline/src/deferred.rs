@@ -1,4 +1,4 @@
-//! The parts of a step that depend on other steps. They stay parsed until the core [evaluates](super::Scope) them, so a
+//! The parts of a step that depend on other steps or on a row. They stay parsed until the core [evaluates](super::Scope) them, so a
 //! value that looks like a template is never taken for one.
 
 use std::collections::BTreeMap;
@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::expression::{self, CLOSE, OPEN, Token};
 use super::matrix::Values;
+use super::row_limits::Limit;
+use super::row_value::uses_row;
 
 /// The coordinator's one writer evaluates expressions, and their cost grows with their length.
 const CODE_CHARS_MAX: usize = 1000;
@@ -31,9 +33,12 @@ pub struct Deferred {
     /// Replaces these variables.
     #[serde(skip_serializing_if = "IndexMap::is_empty")]
     pub env: IndexMap<String, Template>,
-    /// Replaces the image, in each instance of `matrix`.
+    /// Replaces the image, in each instance of `matrix` or for each row.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image: Option<Template>,
+    /// Replaces these limits for each row.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub limits: BTreeMap<Limit, Template>,
     /// The step does not run itself. It stands for the instances of this matrix, and passes if they all do.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub matrix: Option<ComputedMatrix>,
@@ -112,20 +117,26 @@ impl fmt::Display for Template {
 impl Deferred {
     /// All its expressions.
     pub(super) fn codes(&self) -> impl Iterator<Item = &str> {
-        let templates = self.command.iter().chain(self.env.values()).chain(&self.image);
+        let templates = self.command.iter().chain(self.env.values()).chain(&self.image).chain(self.limits.values());
         let axes = self.matrix.iter().flat_map(|matrix| matrix.axes.values());
         let computed = axes.filter_map(|axis| if let Axis::Computed(code) = axis { Some(code.as_str()) } else { None });
         self.condition.as_deref().into_iter().chain(templates.flat_map(Template::codes)).chain(computed)
     }
 }
 
+/// What messages call a deferred expression.
+pub(super) fn subject_of(code: &str) -> &'static str {
+    if uses_row(code) { "an expression that uses `row`" } else { "an expression that depends on steps" }
+}
+
 /// Checks that the coordinator can afford an expression.
 pub(super) fn check_code(code: &str) -> Result<(), String> {
+    let subject = subject_of(code);
     if code.chars().count() > CODE_CHARS_MAX {
-        return Err(format!("an expression that depends on steps has at most {CODE_CHARS_MAX} characters"));
+        return Err(format!("{subject} has at most {CODE_CHARS_MAX} characters"));
     }
     if expression::tokens(code).contains(&Token::Sign('*')) {
-        return Err("an expression that depends on steps cannot multiply: compute that in the step".to_owned());
+        return Err(format!("{subject} cannot multiply: compute that in the step"));
     }
     Ok(())
 }

@@ -5,6 +5,8 @@ use minijinja::value::ValueKind;
 use minijinja::{Environment, ErrorKind, Value};
 use serde_json::value::RawValue;
 
+use super::row_value::RowValue;
+
 pub(super) const OPEN: &str = "${{";
 pub(super) const CLOSE: &str = "}}";
 
@@ -154,7 +156,10 @@ pub(super) fn text_of(value: &Value) -> Result<String, Failure> {
     match value.kind() {
         ValueKind::Bool => Ok(value.is_true().to_string()),
         ValueKind::String | ValueKind::Number => Ok(value.to_string()),
-        kind => Err(Failure::Other(format!("is a {kind}, not a text"))),
+        kind => {
+            let json = RowValue::json_of(value).map(str::to_owned);
+            json.ok_or_else(|| Failure::Other(format!("is a {kind}, not a text")))
+        }
     }
 }
 

@@ -12,6 +12,8 @@
 //! * [`submission`] what templates know beyond the file, [`expression`] their syntax, [`operators`] what those
 //!   make of texts, [`matrix`] a step's instances;
 //! * [`deferred`] what depends on other steps, and [`scope`] how the core evaluates it, within a [`budget`];
+//! * [`rows`] a step with `for_each`, [`members`] the rules for the steps around it, [`row_value`] a row in expressions,
+//!   and [`row_limits`] the limits that it decides;
 //! * [`features`] what a step has beside its command, each read through a [`reader`];
 //! * [`limits`] and [`labels`] the limits of every value, [`units`] durations and sizes;
 //! * [`normalize`] one spelling for each name, [`select`] the steps that a typed name selects;
@@ -28,12 +30,15 @@ mod file;
 mod labels;
 mod limits;
 mod matrix;
+mod members;
 mod model;
 mod normalize;
 mod operators;
 mod reader;
 mod resolve;
 mod retry;
+mod row_limits;
+mod row_value;
 mod rows;
 mod scope;
 mod select;
@@ -55,7 +60,11 @@ pub use model::{
 };
 pub use normalize::{find_name, normalized};
 pub use retry::{Retry, RetryOn};
-pub use rows::{ForEach, REPEAT_MAX, ROWS_MAX, RowData, RowId, RowLimits, RowLine, RowSource};
+pub use row_limits::Limit;
+pub use rows::{
+    ForEach, RANGE_FIELD, REPEAT_MAX, ROW_KEY_BYTES_MAX, ROWS_MAX, RowData, RowId, RowLimits, RowLine, RowSource,
+    check_row_key,
+};
 pub use scope::{Instance, Scope, StepResult};
 pub use select::select_names;
 pub use show::{to_dot, to_text};

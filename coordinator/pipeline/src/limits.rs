@@ -1,6 +1,7 @@
 //! What the values of a pipeline may be, and why. Checked while a file is resolved, which gives each message its place,
 //! and again by [`validate`](super::validate) for submitted pipelines.
 
+use std::borrow::Cow;
 use std::collections::HashSet;
 
 use longshore_protocol::job::{Command, Resources, StepSpec};
@@ -67,6 +68,9 @@ const MEMORY_BYTES_MIN: u64 = 6 * 1024 * 1024;
 
 /// Docker counts processor time in hundredths of a core. No Engine has more cores than this.
 const CPUS: std::ops::RangeInclusive<f64> = 0.01..=4096.0;
+
+/// More devices than one host has.
+const GPUS_MAX: u32 = 64;
 
 /// A cache key is hashed, and shown to people.
 const CACHE_KEY_CHARS_MAX: usize = 512;
@@ -335,6 +339,13 @@ pub(super) fn cpus(cpus: f64) -> Check {
     Ok(())
 }
 
+pub(super) fn gpus(count: u32) -> Check {
+    if count > GPUS_MAX {
+        return Err(format!("`gpus` must be 0 to {GPUS_MAX}"));
+    }
+    Ok(())
+}
+
 pub(super) fn resources(resources: &Resources) -> Check {
     resources.memory_bytes.map_or(Ok(()), memory)?;
     resources.cpus.map_or(Ok(()), cpus)?;
@@ -415,4 +426,12 @@ pub(super) fn mount_point(what: &str, path: &str) -> Check {
 pub(super) fn unique<'a>(sentence: &str, mut names: impl Iterator<Item = &'a str>) -> Check {
     let mut seen = HashSet::new();
     names.find(|name| !seen.insert(*name)).map_or(Ok(()), |twice| Err(format!("{sentence} `{twice}`")))
+}
+
+/// As much of a text as a message can show.
+pub(super) fn beginning(text: &str) -> Cow<'_, str> {
+    match text.floor_char_boundary(60) {
+        end if end < text.len() => format!("{}…", &text[..end]).into(),
+        _ => text.into(),
+    }
 }

@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::deferred::Deferred;
 use super::retry::Retry;
-use super::rows::ForEach;
+use super::row_limits::Limit;
+use super::rows::{ForEach, RowSource};
 
 /// A resolved pipeline: only what depends on steps is left to [evaluate](Deferred). Its JSON is submitted over HTTP and journalled.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -216,15 +217,19 @@ impl Pipeline {
     /// the child, so all steps need the same.
     pub fn needs(&self) -> Capabilities {
         let has_rows = self.steps.iter().any(|step| step.for_each.is_some());
-        let of_run =
-            Capabilities::NONE.with_if(self.is_extended(), Capability::Features).with_if(has_rows, Capability::Rows);
+        let mut deferred = self.steps.iter().filter_map(|step| step.deferred.as_deref());
+        let of_run = Capabilities::NONE
+            .with_if(self.is_extended(), Capability::Features)
+            .with_if(has_rows, Capability::Rows)
+            .with_if(deferred.any(|deferred| deferred.limits.contains_key(&Limit::Gpus)), Capability::Gpus);
         self.steps.iter().fold(of_run, |needs, step| needs.union(step.spec.features.needs()))
     }
 
-    /// The size of its commands, environments and uploaded directories. Each directory counts once.
+    /// The size of its commands, environments, uploaded directories and rows. Each blob counts once.
     pub fn bytes(&self) -> u64 {
         let sources = self.steps.iter().flat_map(|step| &step.sources).map(|source| &source.blob);
-        let blobs: BTreeSet<&Blob> = sources.chain(self.builds().map(|build| &build.blob)).flatten().collect();
+        let packs = sources.chain(self.builds().map(|build| &build.blob)).flatten();
+        let blobs: BTreeSet<&Blob> = packs.chain(self.row_blobs()).collect();
         let texts = self.steps.iter().map(|step| step.text_bytes() as u64);
         texts.chain(blobs.into_iter().map(|(_, bytes)| *bytes)).fold(0, u64::saturating_add)
     }
@@ -232,7 +237,9 @@ impl Pipeline {
     /// Whether it names files beside its own.
     pub fn reads_files(&self) -> bool {
         let has_cache_files = |step: &PlannedStep| step.cache.as_ref().is_some_and(|cache| !cache.files.is_empty());
+        let mut rows = self.steps.iter().filter_map(|step| step.for_each.as_deref());
         self.builds().next().is_some()
+            || rows.any(|rows| matches!(rows.source, RowSource::File { .. }))
             || self.steps.iter().any(|step| !step.sources.is_empty() || has_cache_files(step))
     }
 
@@ -248,10 +255,11 @@ impl Pipeline {
 }
 
 impl PlannedStep {
-    /// The size of its arguments and environment, and of all that is deferred.
+    /// The size of its arguments and environment, of all that is deferred, and of its `for_each`.
     pub(super) fn text_bytes(&self) -> usize {
         let deferred = self.deferred.as_ref().and_then(|deferred| serde_json::to_vec(deferred).ok());
-        super::limits::text_bytes(&self.spec) + deferred.map_or(0, |json| json.len())
+        let for_each = self.for_each.as_ref().and_then(|for_each| serde_json::to_vec(for_each).ok());
+        super::limits::text_bytes(&self.spec) + deferred.iter().chain(&for_each).map(Vec::len).sum::<usize>()
     }
 
     /// Whether the core must look at other steps' results before it runs this one.

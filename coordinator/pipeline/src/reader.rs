@@ -1,8 +1,12 @@
 //! Renders and checks the values of a file, and reports errors with their places.
 
+use std::str::FromStr;
+
 use indexmap::IndexMap;
 
+use crate::deferred::Template;
 use crate::diagnostic::Diagnostic;
+use crate::expression::OPEN;
 use crate::limits::{self, Check};
 use crate::matrix::Values;
 use crate::syntax::scalars::{DurationText, Scalar, SizeText};
@@ -14,6 +18,9 @@ use crate::units;
 pub(crate) trait Reader {
     /// Renders a text that must be known at submission.
     fn render(&mut self, text: &str, place: Option<&Node>, values: &Values) -> Option<String>;
+
+    /// Renders a text that may wait for the row, but for nothing else.
+    fn by_row(&mut self, text: &str, place: Option<&Node>, values: &Values) -> Option<Template>;
 
     /// Reports an error for the value at a place.
     fn check<T>(&mut self, result: Result<T, String>, place: Option<&Node>) -> Option<T>;
@@ -50,6 +57,12 @@ pub(crate) trait Reader {
         self.check(check(&text), place).map(|()| text)
     }
 
+    /// Renders the whole number under a key.
+    fn whole<T: FromStr>(&mut self, key: &str, text: &str, place: Option<&Node>, values: &Values) -> Option<T> {
+        let text = self.render(text, place, values)?;
+        self.check(units::whole(key, &text), place)
+    }
+
     fn words(&mut self, words: &[Scalar], place: Option<&Node>, values: &Values) -> Option<Vec<String>> {
         let places = place.map(Node::items).unwrap_or_default();
         all(words.iter().zip(places).map(|(word, place)| self.render(&word.0, Some(place), values)))
@@ -77,6 +90,7 @@ pub(crate) trait Reader {
         check: impl Fn(u64) -> Check,
     ) -> Option<Option<u64>> {
         let Some(text) = text else { return Some(None) };
+        self.check(no_template(&text.0), place)?;
         let bytes = units::size_bytes(&text.0).and_then(|bytes| check(bytes).map(|()| bytes));
         self.check(bytes, place).map(Some)
     }
@@ -89,9 +103,19 @@ pub(crate) trait Reader {
         check: impl Fn(u64) -> Result<(), String>,
     ) -> Option<Option<u64>> {
         let Some(text) = text else { return Some(None) };
+        self.check(no_template(&text.0), place)?;
         let ms = units::duration_ms(&text.0).and_then(|ms| check(ms).map(|()| ms));
         self.check(ms, place).map(Some)
     }
+}
+
+fn no_template(text: &str) -> Check {
+    if text.contains(OPEN) {
+        return Err(
+            "of all limits, only a step's `timeout`, `cpus`, `memory`, `pids` and `gpus` take templates".to_owned()
+        );
+    }
+    Ok(())
 }
 
 /// `None` if one is. Unlike `collect` it goes on after that, so that a user sees the errors of all.

@@ -8,13 +8,20 @@ use longshore_protocol::job::Resources;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::model::Blob;
+use super::features::for_each::check_selection;
+use super::model::{Blob, Pipeline};
 
 /// Most rows of a step, with their repeats.
 pub const ROWS_MAX: u64 = 10_000_000;
 
 /// Most repeats of a row.
 pub const REPEAT_MAX: u32 = 1000;
+
+/// The longest key of a row. It is in each result, and in a variable.
+pub const ROW_KEY_BYTES_MAX: usize = 256;
+
+/// The one field of the rows of a [range](RowSource::Range).
+pub const RANGE_FIELD: &str = "n";
 
 /// The rows of a step.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -31,10 +38,10 @@ pub struct ForEach {
     pub parallel: Option<u32>,
     /// The share of its scored rows that must pass, 0 to 100. It holds for each member.
     pub min_passed_percent: f64,
-    /// The fields that every row must have, because templates use them.
+    /// The fields that every row must have, because templates use them. A nested one is `meta.id`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fields: Vec<String>,
-    /// Those of them that decide a row's image.
+    /// The fields that decide a row's image. A row may lack those that have a default.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub image_fields: Vec<String>,
     /// Only the rows with these keys run. Empty: all.
@@ -46,6 +53,52 @@ pub struct ForEach {
     /// The rows of a [file](RowSource::File), once the submitter has read it. The coordinator reads the other sources.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data: Option<RowData>,
+}
+
+impl ForEach {
+    /// Checks the number of its rows, which does not count their repeats.
+    pub fn check_count(&self, count: u64) -> Result<(), String> {
+        match (count.saturating_mul(self.repeat.into()), self.repeat) {
+            (0, _) => Err("there are no rows".to_owned()),
+            (..=ROWS_MAX, _) => Ok(()),
+            (_, 1) => Err(format!("there are {count} rows, the limit is {ROWS_MAX}")),
+            (all, repeat) => Err(format!("{count} rows with `repeat: {repeat}` are {all}, the limit is {ROWS_MAX}")),
+        }
+    }
+}
+
+/// Checks a row's key. The error is the rest of a sentence about it.
+pub fn check_row_key(key: &str) -> Result<(), String> {
+    match key.len() {
+        _ if key.trim().is_empty() => Err("is empty".to_owned()),
+        ..=ROW_KEY_BYTES_MAX if key.contains(char::is_control) => {
+            Err("contains a line break, a tab or another control character".to_owned())
+        }
+        ..=ROW_KEY_BYTES_MAX => Ok(()),
+        bytes => Err(format!("has {bytes} bytes, the limit is {ROW_KEY_BYTES_MAX}")),
+    }
+}
+
+impl Pipeline {
+    /// Lets each step with `for_each` run only the rows with these keys, if any are given, and only the first `limit` of
+    /// those. Call it before the rows are read. It fails if something is selected and no step has rows.
+    pub fn select_rows(&mut self, limit: Option<u64>, keys: &[String]) -> Result<(), String> {
+        if limit.is_none() && keys.is_empty() {
+            return Ok(());
+        }
+        check_selection(limit, keys)?;
+        let mut heads = self.steps.iter_mut().filter_map(|step| step.for_each.as_deref_mut()).peekable();
+        heads.peek().ok_or("no step has `for_each`, so there are no rows to select")?;
+        for for_each in heads {
+            (for_each.limit, for_each.only_keys) = (limit, keys.to_vec());
+        }
+        Ok(())
+    }
+
+    /// The blobs with the rows that the submitter has read. Several steps may have the same.
+    pub fn row_blobs(&self) -> impl Iterator<Item = &Blob> {
+        self.steps.iter().filter_map(|step| step.for_each.as_ref()?.data.as_ref()).flat_map(RowData::blobs)
+    }
 }
 
 /// Where rows come from.

@@ -1,6 +1,6 @@
 //! Evaluates what was [deferred](Deferred), once the steps that it names are settled.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
@@ -18,6 +18,8 @@ use super::expression::{self, CLOSE, Failure, Item, OPEN};
 use super::limits::{self, ARGS_BYTES_MAX, MATRIX_NAMES_MAX, STEPS_MAX};
 use super::matrix::{self, Values};
 use super::operators::{self, Refusal};
+use super::row_value::{self, ROW, RowValue};
+use super::rows::RowLimits;
 
 /// The filters of expressions that depend on steps. None makes a result much larger than its input.
 pub(super) const FILTERS: [&str; 13] = [
@@ -105,7 +107,8 @@ pub struct Scope<'a> {
     results: BTreeMap<&'a str, StepResult<'a>>,
     context: BTreeMap<&'a str, Value>,
     budget: Arc<Budget>,
-    environment: Environment<'static>,
+    /// Made on first use: each row has a scope, and most need none.
+    environment: OnceCell<Environment<'static>>,
     /// By the code, and whether it is a condition. Each instance of a matrix has the same ones.
     translated: RefCell<BTreeMap<(String, bool), String>>,
 }
@@ -121,8 +124,8 @@ impl<'a> Scope<'a> {
         let outcomes: BTreeMap<_, _> = results.iter().map(|(name, it)| ((*name).to_owned(), it.outcome)).collect();
         let outcome = move |name: &str| outcomes.get(name).map_or(Value::UNDEFINED, |word| Value::from(*word));
         context.insert("outcome", Value::from_function(outcome));
-        let budget = Arc::default();
-        Self { deferred, results, context, environment: environment(&budget), budget, translated: RefCell::default() }
+        let (budget, environment) = (Arc::default(), OnceCell::new());
+        Self { deferred, results, context, budget, environment, translated: RefCell::default() }
     }
 
     /// Whether the step's condition is true, or it has none.
@@ -178,6 +181,23 @@ impl<'a> Scope<'a> {
         self.context.insert("matrix", Value::from_pairs(matrix));
     }
 
+    /// From now on `row` is this JSON object.
+    pub fn enter_row(&mut self, json: &str) -> Result<(), String> {
+        self.context.insert(ROW, RowValue::of_row(json)?);
+        Ok(())
+    }
+
+    /// The limits of `spec` with the row's values, if any were deferred.
+    pub fn limits(&self, spec: &StepSpec) -> Result<Option<RowLimits>, String> {
+        let mut limits = RowLimits::of(spec);
+        for (limit, template) in &self.deferred.limits {
+            limits
+                .set(*limit, &self.render(template)?)
+                .map_err(|why| format!("`{}: {template}`: {why}", limit.key()))?;
+        }
+        Ok((!self.deferred.limits.is_empty()).then_some(limits))
+    }
+
     /// The step's image, if that was deferred.
     pub fn image(&self) -> Result<Option<String>, String> {
         let image = self.deferred.image.as_ref().map(|image| self.render(image)).transpose()?;
@@ -216,13 +236,22 @@ impl<'a> Scope<'a> {
         for part in &template.0 {
             match part {
                 Part::Text(part) => text.push_str(part),
-                Part::Expression(code) => text.push_str(&self.evaluate(code, false, expression::text_of)?),
+                Part::Expression(code) => text.push_str(&self.text_of(code)?),
             }
             if text.len() > ARGS_BYTES_MAX {
                 return Err(too_long());
             }
         }
         Ok(text)
+    }
+
+    /// A plain field of the row is looked up: compiling its expression for each row would cost far more.
+    fn text_of(&self, code: &str) -> Result<String, String> {
+        let field = row_value::only_field(code).and_then(|name| self.context.get(ROW)?.get_attr(name).ok());
+        match field.and_then(|field| expression::text_of(&field).ok()) {
+            Some(text) => self.budget.spend(PER_ITEM + text.len()).map(|()| text),
+            None => self.evaluate(code, false, expression::text_of),
+        }
     }
 
     fn evaluate<T>(
@@ -242,15 +271,14 @@ impl<'a> Scope<'a> {
                     .map_err(|Refusal { message, hint }| format!("{message}; {hint}"))?,
             ),
         };
-        expression::evaluate(&self.environment, translated, context).and_then(|value| convert(&value)).map_err(
-            |failure| {
-                let sentence = failure.sentence(&format!("{OPEN} {code} {CLOSE}"));
-                if matches!(failure, Failure::Undefined) { sentence + &self.what_exists(code) } else { sentence }
-            },
-        )
+        let environment = self.environment.get_or_init(|| environment(&self.budget));
+        expression::evaluate(environment, translated, context).and_then(|value| convert(&value)).map_err(|failure| {
+            let sentence = failure.sentence(&format!("{OPEN} {code} {CLOSE}"));
+            if matches!(failure, Failure::Undefined) { sentence + &self.what_exists(code) } else { sentence }
+        })
     }
 
-    /// Lists the values of the steps that an expression names.
+    /// Lists the values of the steps that an expression names, and the fields of its row.
     fn what_exists(&self, code: &str) -> String {
         let named = expression::references(code).unwrap_or_default().into_iter().filter(|named| !named.is_outcome);
         let describe = |step: String| {
@@ -260,7 +288,12 @@ impl<'a> Scope<'a> {
                 keys => format!("; the values of {step} are {keys}"),
             }
         };
-        named.map(|named| describe(named.step)).collect()
+        let row = self.context.get(ROW).filter(|_| row_value::uses_row(code));
+        let fields = row.and_then(|row| row.try_iter().ok()).map(|names| {
+            let names: Vec<_> = names.take(20).map(|name| limits::beginning(&name.to_string()).into_owned()).collect();
+            format!("; the fields of the row are {}", names.join(", "))
+        });
+        named.map(|named| describe(named.step)).chain(fields).collect()
     }
 }
 
@@ -282,5 +315,7 @@ fn texts<'a>(values: impl IntoIterator<Item = (&'a String, &'a String)>) -> Valu
 }
 
 fn too_long() -> String {
-    format!("with the values of other steps, its arguments and environment have more than {ARGS_BYTES_MAX} bytes")
+    format!(
+        "with the values of other steps or of its row, its arguments and environment have more than {ARGS_BYTES_MAX} bytes"
+    )
 }

@@ -6,7 +6,10 @@ use std::fmt::Write as _;
 use longshore_protocol::job::Network;
 use unicode_width::UnicodeWidthStr;
 
+use super::members::heads_of;
 use super::model::{Parent, Pipeline, PlannedStep, SnapshotRule, When};
+use super::row_limits::Limit;
+use super::rows::{ForEach, RowSource};
 use super::units::duration_text;
 
 /// Names in one cell. More would push the next column off the screen.
@@ -20,6 +23,7 @@ const LEVELS_SHOWN: usize = 12;
 pub fn to_text(pipeline: &Pipeline) -> String {
     let mut rows = vec![["STEP".to_owned(), "ON".to_owned(), "AFTER".to_owned(), "WITH".to_owned()]];
     let forest = Forest::of(pipeline);
+    let heads = heads_of(&pipeline.steps);
     // A stack rather than recursion: a chain may be ten thousand steps long.
     let mut stack: Vec<(usize, Vec<bool>)> = forest.roots.iter().rev().map(|&root| (root, Vec::new())).collect();
     while let Some((at, lasts)) = stack.pop() {
@@ -28,7 +32,7 @@ pub fn to_text(pipeline: &Pipeline) -> String {
             Parent::Image(image) => image.clone(),
             Parent::Step(_) => "↑".to_owned(),
         };
-        rows.push([format!("{}{}", branch(&lasts), step.name), on, needs(step), with(step)]);
+        rows.push([format!("{}{}", branch(&lasts), step.name), on, needs(step), with(step, heads[at].is_some())]);
         let children = forest.children.get(&at).map(Vec::as_slice).unwrap_or_default();
         for (n, &child) in children.iter().enumerate().rev() {
             // One level more than is shown, so that `branch` knows whether some are cut. All levels of a chain of ten
@@ -110,9 +114,15 @@ fn needs(step: &PlannedStep) -> String {
 }
 
 /// The settings that differ from the defaults.
-fn with(step: &PlannedStep) -> String {
+fn with(step: &PlannedStep, has_rows: bool) -> String {
     let spec = &step.spec;
-    let mut words = Vec::new();
+    let mut words = step.for_each.as_deref().map(for_each).unwrap_or_default();
+    if has_rows && words.is_empty() {
+        words.push("for each row".to_owned());
+    }
+    let by_row = step.deferred.iter().flat_map(|deferred| &deferred.limits);
+    words.extend(by_row.clone().map(|(limit, template)| format!("{} {template}", limit.key())));
+    let is_fixed = |limit: Limit| by_row.clone().all(|(other, _)| *other != limit);
     if spec.timeout_ms != 3_600_000 {
         words.push(format!("timeout {}", duration_text(spec.timeout_ms)));
     }
@@ -122,14 +132,17 @@ fn with(step: &PlannedStep) -> String {
     if spec.network == Network::Bridge {
         words.push("network bridge".to_owned());
     }
-    if let Some(memory) = spec.resources.memory_bytes {
+    if let Some(memory) = spec.resources.memory_bytes.filter(|_| is_fixed(Limit::Memory)) {
         words.push(format!("memory {} MiB", memory / 1024 / 1024));
     }
     if let Some(bytes) = spec.output_max {
         words.push(format!("output {} KiB", bytes / 1024));
     }
-    if let Some(cpus) = spec.resources.cpus {
+    if let Some(cpus) = spec.resources.cpus.filter(|_| is_fixed(Limit::Cpus)) {
         words.push(format!("cpus {cpus}"));
+    }
+    if spec.features.shape.gpus > 0 && is_fixed(Limit::Gpus) {
+        words.push(format!("gpus {}", spec.features.shape.gpus));
     }
     if spec.pool != longshore_protocol::PoolName::default() {
         words.push(format!("pool {}", spec.pool));
@@ -162,6 +175,21 @@ fn with(step: &PlannedStep) -> String {
     words.join(", ")
 }
 
+fn for_each(rows: &ForEach) -> Vec<String> {
+    let mut words = vec![match &rows.source {
+        RowSource::File { path } => format!("for each row of {path}"),
+        RowSource::Range { first, last } => format!("for each n from {first} to {last}"),
+        RowSource::Output { step, path } => format!("for each row of {path} from {step}"),
+    }];
+    words.extend(rows.key.as_ref().map(|key| format!("key {key}")));
+    words.extend((!rows.only_keys.is_empty()).then(|| format!("only {}", rows.only_keys.join(" "))));
+    words.extend(rows.limit.map(|limit| format!("first {limit}")));
+    words.extend((rows.repeat > 1).then(|| format!("repeat {}", rows.repeat)));
+    words.extend(rows.parallel.map(|parallel| format!("parallel {parallel}")));
+    words.extend((rows.min_passed_percent < 100.0).then(|| format!("min passed {}%", rows.min_passed_percent)));
+    words
+}
+
 fn features(step: &PlannedStep) -> Vec<String> {
     let (features, mut words) = (&step.spec.features, Vec::new());
     let deferred = step.deferred.as_deref();
@@ -182,16 +210,18 @@ fn features(step: &PlannedStep) -> Vec<String> {
     list("services", features.services.iter().map(|service| &*service.name).collect());
     list("caches", features.shape.caches.iter().map(|cache| &*cache.path).collect());
     words.extend(features.entrypoint.then(|| "entrypoint".to_owned()));
+    words.extend(features.fresh.then(|| "fresh".to_owned()));
     words
 }
 
-/// The graph for Graphviz. Solid edges pass files on, dashed ones only define the order.
+/// The graph for Graphviz. Solid edges pass files on, dashed ones only define the order. A step with rows is a stack.
 pub fn to_dot(pipeline: &Pipeline) -> String {
     let mut dot = format!("digraph {} {{\n  rankdir=LR;\n  node [shape=box];\n", quoted(&pipeline.name));
     let mut images = HashSet::new();
-    for step in &pipeline.steps {
+    let heads = heads_of(&pipeline.steps);
+    for (at, step) in pipeline.steps.iter().enumerate() {
         let name = quoted(step.name.as_str());
-        let _ = writeln!(dot, "  {name};");
+        let _ = writeln!(dot, "  {name}{};", if heads[at].is_some() { " [shape=box3d]" } else { "" });
         match &step.parent {
             Parent::Image(image) => {
                 // The prefix distinguishes an image from a step of the same name.

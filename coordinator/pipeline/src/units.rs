@@ -56,6 +56,14 @@ pub fn size_bytes(text: &str) -> Result<u64, String> {
     number.checked_mul(1 << shift).ok_or_else(|| format!("`{text}` is more than any machine has"))
 }
 
+/// Parses the whole number under a key.
+pub(super) fn whole<T: std::str::FromStr>(key: &str, text: &str) -> Result<T, String> {
+    text.parse().map_err(|_| match text.parse::<i128>() {
+        Ok(_) => format!("`{key}` cannot be {text}"),
+        Err(_) => format!("`{key}` must be a whole number, not `{text}`"),
+    })
+}
+
 /// Formats milliseconds for people, such as `1h30m`.
 pub fn duration_text(ms: u64) -> String {
     let seconds = ms / 1000;

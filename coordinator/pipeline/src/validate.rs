@@ -5,12 +5,14 @@ use std::collections::{HashMap, HashSet};
 
 use longshore_protocol::job::Command;
 
-use super::deferred::{self, Deferred};
-use super::features::{self, outputs};
+use super::deferred::{self, Deferred, Template};
+use super::features::{self, for_each, outputs};
 use super::labels::check_labels;
 use super::limits::{self, EDGES_MAX, MATRIX_NAMES_MAX, STEPS_MAX, TEXT_BYTES_MAX};
 use super::matrix::ADJUSTMENTS_MAX;
+use super::members::{Members, Violation};
 use super::model::{Parent, Pipeline, PlannedStep};
+use super::row_value::uses_row;
 
 /// Checks a resolved pipeline without its file. The result of [`parse`](super::parse) always passes.
 ///
@@ -58,6 +60,28 @@ pub fn validate(pipeline: &Pipeline) -> Result<(), String> {
     if text_bytes > TEXT_BYTES_MAX {
         return Err(format!("scripts and environments have {text_bytes} bytes, the limit is {TEXT_BYTES_MAX}"));
     }
+    rows(&pipeline.steps)
+}
+
+fn rows(steps: &[PlannedStep]) -> Result<(), String> {
+    let members = Members::of(steps);
+    if let Some(Violation { step, message, hint, .. }) = members.as_ref().and_then(|it| it.violations().next()) {
+        return Err(format!("step `{step}`: {message}; {hint}"));
+    }
+    let heads = members.map(Members::into_heads).unwrap_or_default();
+    for (at, step) in steps.iter().enumerate() {
+        let Some(deferred) = &step.deferred else { continue };
+        let is_script = matches!(step.spec.command, Command::Script { .. });
+        let wrong = match heads.get(at).copied().flatten() {
+            None if !deferred.limits.is_empty() || deferred.codes().any(uses_row) => "it uses a row, but has no rows",
+            _ if deferred.condition.as_deref().is_some_and(uses_row) => "its condition uses `row`",
+            _ if is_script && deferred.command.iter().flat_map(Template::codes).any(uses_row) => {
+                "its script uses `row`, whose text would become shell code"
+            }
+            _ => continue,
+        };
+        return Err(format!("step `{}`: {wrong}", step.name));
+    }
     Ok(())
 }
 
@@ -83,6 +107,7 @@ fn step(step: &PlannedStep) -> Result<(), String> {
     limits::env(&spec.env)?;
     features::check(&spec.features)?;
     evaluated(step)?;
+    step.for_each.as_deref().map_or(Ok(()), for_each::check)?;
     limits::total(spec)?;
     spec.workdir.as_deref().map_or(Ok(()), |path| limits::absolute("`workdir`", path))?;
     spec.user.as_deref().map_or(Ok(()), limits::user)?;
@@ -127,8 +152,11 @@ fn deferred(step: &PlannedStep, deferred: &Deferred) -> Result<(), String> {
     deferred.codes().try_for_each(deferred::check_code)?;
     deferred.env.keys().try_for_each(|name| limits::env_name(name))?;
     let names_image = matches!(step.parent, Parent::Image(_)) && step.spec.features.build.is_none();
-    if deferred.image.is_some() && !(names_image && deferred.matrix.is_some()) {
-        return Err("only the name of an image in a computed matrix can be deferred".to_owned());
+    if deferred.image.is_some() && !(names_image && (deferred.matrix.is_some() || step.for_each.is_some())) {
+        return Err(
+            "only the name of an image in a computed matrix can be deferred, or that of a step with `for_each`"
+                .to_owned(),
+        );
     }
     let Some(matrix) = &deferred.matrix else { return Ok(()) };
     let adjustments = || matrix.include.iter().chain(&matrix.exclude);

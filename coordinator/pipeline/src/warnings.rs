@@ -9,7 +9,9 @@ use longshore_protocol::job::Command;
 use super::deferred::Template;
 use super::expression::references;
 use super::file::keys::RawPipeline;
-use super::model::{Parent, Pipeline, PlannedStep, SourceDir};
+use super::members::heads_of;
+use super::model::{Parent, Pipeline, PlannedStep, SnapshotRule, SourceDir};
+use super::row_value::uses_row;
 
 /// Once for each step of the file, however many instances it has.
 pub(super) fn of(raw: &RawPipeline, pipeline: &Pipeline) -> Vec<String> {
@@ -17,12 +19,14 @@ pub(super) fn of(raw: &RawPipeline, pipeline: &Pipeline) -> Vec<String> {
     let with_pool: HashSet<&str> =
         raw.steps.iter().filter(|step| step.pool.is_some()).map(|step| &*step.name).collect();
     let mut warnings = IndexSet::new();
-    for step in &pipeline.steps {
+    let heads = heads_of(&pipeline.steps);
+    for (at, step) in pipeline.steps.iter().enumerate() {
         let name = step.name.base();
         let parent = if let Parent::Step(parent) = &step.parent { by_name.get(parent) } else { None };
         let found = [
             value_in_script(step),
             sources_in_cache(step),
+            heads[at].and_then(|_| image_for_each_row(step)),
             parent.and_then(|parent| old_sources(step, parent)),
             parent.filter(|_| !with_pool.contains(name)).and_then(|parent| other_pool(step, parent)),
         ];
@@ -58,6 +62,13 @@ fn other_pool(child: &PlannedStep, parent: &PlannedStep) -> Option<String> {
              `pool: {own}` if that is meant",
             parent.name.base()
         )
+    })
+}
+
+fn image_for_each_row(member: &PlannedStep) -> Option<String> {
+    (member.snapshot == SnapshotRule::Always).then(|| {
+        "`snapshot: always` keeps an image for each row; to keep some of its files, list them under `outputs`"
+            .to_owned()
     })
 }
 
@@ -99,8 +110,9 @@ fn value_in_script(step: &PlannedStep) -> Option<String> {
         Command::Argv(_) => ("command", std::slice::from_ref(shell_script(&deferred.command)?)),
     };
     // Outcomes are five known words.
-    let is_value =
-        |code: &&str| references(code).is_ok_and(|all| all.is_empty() || all.iter().any(|it| !it.is_outcome));
+    let is_value = |code: &&str| {
+        uses_row(code) || references(code).is_ok_and(|all| all.is_empty() || all.iter().any(|it| !it.is_outcome))
+    };
     let code = script.iter().flat_map(Template::codes).find(is_value)?;
     Some(format!("the value of `{code}` becomes shell code in `{key}`; put it under `env`, and use the variable"))
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod builds;
 pub(crate) mod caches;
+pub(crate) mod for_each;
 pub(crate) mod outputs;
 pub(crate) mod secrets;
 pub(crate) mod services;

@@ -65,6 +65,11 @@ pub(crate) fn check_input_path(path: &str) -> Check {
     Ok(())
 }
 
+/// A path as the tar of outputs has it.
+pub(crate) fn as_stored(path: &str) -> String {
+    path.split('/').filter(|part| !matches!(*part, "" | ".")).collect::<Vec<_>>().join("/")
+}
+
 pub(crate) fn check_input(input: &PlannedInput) -> Check {
     Some(&*input.path).filter(|path| !path.is_empty()).map_or(Ok(()), check_input_path)?;
     limits::absolute("the target", &input.target)

@@ -1,12 +1,12 @@
 //! `services`: containers beside a step.
 
 use indexmap::IndexMap;
-use longshore_protocol::features::{Probe, Service};
+use longshore_protocol::features::{Probe, Service, Shape};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::builds::{self, NamedBuilds, RawImage};
-use super::shape::{self, RawResources};
+use super::shape::{self, Limits, RawResources};
 use crate::limits::{self, Check, count, unique};
 use crate::matrix::Values;
 use crate::reader::{Reader, all};
@@ -79,13 +79,15 @@ fn read_one(
     let image = builds::read(reader, named, &raw.image, node.get("image"), values);
     let command = reader.words(&raw.command, node.get("command"), values);
     let env = reader.variables(&raw.env, node.get("env"), values);
-    let resources = shape::read(reader, &[(&raw.resources, node.get("resources"))]);
+    let (mut own_limits, place) = (Limits::new(None), node.get("resources"));
+    let shape = shape::read(reader, &[(&raw.resources, place)], &mut own_limits, values);
+    let shape = shape.filter(|shape| reader.check(no_gpus(shape), place.and_then(|it| it.get("gpus"))).is_some());
     let ready = raw.ready.as_ref().zip(node.get("ready"));
     let probe =
         ready.map_or(Some(None), |(ready, place)| read_probe(reader, &raw.name, ready, place, values).map(Some));
     let timeout = ready.and_then(|(ready, _)| ready.timeout.as_ref());
     let timeout_ms = reader.duration(timeout, ready.and_then(|(_, place)| place.get("timeout")), limits::timeout_ms);
-    let ((), (image, build), (resources, shape)) = (has_name?, image?, resources?);
+    let ((), (image, build), shape, resources) = (has_name?, image?, shape?, own_limits.known.resources);
     Some(Service {
         name: raw.name.clone(),
         image,
@@ -154,7 +156,12 @@ fn check_one(service: &Service) -> Check {
     if !service.shape.caches.is_empty() {
         return Err("a service has no caches".to_owned());
     }
+    no_gpus(&service.shape)?;
     shape::check(&service.shape)
+}
+
+fn no_gpus(shape: &Shape) -> Check {
+    if shape.gpus > 0 { Err("a service has no `gpus`: only the step's command gets them".to_owned()) } else { Ok(()) }
 }
 
 fn check_name(name: &str) -> Check {

@@ -1,5 +1,7 @@
 //! `resources`: the limits of a container, and what it is made with beside them.
 
+use std::collections::BTreeMap;
+
 use indexmap::IndexMap;
 use longshore_protocol::features::Shape;
 use longshore_protocol::job::Resources;
@@ -7,10 +9,15 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::caches;
+use crate::deferred::Template;
 use crate::diagnostic::Diagnostic;
+use crate::expression::OPEN;
 use crate::limits::{self, Check, count, mount_point, unique};
+use crate::matrix::Values;
 use crate::reader::Reader;
-use crate::syntax::scalars::{Scalar, SizeText};
+use crate::row_limits::Limit;
+use crate::rows::RowLimits;
+use crate::syntax::scalars::{Scalar, SizeText, Templated};
 use crate::syntax::tree::Node;
 
 /// The limits that Docker knows.
@@ -37,12 +44,15 @@ const ULIMITS: [&str; 15] = [
 #[serde(deny_unknown_fields)]
 pub(crate) struct RawResources {
     /// Processor time in cores: 0.5 is half a core.
-    pub(crate) cpus: Option<f64>,
+    pub(crate) cpus: Option<Templated<f64>>,
     /// Memory, including swap.
-    pub(crate) memory: Option<SizeText>,
+    pub(crate) memory: Option<Templated<SizeText>>,
     /// Number of processes and threads.
     #[schemars(range(min = 1))]
-    pub(crate) pids: Option<u32>,
+    pub(crate) pids: Option<Templated<u32>>,
+    /// How many of its host's GPUs the step has for itself.
+    #[schemars(range(max = 64))]
+    pub(crate) gpus: Option<Templated<u32>>,
     /// The size of `/dev/shm`; `64MiB` by default.
     pub(crate) shm: Option<SizeText>,
     /// Directories in memory, each with its size: `/tmp: 1GiB`.
@@ -53,17 +63,72 @@ pub(crate) struct RawResources {
     pub(crate) ulimits: IndexMap<String, Scalar>,
 }
 
+impl RawResources {
+    fn limits(&self) -> impl Iterator<Item = (Limit, &str)> {
+        let written = [
+            (Limit::Cpus, self.cpus.as_ref().map(|it| &*it.text)),
+            (Limit::Memory, self.memory.as_ref().map(|it| &*it.text)),
+            (Limit::Pids, self.pids.as_ref().map(|it| &*it.text)),
+            (Limit::Gpus, self.gpus.as_ref().map(|it| &*it.text)),
+        ];
+        written.into_iter().filter_map(|(limit, text)| Some((limit, text?)))
+    }
+}
+
+/// The limits of a container so far.
+pub(crate) struct Limits {
+    pub(crate) known: RowLimits,
+    /// Those that each row decides. `None` if the container is no step's.
+    pub(crate) by_row: Option<BTreeMap<Limit, Template>>,
+}
+
+impl Limits {
+    /// Of a service, or with a timeout of a step.
+    pub(crate) fn new(timeout_ms: Option<u64>) -> Self {
+        let known = RowLimits { resources: Resources::default(), gpus: 0, timeout_ms: timeout_ms.unwrap_or_default() };
+        Self { known, by_row: timeout_ms.map(|_| BTreeMap::new()) }
+    }
+
+    /// Replaces a limit.
+    pub(crate) fn read(
+        &mut self,
+        reader: &mut impl Reader,
+        (limit, text): (Limit, &str),
+        place: Option<&Node>,
+        values: &Values,
+    ) -> Option<()> {
+        let text = if let Some(by_row) = &mut self.by_row {
+            let template = reader.by_row(text, place, values)?;
+            if !template.is_plain() {
+                by_row.insert(limit, template);
+                return Some(());
+            }
+            by_row.remove(&limit);
+            template.to_string()
+        } else {
+            reader.render(text, place, values)?
+        };
+        reader.check(self.known.set(limit, &text), place)
+    }
+}
+
 /// Each layer overrides those before it, key by key.
-pub(crate) fn read(reader: &mut impl Reader, layers: &[(&RawResources, Option<&Node>)]) -> Option<(Resources, Shape)> {
-    let (mut resources, mut shape, mut valid) = (Resources::default(), Shape::default(), true);
-    for &(raw, node) in layers {
+pub(crate) fn read(
+    reader: &mut impl Reader,
+    layers: &[(&RawResources, Option<&Node>)],
+    limits: &mut Limits,
+    values: &Values,
+) -> Option<Shape> {
+    let (mut shape, mut valid) = (Shape::default(), true);
+    for (at, &(raw, node)) in layers.iter().enumerate() {
         let place = |key| node.and_then(|node| node.get(key));
-        let memory = reader.size(raw.memory.as_ref(), place("memory"), limits::memory);
+        let is_overridden = |limit| layers[at + 1..].iter().any(|(later, _)| later.limits().any(|(it, _)| it == limit));
+        // A step without rows can override a template of `defaults`.
+        for (limit, text) in raw.limits().filter(|(limit, text)| !text.contains(OPEN) || !is_overridden(*limit)) {
+            valid &= limits.read(reader, (limit, text), place(limit.key()), values).is_some();
+        }
         let shm = reader.size(raw.shm.as_ref(), place("shm"), memory_dir);
-        let cpus = reader.check(raw.cpus.map_or(Ok(()), limits::cpus), place("cpus"));
-        valid &= memory.and(shm).and(cpus).is_some();
-        resources.memory_bytes = memory.flatten().or(resources.memory_bytes);
-        (resources.cpus, resources.pids) = (raw.cpus.or(resources.cpus), raw.pids.or(resources.pids));
+        valid &= shm.is_some();
         shape.shm_bytes = shm.flatten().or(shape.shm_bytes);
         for (path, size) in &raw.tmpfs {
             let entry = place("tmpfs")?.entry(path)?;
@@ -81,10 +146,11 @@ pub(crate) fn read(reader: &mut impl Reader, layers: &[(&RawResources, Option<&N
             shape.ulimits.insert(name.clone(), limit);
         }
     }
-    valid.then_some((resources, shape))
+    valid.then_some(Shape { gpus: limits.known.gpus, ..shape })
 }
 
 pub(crate) fn check(shape: &Shape) -> Check {
+    limits::gpus(shape.gpus)?;
     count("caches", shape.caches.len())?;
     count("tmpfs", shape.tmpfs.len())?;
     shape.caches.iter().try_for_each(caches::check)?;

@@ -16,13 +16,14 @@ use serde_json::json;
 use super::nested_keys::{RawMatrix, RawParameter, RawRunGroup};
 use crate::features::builds::RawImage;
 use crate::features::caches::RawCacheDir;
+use crate::features::for_each::RawForEach;
 use crate::features::outputs::RawInput;
 use crate::features::secrets::RawSecret;
 use crate::features::services::RawService;
 use crate::features::shape::RawResources;
 use crate::model::SnapshotRule;
 use crate::normalize::normalized;
-use crate::syntax::scalars::{DurationText, Either, Scalar, SizeText};
+use crate::syntax::scalars::{DurationText, Either, Scalar, SizeText, Templated};
 
 /// A Longshore pipeline: steps that run in containers, and can continue with the files of other steps.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -82,7 +83,7 @@ pub(crate) struct RawDefaults {
     /// User who runs the command.
     pub(crate) user: Option<Scalar>,
     /// How long a command may run.
-    pub(crate) timeout: Option<DurationText>,
+    pub(crate) timeout: Option<Templated<DurationText>>,
     /// How long a step may wait for a worker.
     pub(crate) queue_timeout: Option<DurationText>,
     /// Limits how many steps of a group run at the same time.
@@ -102,6 +103,8 @@ pub(crate) struct RawDefaults {
     pub(crate) shell: Option<Vec<String>>,
     /// Whether steps run although another step failed.
     pub(crate) keep_going: Option<bool>,
+    /// Whether steps always take a new container.
+    pub(crate) fresh: Option<bool>,
     /// Local directories for the steps that start from an image.
     pub(crate) sources: Option<Vec<RawSource>>,
     /// Directories that stay on the host between runs.
@@ -157,8 +160,11 @@ pub(crate) struct RawStep {
     /// Runs the step once for each combination of these values. Each name has a list, or a template that gives one.
     /// `exclude` removes combinations, and `include` extends or adds some.
     pub(crate) matrix: Option<RawMatrix>,
+    /// Runs the step, and those that continue from it, once for each row of a file, of a range or of another step's
+    /// output. A failed row cancels nothing.
+    pub(crate) for_each: Option<RawForEach>,
     /// How long the command may run; `1h` by default.
-    pub(crate) timeout: Option<DurationText>,
+    pub(crate) timeout: Option<Templated<DurationText>>,
     /// How long the step may wait for a worker once the steps it needs have passed; no limit by default.
     pub(crate) queue_timeout: Option<DurationText>,
     /// Priority, -100 to 100; the pipeline's by default.
@@ -192,6 +198,16 @@ pub(crate) struct RawStep {
     /// Whether two attempts must never run at the same time, as for a deployment; `false` by default. If its worker is
     /// lost, the attempt ends before the next one starts.
     pub(crate) exclusive: Option<bool>,
+    /// Whether the step always takes a new container, and never one that another step or row has used; `false` by
+    /// default.
+    pub(crate) fresh: Option<bool>,
+}
+
+impl RawStep {
+    /// The name of the step that writes its rows.
+    pub(crate) fn source_of_rows(&self) -> Option<&str> {
+        if let Some(Either::Long(rows)) = &self.for_each { rows.step.as_deref() } else { None }
+    }
 }
 
 /// A local directory for the container.

@@ -5,6 +5,8 @@ use serde_json::{Map, Number, Value as Json};
 
 use super::{keys, unknown};
 use crate::diagnostic::{Diagnostic, Diagnostics};
+use crate::expression::OPEN;
+use crate::syntax::scalars::TEMPLATE_PATTERN;
 use crate::syntax::tree::{Entry, Node, Value};
 
 /// `None` if the tree is unusable; then an error was added.
@@ -23,6 +25,9 @@ fn node(node: &Node, schema: &Json, what: &str, diagnostics: &mut Diagnostics) -
         Value::Map(entries) if fits("object") => map(node, entries, schema, what, diagnostics),
         Value::List(items) if fits("array") => list(items, schema, what, diagnostics),
         Value::Scalar { text, .. } if node.kind() == "a string" && fits("string") => Some(Json::String(text.clone())),
+        Value::Scalar { text, .. } if text.contains(OPEN) && is_number_or_template(schema) => {
+            Some(Json::String(text.clone()))
+        }
         Value::Scalar { text, .. } => match node.kind() {
             // The text, not the value: 3.10 stays 3.10.
             "a number" if fits("string") && fits("number") => Some(Json::String(text.clone())),
@@ -129,6 +134,7 @@ fn wrong_kind(node: &Node, schema: &Json, what: &str, diagnostics: &mut Diagnost
         ["number"] => "a number",
         ["string"] => "a string",
         ["integer", "object"] => "a whole number or a mapping",
+        ["integer", "string", "array"] => "a whole number or a list",
         ["boolean", "object"] => "true, false or a mapping",
         ["string", "object"] => "a string or a mapping",
         _ => "a string, a number or a boolean",
@@ -155,6 +161,8 @@ fn hint(node: &Node, wanted: &str, what: &str) -> Option<String> {
         ("a string", "a number") if matches!(what, "`memory`" | "`output_max`" | "`shm`") => {
             format!("add a unit: \"{text}MiB\" or \"{text}GiB\"")
         }
+        (_, "a number") if what == "`for_each`" => format!("for the numbers up to it, write `{{range: {text}}}`"),
+        (_, "a list") if what == "`for_each`" => "put the rows into a file, or a short list under `matrix`".to_owned(),
         ("a string" | "a string or a mapping", "a number" | "a boolean") => format!("put it in quotes: \"{text}\""),
         // In brackets, the whole command line would be the name of one program.
         ("a list", "a string") if what == "`command`" && text.contains(char::is_whitespace) => {
@@ -183,11 +191,19 @@ fn hint(node: &Node, wanted: &str, what: &str) -> Option<String> {
     })
 }
 
-/// The values of `type`.
+fn is_number_or_template(schema: &Json) -> bool {
+    schema["pattern"] == TEMPLATE_PATTERN
+}
+
+/// The values of `type`, without a string that can only be a template.
 fn kinds(schema: &Json) -> Vec<&str> {
     match &schema["type"] {
         Json::String(kind) => vec![kind],
-        Json::Array(kinds) => kinds.iter().filter_map(Json::as_str).collect(),
+        Json::Array(kinds) => kinds
+            .iter()
+            .filter_map(Json::as_str)
+            .filter(|kind| *kind != "string" || !is_number_or_template(schema))
+            .collect(),
         _ => Vec::new(),
     }
 }

@@ -12,7 +12,7 @@ pub(super) const RUN: &str = "put shell commands under `run: |`, one per line";
 
 /// Names that other tools use for our keys, in lower case and with `_` for `-`; then our key, and a hint if the name
 /// alone does not suffice.
-const OTHER_NAMES: [(&[&str], &str, Option<&str>); 17] = [
+const OTHER_NAMES: [(&[&str], &str, Option<&str>); 18] = [
     (&["artifact", "artifacts"], "outputs", None),
     (&["condition", "if", "only", "rules"], "when", None),
     (&["paths"], "ttl", Some("put directories that stay between runs under `caches`, beside `cache`")),
@@ -34,6 +34,7 @@ const OTHER_NAMES: [(&[&str], &str, Option<&str>); 17] = [
     (&["container", "docker", "docker_image"], "image", None),
     (&["id", "label", "title"], "name", None),
     (&["array", "arrays", "parallel", "strategy"], "matrix", None),
+    (&["dataset", "each", "loop", "rows", "with_items"], "for_each", None),
     (&["cpu"], "cpus", None),
     (&["from", "source", "src"], "path", None),
     (&["dest", "destination", "dst", "to"], "target", None),
@@ -82,6 +83,7 @@ fn elsewhere(key: &str, what: &str) -> Option<&'static str> {
         "`defaults`" if has(pipeline) => Some("put it beside `defaults`, not under it"),
         "a step" if has(pipeline) => Some("put it beside `steps`, not into a step"),
         "a step" | "`defaults`" if has(&step["resources"]["properties"]) => Some("put it under `resources`"),
+        "a step" if matches!(key, "min_passed" | "range" | "repeat") => Some("put it under `for_each`"),
         _ => None,
     }
 }

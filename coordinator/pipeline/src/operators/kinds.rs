@@ -7,6 +7,7 @@ use minijinja::value::ValueKind;
 
 use super::Refusal;
 use super::rewrite::shown;
+use crate::row_value::ROW;
 
 const AS_NUMBER: &str = "make the text a number with `| int` or `| float`";
 const QUOTE_OR_NUMBER: &str = "put the other side in quotes, or make the value a number with `| int` or `| float`";
@@ -151,7 +152,7 @@ impl Checker<'_> {
 
     fn member(&self, of: &Expr<'_>, name: Option<&str>) -> Checked {
         Ok(match (variable(of), owner(of).and_then(variable)) {
-            (Some("matrix" | "git" | "run"), _) | (_, Some("steps")) => Kinds::of(Text),
+            (Some("matrix" | "git" | "run" | ROW), _) | (_, Some("steps")) => Kinds::of(Text),
             (Some("parameters"), _) => {
                 let value = name.and_then(|name| self.context.get_attr("parameters").ok()?.get_attr(name).ok());
                 value.map(|value| Kinds::of_value(&value)).unwrap_or_default()

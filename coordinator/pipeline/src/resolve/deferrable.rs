@@ -1,7 +1,7 @@
 //! Checks an expression that depends on steps while the file is read. Later a mistake would cost a run, and a
 //! comparison that is never true would skip a step without a word.
 
-use crate::deferred::check_code;
+use crate::deferred::{check_code, subject_of};
 use crate::expression::Token::{Quoted, Sign, Word};
 use crate::expression::{self, Token};
 use crate::scope::{FILTERS, OUTCOMES, TESTS};
@@ -10,17 +10,19 @@ use crate::scope::{FILTERS, OUTCOMES, TESTS};
 pub(super) fn check_deferred(code: &str, names: &[String]) -> Result<(), (String, Option<String>)> {
     check_code(code).map_err(|message| (message, None))?;
     expression::references(code).map_err(|message| (message.to_owned(), None))?;
+    let subject = subject_of(code);
     if names.iter().any(|name| name == "hash") {
         let hint = "give it a `${{ … }}` of its own".to_owned();
-        return Err(("`hash` cannot be part of an expression that depends on steps".to_owned(), Some(hint)));
+        return Err((format!("`hash` cannot be part of {subject}"), Some(hint)));
     }
     let tokens = expression::tokens(code);
-    let found = (0..tokens.len()).find_map(|at| unavailable(&tokens[at..]).or_else(|| never_equal(&tokens[at..])));
+    let found =
+        (0..tokens.len()).find_map(|at| unavailable(subject, &tokens[at..]).or_else(|| never_equal(&tokens[at..])));
     found.map_or(Ok(()), |(message, hint)| Err((message, Some(hint))))
 }
 
 /// A filter, test or method at the beginning that the coordinator does not have.
-fn unavailable(tokens: &[Token]) -> Option<(String, String)> {
+fn unavailable(subject: &str, tokens: &[Token]) -> Option<(String, String)> {
     let (what, name, known) = match tokens {
         [Sign('|'), Word(filter), ..] => ("filter", filter, &FILTERS[..]),
         [Word(is), Word(not), Word(test), ..] if is == "is" && not == "not" => ("test", test, &TESTS[..]),
@@ -31,7 +33,7 @@ fn unavailable(tokens: &[Token]) -> Option<(String, String)> {
         }
         _ => return None,
     };
-    let message = format!("an expression that depends on steps cannot use the {what} `{name}`");
+    let message = format!("{subject} cannot use the {what} `{name}`");
     (!known.contains(&name.as_str())).then(|| (message, format!("it can use {}", known.join(", "))))
 }
 

@@ -25,7 +25,16 @@ impl Resolver<'_> {
         let secrets = secrets?;
         self.check(secrets::check_outside(&secrets, &shape.caches), of_secrets)?;
         let entrypoint = step.entrypoint.unwrap_or_default();
-        Some(Features { outputs: outputs?, secrets, services: services?, entrypoint, shape, ..Features::default() })
+        let fresh = step.fresh.or(defaults.fresh).unwrap_or_default();
+        Some(Features {
+            outputs: outputs?,
+            secrets,
+            services: services?,
+            entrypoint,
+            shape,
+            fresh,
+            ..Features::default()
+        })
     }
 }
 

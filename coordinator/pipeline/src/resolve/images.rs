@@ -8,6 +8,7 @@ use crate::features::builds::{self, NamedBuilds, RawBuild, RawImage};
 use crate::features::services::RawService;
 use crate::file::keys::RawPipeline;
 use crate::matrix::Values;
+use crate::reader::Reader as _;
 use crate::syntax::scalars::Either;
 use crate::syntax::tree::Node;
 
@@ -33,18 +34,20 @@ pub(super) fn named_builds<'a>(raw: &'a RawPipeline, root: &'a Node, diagnostics
 }
 
 impl Resolver<'_> {
-    /// The image's name for people, and its build. In a computed matrix the name may be deferred.
+    /// The image's name for people, and its build. In a computed matrix and with rows, the name may be deferred.
     pub(super) fn step_image(
         &mut self,
         image: &RawImage,
         place: Option<&Node>,
         values: &Values,
     ) -> Option<(String, Option<Box<Build>>)> {
-        if let Either::Short(name) = image
-            && !self.computed.is_empty()
-            && let Some(template) = Some(self.template(name, place, values)?).filter(|template| !template.is_plain())
-        {
-            return Some((self.deferred.image.insert(template).to_string(), None));
+        if let Either::Short(name) = image {
+            let is_computed = !self.computed.is_empty();
+            let template =
+                if is_computed { self.template(name, place, values) } else { self.by_row(name, place, values) }?;
+            if !template.is_plain() {
+                return Some((self.deferred.image.insert(template).to_string(), None));
+            }
         }
         builds::read(self, self.builds, image, place, values)
     }

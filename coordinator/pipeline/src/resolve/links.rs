@@ -1,4 +1,4 @@
-//! Which steps each step waits for: by `from`, `needs` and `inputs`, in its expressions, and as a clean-up step.
+//! Which steps each step waits for: by `from`, `needs`, `inputs` and `for_each`, in its expressions, and as a clean-up step.
 
 use super::condition::Condition;
 use super::errors::place_of;
@@ -15,6 +15,8 @@ pub(super) struct Links {
     /// One for each of its inputs; `None` after an error.
     pub(super) inputs: Vec<Option<Link>>,
     pub(super) named: Vec<Named>,
+    /// The step that writes its rows.
+    pub(super) rows: Option<Link>,
 }
 
 /// A step in an expression.
@@ -27,7 +29,8 @@ pub(super) struct Named {
 impl Links {
     /// The links that mean one instance of a matrix if the step's own values choose one.
     pub(super) fn paired(&self) -> impl Iterator<Item = &Link> {
-        self.parent.iter().chain(self.inputs.iter().flatten()).chain(self.named.iter().map(|named| &named.link))
+        let named = self.named.iter().map(|named| &named.link);
+        self.parent.iter().chain(self.inputs.iter().flatten()).chain(named).chain(&self.rows)
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = &Link> {
@@ -58,6 +61,8 @@ pub(super) fn of_steps(
         let needs = needs.filter_map(|(name, place)| find(name, "needs", place.head())).collect();
         let inputs = step.inputs.iter().zip(items("inputs"));
         let inputs = inputs.map(|(input, place)| find(&input.from, "from", place.place("from"))).collect();
+        let rows = step.source_of_rows().zip(node.get("for_each"));
+        let rows = rows.and_then(|(name, place)| find(name, "step", place.place("step")));
         let own = texts(node).flat_map(|value| references(value, text));
         let found = shared.iter().cloned().chain(own).map(|found| (found, false));
         let found = found.chain(in_condition(step, node).into_iter().map(|found| (found, true)));
@@ -65,7 +70,7 @@ pub(super) fn of_steps(
             let link = find(&reference.step, if reference.is_outcome { "outcome" } else { "steps" }, span)?;
             Some(Named { reference, link, in_condition })
         });
-        links.push(Links { parent, needs, inputs, named: named.collect() });
+        links.push(Links { parent, needs, inputs, named: named.collect(), rows });
     }
     add_cleanups(steps, nodes, &mut links);
     links

@@ -3,6 +3,7 @@
 use indexmap::IndexMap;
 
 use super::pairing::Pairing;
+use super::rows::Misplaced;
 use super::template::{Matrix, Templates};
 use crate::deferred::{Axis, ComputedMatrix, Known};
 use crate::diagnostic::{Diagnostic, Diagnostics};
@@ -10,6 +11,7 @@ use crate::expression::{list_of, only_expression};
 use crate::file::keys::RawStep;
 use crate::limits::MATRIX_NAMES_MAX;
 use crate::matrix::{self, ADJUSTMENTS_MAX, Values};
+use crate::row_value::uses_row;
 use crate::syntax::tree::{Entry, Node, Value};
 
 /// The instances of a step.
@@ -103,6 +105,9 @@ impl MatrixReader<'_> {
         let (key, node) = (&entry.key, &entry.node);
         let values: Vec<(String, &Node)> = match (&node.value, only_expression(node.text())) {
             (Value::List(items), _) => items.iter().filter_map(|item| Some((self.scalar(item)?, item))).collect(),
+            (_, Some(code)) if uses_row(code) => {
+                return self.invalid(Misplaced::Elsewhere.error(code).at(Some(node), self.text));
+            }
             (_, Some(code)) => {
                 let matrix = Matrix { values: &Values::new(), computed: &[] };
                 let code = &self.templates.spelled(code, matrix);

@@ -5,7 +5,7 @@
 //! 2. [`matrix`] reads a step's matrix, and [`expand`] joins it with its parent's by [`pairing`];
 //! 3. [`links`] finds the steps that each one waits for by their [`names`], which also orders all steps;
 //! 4. [`step`] resolves each instance with a [`resolver`]: [`images`], [`spec`] (what runs), [`features`],
-//!    [`results`] of other steps and its [`condition`], [`waiting`] (and retries), [`cache`].
+//!    [`results`] of other steps and its [`condition`], [`waiting`] (and retries), [`cache`], [`rows`].
 
 mod cache;
 mod condition;
@@ -21,6 +21,7 @@ mod pairing;
 mod parameters;
 mod resolver;
 mod results;
+mod rows;
 mod spec;
 mod step;
 mod template;
@@ -75,12 +76,33 @@ pub(super) fn resolve(
     let read: HashSet<usize> = named.map(|named| named.link.target.step()).collect();
     let builds = &images::named_builds(raw, root, diagnostics);
     let (computed, deferred) = (Vec::new(), Deferred::default());
-    let mut resolver =
-        Resolver { raw, root, text, names, expansions, builds, templates, diagnostics, computed, deferred };
+    let mut resolver = Resolver {
+        raw,
+        root,
+        text,
+        names,
+        expansions,
+        builds,
+        templates,
+        diagnostics,
+        computed,
+        deferred,
+        has_rows: false,
+        head: None,
+        heads: HashMap::new(),
+    };
     // If there are cycles, the steps are still resolved to find their errors, in the order of the file.
     let order = order.unwrap_or_else(|| (0..raw.steps.len()).collect());
-    let steps: Vec<PlannedStep> =
-        order.into_iter().flat_map(|at| resolver.step(at, &nodes[at], &links[at], read.contains(&at))).collect();
+    let with_rows = rows::with_rows(nodes, &links, &order);
+    let mut steps: Vec<PlannedStep> = Vec::new();
+    for at in order {
+        resolver.has_rows = with_rows[at];
+        steps.extend(resolver.step(at, &nodes[at], &links[at], read.contains(&at)));
+    }
+    // Without the steps that have errors, others would seem not to wait for what they do.
+    if resolver.diagnostics.is_empty() {
+        rows::complete(&mut steps, raw, nodes, &links, resolver.diagnostics);
+    }
     let (timeout_ms, concurrency) = (resolver.run_timeout(), resolver.run_group());
     check_cache_keys(raw, &steps, nodes, resolver.diagnostics);
     check_text_bytes(steps.iter().map(PlannedStep::text_bytes).sum(), root, resolver.diagnostics)?;

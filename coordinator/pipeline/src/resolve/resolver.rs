@@ -1,14 +1,21 @@
 //! What all steps need to be resolved.
 
+use std::collections::HashMap;
+
+use longshore_protocol::StepName;
+
 use super::matrix::Expansion;
 use super::names::Names;
+use super::rows::Misplaced;
 use super::template::{Matrix, TemplateError, Templates};
 use crate::deferred::{Deferred, Template};
 use crate::diagnostic::{Diagnostic, Diagnostics};
+use crate::expression::references;
 use crate::features::builds::NamedBuilds;
 use crate::file::keys::RawPipeline;
 use crate::matrix::Values;
 use crate::reader::Reader;
+use crate::row_value::uses_row;
 use crate::syntax::tree::Node;
 
 /// Its methods return `None` only after an error was added.
@@ -25,6 +32,12 @@ pub(super) struct Resolver<'a> {
     pub(super) computed: Vec<String>,
     /// What is deferred of the current instance so far.
     pub(super) deferred: Deferred,
+    /// Whether the current step is a member.
+    pub(super) has_rows: bool,
+    /// The head of the current instance, if it continues one's rows.
+    pub(super) head: Option<StepName>,
+    /// The head of each member so far.
+    pub(super) heads: HashMap<StepName, StepName>,
 }
 
 impl<'a> Resolver<'a> {
@@ -38,22 +51,40 @@ impl<'a> Resolver<'a> {
 
     /// Renders what is known of a text.
     pub(super) fn template(&mut self, text: &str, place: Option<&Node>, values: &Values) -> Option<Template> {
+        let template = self.parsed(text, place, values)?;
+        if self.has_rows { Some(template) } else { self.without_row(template, place, Misplaced::WithoutRows) }
+    }
+
+    fn parsed(&mut self, text: &str, place: Option<&Node>, values: &Values) -> Option<Template> {
         let matrix = Matrix { values, computed: &self.computed };
         let rendered = self.templates.render(text, matrix, &mut self.deferred.known);
         rendered.map_err(|error| self.diagnostics.add(error.at(place, self.text))).ok()
     }
-}
 
-impl Reader for Resolver<'_> {
-    fn render(&mut self, text: &str, place: Option<&Node>, values: &Values) -> Option<String> {
-        let template = self.template(text, place, values)?;
-        let Some(code) = template.codes().next() else { return Some(template.to_string()) };
+    fn report_too_late(&mut self, code: &str, place: Option<&Node>) {
         let error = TemplateError {
             message: format!("`{code}` is not known until the run is under way"),
             part: code.to_owned(),
             hint: Some("it can stand in `env`, `run`, `command`, `when` and `matrix` of a step".to_owned()),
         };
         self.diagnostics.add(error.at(place, self.text));
+    }
+}
+
+impl Reader for Resolver<'_> {
+    fn render(&mut self, text: &str, place: Option<&Node>, values: &Values) -> Option<String> {
+        let template = self.parsed(text, place, values)?;
+        let template = self.without_row(template, place, Misplaced::Elsewhere)?;
+        let Some(code) = template.codes().next() else { return Some(template.to_string()) };
+        self.report_too_late(code, place);
+        None
+    }
+
+    fn by_row(&mut self, text: &str, place: Option<&Node>, values: &Values) -> Option<Template> {
+        let template = self.template(text, place, values)?;
+        let waits_for_more = |code: &&str| !uses_row(code) || references(code).is_ok_and(|steps| !steps.is_empty());
+        let Some(code) = template.codes().find(waits_for_more) else { return Some(template) };
+        self.report_too_late(code, place);
         None
     }
 

@@ -6,6 +6,7 @@ use super::condition::Condition;
 use super::links::{Links, Named};
 use super::names::{Link, Target};
 use super::resolver::Resolver;
+use super::rows::Misplaced;
 use super::template::Matrix;
 use crate::deferred::{ComputedMatrix, Deferred};
 use crate::diagnostic::Diagnostic;
@@ -16,10 +17,12 @@ use crate::limits;
 use crate::matrix::{Values, instance_name, instance_target};
 use crate::model::{PlannedInput, When};
 use crate::reader::Reader as _;
+use crate::row_value::uses_row;
 use crate::syntax::tree::Node;
 
 impl Resolver<'_> {
-    /// The instances that a link means. With `own` values that choose one, only that.
+    /// The instances that a link means. With `own` values that choose one, only that. If some have the same rows as
+    /// the current instance, only those.
     pub(super) fn linked(&self, link: &Link, own: Option<&Values>) -> Vec<StepName> {
         let (at, all) = (link.target.step(), &self.expansions[link.target.step()].instances);
         let instances = match link.target {
@@ -28,7 +31,13 @@ impl Resolver<'_> {
                 own.and_then(|own| self.names.same_values(at, own)).map_or(&all[..], |one| &all[one..=one])
             }
         };
-        instances.iter().map(|values| instance_name(&self.raw.steps[at].name, values).into()).collect()
+        let mut names: Vec<StepName> =
+            instances.iter().map(|values| instance_name(&self.raw.steps[at].name, values).into()).collect();
+        let has_same_rows = |name: &StepName| self.heads.get(name) == self.head.as_ref();
+        if self.head.is_some() && names.iter().any(has_same_rows) {
+            names.retain(has_same_rows);
+        }
+        names
     }
 
     /// A condition that is not decided yet goes to the deferred parts.
@@ -43,6 +52,10 @@ impl Resolver<'_> {
                 Diagnostic::new(format!("`when` must be passed, failed, always or an expression, not `{code}`"));
             let error = error.at(node.place("when"), "unknown value");
             self.diagnostics.add(error.suggest(code, Condition::WORDS.map(|(word, _)| word)));
+            return None;
+        }
+        if uses_row(code) {
+            self.diagnostics.add(Misplaced::InCondition.error(code).at(place, self.text));
             return None;
         }
         // It is decided before a matrix is computed.
@@ -75,8 +88,7 @@ impl Resolver<'_> {
                 valid = false;
                 continue;
             };
-            let path = path.unwrap_or_default();
-            let path = path.split('/').filter(|part| !matches!(*part, "" | ".")).collect::<Vec<_>>().join("/");
+            let path = outputs::as_stored(&path.unwrap_or_default());
             let is_fan_in = self.is_whole_matrix(link, values);
             // The core adds the directories of a computed matrix.
             let is_computed = self.expansions[link.target.step()].computed.is_some();

@@ -5,14 +5,16 @@ use longshore_protocol::PoolName;
 use longshore_protocol::job::{Command, StepSpec};
 
 use super::resolver::Resolver;
+use super::rows::Misplaced;
 use crate::deferred::Template;
 use crate::diagnostic::Diagnostic;
-use crate::features::shape;
+use crate::features::shape::{self, Limits};
 use crate::file::keys::RawStep;
 use crate::limits;
 use crate::matrix::Values;
 use crate::model::SourceDir;
 use crate::reader::Reader as _;
+use crate::row_limits::Limit;
 use crate::syntax::scalars::Scalar;
 use crate::syntax::tree::Node;
 
@@ -36,7 +38,9 @@ impl Resolver<'_> {
         let user = step.user.as_ref().or(defaults.user.as_ref()).map(|Scalar(user)| user);
         let user = self.optional(user, place("user"), values, limits::user);
         let timeout = step.timeout.as_ref().or(defaults.timeout.as_ref());
-        let timeout_ms = self.duration(timeout, place("timeout"), limits::timeout_ms);
+        let mut own_limits = Limits::new(Some(TIMEOUT_DEFAULT_MS));
+        let timeout =
+            timeout.map_or(Some(()), |it| own_limits.read(self, (Limit::Timeout, &it.text), place("timeout"), values));
         let pool = match step.pool.as_ref().or(defaults.pool.as_ref()) {
             Some(pool) => self.check(pool.parse::<PoolName>().map_err(|error| error.to_string()), place("pool")),
             None => Some(PoolName::default()),
@@ -44,20 +48,22 @@ impl Resolver<'_> {
         let output_max = step.output_max.as_ref().or(defaults.output_max.as_ref());
         let output_max = self.size(output_max, place("output_max"), limits::output_max);
         let of_defaults = root.get("defaults").and_then(|defaults| defaults.get("resources"));
-        let resources =
-            shape::read(self, &[(&defaults.resources, of_defaults), (&step.resources, node.get("resources"))]);
-        let features = self.features(step, node, resources.clone().map(|(_, shape)| shape).unwrap_or_default(), values);
+        let layers = [(&defaults.resources, of_defaults), (&step.resources, node.get("resources"))];
+        let shape = shape::read(self, &layers, &mut own_limits, values);
+        let features = self.features(step, node, shape.clone().unwrap_or_default(), values);
+        self.deferred.limits = own_limits.by_row.unwrap_or_default();
+        timeout.and(shape)?;
         Some(StepSpec {
             command: command?,
             env: env?,
             workdir: workdir?,
             user: user?,
             sources: Vec::new(),
-            timeout_ms: timeout_ms?.unwrap_or(TIMEOUT_DEFAULT_MS),
+            timeout_ms: own_limits.known.timeout_ms,
             grace_ms: GRACE_MS,
             output_max: output_max?,
             exclusive: step.exclusive.unwrap_or_default(),
-            resources: resources?.0,
+            resources: own_limits.known.resources,
             network: step.network.or(defaults.network).unwrap_or_default(),
             pool: pool?,
             features: features?,
@@ -71,6 +77,7 @@ impl Resolver<'_> {
                 let shell = step.shell.clone().or_else(|| self.raw.defaults.shell.clone()).unwrap_or_else(default);
                 let place = node.get("run");
                 let script = self.template(script, place, values)?;
+                let script = self.without_row(script, place, Misplaced::InScript)?;
                 (Command::Script { script: script.to_string(), shell }, vec![script], place)
             }
             (None, Some(words)) => {

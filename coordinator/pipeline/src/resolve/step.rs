@@ -37,7 +37,7 @@ impl Resolver<'_> {
         for spec in instances.iter_mut().map(|instance| &mut instance.spec) {
             let argv = spec.command.argv();
             let mentions = |variable| argv.iter().any(|word| word.contains(variable));
-            spec.features.values = has_readers || mentions(VALUES_VARIABLE);
+            spec.features.values = has_readers || self.has_rows || mentions(VALUES_VARIABLE);
             spec.features.summary = mentions(SUMMARY_VARIABLE);
         }
         instances
@@ -52,6 +52,9 @@ impl Resolver<'_> {
         }
         // All parts are resolved before the first `?`, so that a user sees the errors of each.
         let parent = self.parent(step, node, links, values);
+        self.head = if let Some((Parent::Step(parent), _)) = &parent { self.heads.get(parent).cloned() } else { None };
+        let head = self.head.clone().or_else(|| step.for_each.as_ref().map(|_| name.as_str().into()));
+        self.heads.extend(head.map(|head| (name.as_str().into(), head)));
         let needs = self.needs(links, parent.as_ref().map(|(parent, _)| parent), values);
         let spec = self.spec(step, node, values);
         let sources = self.sources(step, node, values);
@@ -61,6 +64,7 @@ impl Resolver<'_> {
         let queue_timeout_ms = self.queue_timeout(step, node);
         let concurrency = self.concurrency(step, node, values);
         let cache = self.cache(step, node, values);
+        let for_each = self.for_each(step, node, links, values);
         let deferred = self.take_deferred(at, links, values)?;
         let (mut spec, sources, (cache_key, cache), (parent, build), when) = (spec?, sources?, cache?, parent?, when?);
         self.check(limits::total(&spec), node.get("name"))?;
@@ -83,7 +87,7 @@ impl Resolver<'_> {
             when,
             inputs: inputs?,
             deferred: (deferred != Deferred::default()).then(|| Box::new(deferred)),
-            for_each: None,
+            for_each: for_each?.map(Box::new),
         })
     }
 

@@ -3,7 +3,7 @@
 //! braces ourselves and only evaluate expressions: an engine's own templates would remove comments (`{#`), blocks and
 //! the last newline.
 //!
-//! An expression that depends on steps is not rendered, but checked and [deferred](crate::deferred).
+//! An expression that depends on steps or on a row is not rendered, but checked and [deferred](crate::deferred).
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, HashMap};
@@ -21,6 +21,7 @@ use crate::diagnostic::nearest;
 use crate::expression::{self, CLOSE, Failure, OPEN, Piece, Token};
 use crate::matrix::Values;
 use crate::operators::{self, Refusal};
+use crate::row_value::{ROW, uses_row};
 use crate::submission::{Checkout, Git, Submission};
 
 const NO_DIRECTORY: &str = "the pipeline has no directory";
@@ -131,7 +132,8 @@ impl Templates {
         // Sorted, so that a file always has the same errors.
         let mut names: Vec<_> = expression.undeclared_variables(true).into_iter().collect();
         names.sort();
-        let (mut used, mut is_deferred) = (Known::new(), false);
+        // The names lack what is sliced, as in `row.commit[:7]`.
+        let (mut used, mut is_deferred) = (Known::new(), uses_row(code));
         for name in &names {
             is_deferred |= match self.look_up(name, matrix, &mut used) {
                 // `include` gives some names to only some instances.
@@ -142,6 +144,12 @@ impl Templates {
                 Err((message, _)) if code.contains("steps") && code.contains(&format!("-{name}")) => {
                     let hint = "a name with `-` needs brackets: `steps[\"my-step\"][\"my-key\"]`";
                     return Err(error((message, Some(hint.to_owned()))));
+                }
+                Err((message, _)) if uses_row(code) && code.contains(&format!("-{name}")) => {
+                    return Err(error((
+                        message,
+                        Some("a name with `-` needs brackets: `row[\"task-id\"]`".to_owned()),
+                    )));
                 }
                 found => found.map_err(error)?,
             };
@@ -169,7 +177,7 @@ impl Templates {
         let of_matrix = || matrix.values.iter().map(|(key, value)| (key.clone(), Json::from(&**value))).collect();
         let values: &Group = match root {
             "hash" => return Ok(false),
-            "steps" | "outcome" => return Ok(true),
+            "steps" | "outcome" | ROW => return Ok(true),
             "matrix" if key.map_or(!matrix.computed.is_empty(), |key| matrix.computed.iter().any(|it| it == key)) => {
                 return Ok(true);
             }

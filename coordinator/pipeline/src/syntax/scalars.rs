@@ -1,9 +1,10 @@
 //! The kinds of texts in a pipeline file, and values that have a short form beside a mapping.
 
 use std::borrow::Cow;
+use std::marker::PhantomData;
 
 use schemars::{JsonSchema, Schema, SchemaGenerator};
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 use serde_json::json;
 
 /// A string. Numbers and booleans are taken as they are written: `3.10` stays `3.10`.
@@ -56,6 +57,44 @@ impl JsonSchema for SizeText {
             "pattern": "^[0-9]+(KiB|MiB|GiB)$",
             "examples": ["512MiB", "2GiB"],
         })
+    }
+}
+
+/// The pattern of a text with a template, in a schema.
+pub(crate) const TEMPLATE_PATTERN: &str = r"\$\{\{";
+
+/// A number, a size or a duration as a text, or a template that gives one.
+#[derive(Debug)]
+pub(crate) struct Templated<T> {
+    pub(crate) text: String,
+    kind: PhantomData<T>,
+}
+
+impl<'de, T> Deserialize<'de> for Templated<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = match Either::<String, serde_json::Number>::deserialize(deserializer)? {
+            Either::Short(text) => text,
+            Either::Long(number) => number.to_string(),
+        };
+        Ok(Self { text, kind: PhantomData })
+    }
+}
+
+impl<T: JsonSchema> JsonSchema for Templated<T> {
+    fn schema_name() -> Cow<'static, str> {
+        format!("{}OrTemplate", T::schema_name()).into()
+    }
+
+    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+        let mut schema = T::json_schema(generator);
+        let pattern = if let Some(own) = schema.get("pattern").and_then(|own| own.as_str()) {
+            format!("{own}|{TEMPLATE_PATTERN}")
+        } else {
+            schema.insert("type".to_owned(), json!([schema.get("type"), "string"]));
+            TEMPLATE_PATTERN.to_owned()
+        };
+        schema.insert("pattern".to_owned(), json!(pattern));
+        schema
     }
 }
 

@@ -1,0 +1,167 @@
+//! `for_each`: the rows of a step. The resolver finds the step that writes them, and the fields that templates use.
+
+use longshore_protocol::StepName;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::outputs;
+use crate::diagnostic::Diagnostic;
+use crate::limits::{self, Check};
+use crate::matrix::Values;
+use crate::reader::{Reader, all};
+use crate::rows::{ForEach, RANGE_FIELD, REPEAT_MAX, ROWS_MAX, RowSource, check_row_key};
+use crate::syntax::scalars::{Either, Scalar, Templated};
+use crate::syntax::tree::Node;
+
+/// Each row is searched for each field.
+const FIELDS_MAX: usize = 1000;
+
+/// More keys than a command line takes. They stay in memory with the run.
+const ONLY_KEYS_MAX: usize = 10_000;
+
+/// A file's name, or all settings.
+pub(crate) type RawForEach = Either<String, RawRows>;
+
+/// The rows of a step: `file`, `range`, or `step` and `file`.
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RawRows {
+    /// JSON lines, a JSON array, CSV or TSV, gzipped or not: relative to the pipeline file, or among the outputs of `step`.
+    file: Option<String>,
+    /// The step that writes `file`. This one waits for it.
+    pub(crate) step: Option<String>,
+    /// The rows `{"n": 1}` to `{"n": N}`, or a list of the first and the last number.
+    range: Option<Either<Templated<u64>, Vec<Templated<i64>>>>,
+    /// The field that identifies a row; its number by default.
+    key: Option<String>,
+    /// How often each row runs, 1 to 1000; 1 by default.
+    #[schemars(range(min = 1, max = 1000))]
+    repeat: Option<Templated<u32>>,
+    /// How many rows may be under way at once; as many as the pool takes by default.
+    #[schemars(range(min = 1))]
+    parallel: Option<Templated<u32>>,
+    /// The share of the rows that must pass for the step to pass, such as `90%`; `100%` by default.
+    min_passed: Option<Scalar>,
+}
+
+/// `step`: the instance that the key `step` names.
+pub(crate) fn read(
+    reader: &mut impl Reader,
+    written: &RawForEach,
+    step: Option<StepName>,
+    node: &Node,
+    values: &Values,
+) -> Option<ForEach> {
+    let raw = match written {
+        Either::Short(file) => &RawRows { file: Some(file.clone()), ..RawRows::default() },
+        Either::Long(raw) => raw,
+    };
+    let source = source(reader, raw, step, node, values);
+    let key = reader.optional(raw.key.as_ref(), node.get("key"), values, |key| limits::plain("`key`", key));
+    let [repeat, parallel] = [("repeat", &raw.repeat), ("parallel", &raw.parallel)].map(|(key, written)| {
+        written.as_ref().map_or(Some(None), |it| reader.whole(key, &it.text, node.get(key), values).map(Some))
+    });
+    let place = node.get("min_passed");
+    let min_passed_percent = raw.min_passed.as_ref().map_or(Some(100.0), |text| {
+        let text = reader.render(&text.0, place, values)?;
+        reader.check(percent(&text), place)
+    });
+    let for_each = ForEach {
+        source: source?,
+        key: key?,
+        repeat: repeat?.unwrap_or(1),
+        parallel: parallel?,
+        min_passed_percent: min_passed_percent?,
+        fields: Vec::new(),
+        image_fields: Vec::new(),
+        only_keys: Vec::new(),
+        limit: None,
+        data: None,
+    };
+    reader.check(check(&for_each), Some(node)).map(|()| for_each)
+}
+
+fn source(
+    reader: &mut impl Reader,
+    raw: &RawRows,
+    step: Option<StepName>,
+    node: &Node,
+    values: &Values,
+) -> Option<RowSource> {
+    let file_place = node.get("file").or(Some(node));
+    match (&raw.file, &raw.range, step) {
+        (Some(file), None, None) => {
+            let path = reader.checked(file, file_place, values, |path| limits::plain("the file", path))?;
+            Some(RowSource::File { path })
+        }
+        (Some(file), None, Some(step)) => {
+            let path = reader.checked(file, file_place, values, outputs::check_input_path)?;
+            Some(RowSource::Output { step, path: outputs::as_stored(&path) })
+        }
+        (None, Some(Either::Short(count)), None) => {
+            Some(RowSource::Range { first: 1, last: reader.whole("range", &count.text, node.get("range"), values)? })
+        }
+        (None, Some(Either::Long(ends)), None) => {
+            let place = node.get("range");
+            let ends = ends.iter().zip(place?.items());
+            let ends = all(ends.map(|(end, place)| reader.whole("range", &end.text, Some(place), values)))?;
+            let wrong = |_| "`range` must be a number, or a list of two: the first and the last".to_owned();
+            let [first, last] = reader.check(<[i64; 2]>::try_from(ends).map_err(wrong), place)?;
+            Some(RowSource::Range { first, last })
+        }
+        _ => {
+            let error = Diagnostic::new("`for_each` must have `file`, or `range`, or `step` and `file`");
+            reader.report(error.at(node.head(), "where do the rows come from?").may_follow());
+            None
+        }
+    }
+}
+
+/// The sign is required: `1` could mean all rows, or one in a hundred.
+fn percent(text: &str) -> Result<f64, String> {
+    let number = if text == "0" { Some(text) } else { text.strip_suffix('%') };
+    let number = number.and_then(|number| number.trim_end().parse().ok()).filter(|it| (0.0..=100.0).contains(it));
+    number.ok_or_else(|| format!("`min_passed` must be `0%` to `100%`, not `{text}`"))
+}
+
+pub(crate) fn check(for_each: &ForEach) -> Check {
+    let ForEach { source, key, repeat, parallel, min_passed_percent, fields, image_fields, only_keys, limit, data } =
+        for_each;
+    if !(1..=REPEAT_MAX).contains(repeat) {
+        return Err(format!("`repeat` must be 1 to {REPEAT_MAX}"));
+    }
+    if *parallel == Some(0) {
+        return Err("`parallel` must be at least 1".to_owned());
+    }
+    if !(0.0..=100.0).contains(min_passed_percent) {
+        return Err("`min_passed` must be `0%` to `100%`".to_owned());
+    }
+    key.as_deref().map_or(Ok(()), |key| limits::plain("`key`", key))?;
+    if fields.len().max(image_fields.len()) > FIELDS_MAX {
+        return Err(format!("its templates use more than {FIELDS_MAX} fields of a row"));
+    }
+    check_selection(*limit, only_keys)?;
+    data.as_ref().map_or(Ok(()), |data| for_each.check_count(data.count))?;
+    match source {
+        RowSource::File { path } => limits::plain("the file", path),
+        RowSource::Output { path, .. } => outputs::check_input_path(path),
+        RowSource::Range { first, last } if last < first => Err(format!("the range from {first} to {last} is empty")),
+        RowSource::Range { first, last } if last.abs_diff(*first) >= ROWS_MAX => {
+            Err(format!("the range from {first} to {last} has more than {ROWS_MAX} rows"))
+        }
+        RowSource::Range { first, last } => match key.iter().chain(fields).find(|field| *field != RANGE_FIELD) {
+            Some(field) => Err(format!("the rows of a range have no field `{field}`, only `{RANGE_FIELD}`")),
+            None => for_each.check_count(last.abs_diff(*first) + 1),
+        },
+    }
+}
+
+pub(crate) fn check_selection(limit: Option<u64>, keys: &[String]) -> Check {
+    if limit == Some(0) {
+        return Err("the limit of rows must be at least 1".to_owned());
+    }
+    if keys.len() > ONLY_KEYS_MAX {
+        return Err(format!("{} rows are selected by their keys, the limit is {ONLY_KEYS_MAX}", keys.len()));
+    }
+    keys.iter().try_for_each(|key| check_row_key(key).map_err(|why| format!("the key of a selected row {why}")))
+}

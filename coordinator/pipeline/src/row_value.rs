@@ -1,0 +1,162 @@
+//! `row` in expressions: what it is worth, and which of its fields an expression needs.
+
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+use indexmap::IndexMap;
+use minijinja::Value;
+use minijinja::value::{Enumerator, Object, ObjectRepr};
+use serde_json::value::RawValue;
+
+use super::expression::Token::{Quoted, Sign, Word};
+use super::expression::{self, Token};
+
+/// Its name in expressions.
+pub(super) const ROW: &str = "row";
+
+/// What is nested deeper stays a text. Each level reads its JSON again, and comparisons recurse.
+const DEPTH_MAX: usize = 16;
+
+/// An object or a list of a row. It is shown as the JSON that it is, and parsed when an expression looks into it.
+///
+/// Numbers and booleans in it are texts, like all values: `3.10` keeps its zero, and a row means the same in CSV and in
+/// JSON. `null` does not exist.
+#[derive(Debug)]
+pub(super) struct RowValue {
+    json: Box<str>,
+    depth: usize,
+    fields: OnceLock<IndexMap<String, Value>>,
+    items: OnceLock<Vec<Value>>,
+}
+
+impl RowValue {
+    pub(super) fn of_row(json: &str) -> Result<Value, String> {
+        match serde_json::from_str::<&RawValue>(json) {
+            Ok(raw) if raw.get().starts_with('{') => Ok(Self::of(raw, 0)),
+            Ok(_) => Err("the row is not a JSON object".to_owned()),
+            Err(error) => Err(format!("the row is not valid JSON: {error}")),
+        }
+    }
+
+    fn of(raw: &RawValue, depth: usize) -> Value {
+        let json = raw.get();
+        match json.as_bytes().first() {
+            Some(b'n') => Value::UNDEFINED,
+            Some(b'"') => serde_json::from_str::<String>(json).map_or(Value::UNDEFINED, Value::from),
+            Some(b'{' | b'[') if depth < DEPTH_MAX => {
+                Value::from_object(Self { json: json.into(), depth, fields: OnceLock::new(), items: OnceLock::new() })
+            }
+            _ => Value::from(json),
+        }
+    }
+
+    /// The JSON of a value that is an object or a list of a row.
+    pub(super) fn json_of(value: &Value) -> Option<&str> {
+        value.downcast_object_ref::<Self>().map(|own| &*own.json)
+    }
+
+    fn is_list(&self) -> bool {
+        self.json.starts_with('[')
+    }
+
+    fn fields(&self) -> &IndexMap<String, Value> {
+        self.fields.get_or_init(|| {
+            let raw: IndexMap<String, &RawValue> = serde_json::from_str(&self.json).unwrap_or_default();
+            let fields = raw.into_iter().map(|(name, raw)| (name, Self::of(raw, self.depth + 1)));
+            fields.filter(|(_, value)| !value.is_undefined()).collect()
+        })
+    }
+
+    fn items(&self) -> &[Value] {
+        self.items.get_or_init(|| {
+            let raw: Vec<&RawValue> = serde_json::from_str(&self.json).unwrap_or_default();
+            raw.into_iter().map(|raw| Self::of(raw, self.depth + 1)).collect()
+        })
+    }
+}
+
+impl Object for RowValue {
+    fn repr(self: &Arc<Self>) -> ObjectRepr {
+        if self.is_list() { ObjectRepr::Seq } else { ObjectRepr::Map }
+    }
+
+    fn get_value(self: &Arc<Self>, key: &Value) -> Option<Value> {
+        if self.is_list() { self.items().get(key.as_usize()?) } else { self.fields().get(key.as_str()?) }.cloned()
+    }
+
+    fn enumerate(self: &Arc<Self>) -> Enumerator {
+        if self.is_list() {
+            return Enumerator::Seq(self.items().len());
+        }
+        Enumerator::Values(self.fields().keys().map(|name| Value::from(name.as_str())).collect())
+    }
+
+    fn render(self: &Arc<Self>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.json)
+    }
+}
+
+/// The `NAME` of an expression that is only `row.NAME`, as most are.
+pub(super) fn only_field(code: &str) -> Option<&str> {
+    let name = code.strip_prefix("row.")?;
+    let is_letter = |c: char| c.is_ascii_alphabetic() || c == '_';
+    (name.starts_with(is_letter) && name.chars().all(|c| is_letter(c) || c.is_ascii_digit())).then_some(name)
+}
+
+pub(super) fn uses_row(code: &str) -> bool {
+    code.contains(ROW) && !uses(code).is_empty()
+}
+
+/// The fields that an expression names, nested ones as `meta.id`.
+pub(super) fn named_fields(code: &str) -> Vec<String> {
+    uses(code).into_iter().filter(|used| !used.path.is_empty()).map(|used| used.path.join(".")).collect()
+}
+
+/// Those without which it fails.
+pub(super) fn required_fields(code: &str) -> Vec<String> {
+    // Then its author has thought of rows that differ, and any part may be evaluated only for some.
+    let is_test =
+        |pair: &[Token]| matches!(pair, [Word(is), Word(test)] if matches!(&**is, "is" | "not") && test == "defined");
+    if expression::tokens(code).windows(2).any(is_test) {
+        return Vec::new();
+    }
+    let required = uses(code).into_iter().map(|Use { mut path, has_default }| {
+        // A default does not stand in for the object around a field.
+        path.truncate(path.len().saturating_sub(usize::from(has_default)));
+        path
+    });
+    required.filter(|path| !path.is_empty()).map(|path| path.join(".")).collect()
+}
+
+/// One `row` in an expression.
+struct Use {
+    /// The names after it, as far as they are written out.
+    path: Vec<String>,
+    /// It stands before `| default`, or is the default.
+    has_default: bool,
+}
+
+fn uses(code: &str) -> Vec<Use> {
+    let (tokens, mut found) = (expression::tokens(code), Vec::new());
+    for (at, token) in tokens.iter().enumerate() {
+        let (before, mut rest) = (&tokens[..at], &tokens[at + 1..]);
+        if !matches!(token, Word(word) if word == ROW) || before.last() == Some(&Sign('.')) {
+            continue;
+        }
+        let mut path = Vec::new();
+        loop {
+            let (name, after) = match rest {
+                [Sign('.'), Word(name), after @ ..] if !name.starts_with(|c: char| c.is_ascii_digit()) => (name, after),
+                // Tokens do not decode escapes.
+                [Sign('['), Quoted(name), Sign(']'), after @ ..] if !code.contains('\\') => (name, after),
+                _ => break,
+            };
+            path.push(name.clone());
+            rest = after;
+        }
+        let has_default = matches!(rest, [Sign('|'), Word(filter), ..] if filter == "default")
+            || matches!(before, [.., Word(filter), Sign('(')] if filter == "default");
+        found.push(Use { path, has_default });
+    }
+    found
+}
