@@ -2,7 +2,8 @@
 //!
 //! The way of a step:
 //!
-//! 1. [`api`] takes a run over HTTP, [`longshore_pipeline`] defines what a pipeline is, and [`sources`] packs its directories;
+//! 1. [`api`] takes a run over HTTP, [`longshore_pipeline`] defines what a pipeline is, and [`sources`] packs its directories
+//!    and its [`rows`];
 //! 2. [`longshore_core`] decides what to dispatch, retry and settle. It is pure: inputs in, journal entries and effects out;
 //! 3. [`driver`] is the one writer: a batch of inputs → core → one transaction → effects → acks;
 //! 4. [`store`] keeps the journal, the read tables, the outbox and the epoch (P3, P21); [`logs`] every output line
@@ -36,6 +37,7 @@ mod past;
 pub mod random;
 pub mod replay;
 pub mod retention;
+pub mod rows;
 mod secrets;
 mod shared_dir;
 pub mod sources;

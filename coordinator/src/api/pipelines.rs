@@ -43,7 +43,7 @@ pub(crate) struct Options {
     /// Run cached steps and build images again.
     #[serde(default)]
     no_cache: bool,
-    /// The project, as `postArchive` named it. `sources`, `build`, `cache.files` and `hash()` need it.
+    /// The project, as `postArchive` named it. `sources`, `build`, `cache.files`, `hash()` and the file of `for_each` need it.
     archive: Option<BlobHash>,
     /// The directory of the archive to which the file's paths are relative; by default its top.
     directory: Option<String>,

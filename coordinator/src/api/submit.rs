@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
 use longshore_core::view::RunSummary;
-use longshore_pipeline::{Pipeline, validate};
+use longshore_pipeline::{Pipeline, RowData, RowSource, validate};
 use longshore_protocol::features::Build;
 use longshore_protocol::{BlobHash, RunId};
 
@@ -134,7 +134,7 @@ pub(super) fn hash(request: &impl serde::Serialize) -> Result<String, ApiError> 
     Ok(BlobHash::of(&json).to_string())
 }
 
-/// Rejects a pipeline whose directories were not uploaded. Otherwise it would fail on a worker, long after the client
+/// Rejects a pipeline whose directories or rows were not uploaded. Otherwise it would fail on a worker, long after the client
 /// has gone.
 async fn check_blobs(state: &ApiState, pipeline: &Pipeline) -> Result<(), ApiError> {
     let mut sizes = BTreeMap::new();
@@ -147,11 +147,17 @@ async fn check_blobs(state: &ApiState, pipeline: &Pipeline) -> Result<(), ApiErr
         }
         let builds = step.spec.features.builds().flat_map(Build::with_parents).map(|build| (&build.path, &build.blob));
         let sources = step.sources.iter().map(|source| (&source.path, &source.blob));
+        let mut blobs: Vec<_> = step.for_each.iter().flat_map(|rows| &rows.data).flat_map(RowData::blobs).collect();
+        if let Some(RowSource::File { path }) = step.for_each.as_ref().map(|rows| &rows.source)
+            && blobs.is_empty()
+        {
+            return Err(ApiError::InvalidPipeline(format!("step {}: the rows of {path} were not read", step.name)));
+        }
         for (path, blob) in sources.chain(builds) {
-            let Some((hash, bytes)) = blob else {
-                let message = format!("step {}: the source {path} was not packed", step.name);
-                return Err(ApiError::InvalidPipeline(message));
-            };
+            let not_packed = || format!("step {}: the source {path} was not packed", step.name);
+            blobs.push(blob.as_ref().ok_or_else(|| ApiError::InvalidPipeline(not_packed()))?);
+        }
+        for (hash, bytes) in blobs {
             // Each blob is looked up once, however many steps use it.
             let found = match sizes.get(hash) {
                 Some(found) => *found,

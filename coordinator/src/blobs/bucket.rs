@@ -1,5 +1,6 @@
 //! A bucket of S3, or of a server like it, with the same names as the blob directory.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
@@ -62,6 +63,11 @@ impl Bucket {
             .with_http_connector(Connector::new(!is_plain).map_err(|error| error.to_string())?);
         let store = builder.build().map_err(|error| error.to_string())?;
         Ok(Self { url: url.to_owned(), store: Arc::new(PrefixStore::new(store, prefix)) })
+    }
+
+    #[cfg(test)]
+    pub(crate) fn in_memory() -> Self {
+        Self { url: "memory".to_owned(), store: Arc::new(object_store::memory::InMemory::new()) }
     }
 
     pub(crate) fn url(&self) -> &str {
@@ -137,14 +143,33 @@ impl Bucket {
         &self,
         hash: &BlobHash,
     ) -> io::Result<Option<(BoxStream<'static, io::Result<Bytes>>, u64)>> {
-        let (name, held) = (name(hash), name(hash) + HELD);
-        let found = self.read(&name).await?;
-        if found.is_some() || self.head(&held).await?.is_none() {
-            return Ok(found);
+        match self.read(&name(hash)).await? {
+            None if self.restore(hash).await?.is_some() => self.read(&name(hash)).await,
+            found => Ok(found),
         }
+    }
+
+    /// As [`read_blob`](Self::read_blob), for the part of a range that the blob has.
+    pub(super) async fn read_range(&self, hash: &BlobHash, range: Range<u64>) -> io::Result<Option<Vec<u8>>> {
+        // A server refuses a range that begins at the end, so the size comes first.
+        let found = match self.head(&name(hash)).await? {
+            None => self.restore(hash).await?,
+            found => found,
+        };
+        let Some(range) = found.map(|found| range.start..range.end.min(found.bytes)) else { return Ok(None) };
+        if range.is_empty() {
+            return Ok(Some(Vec::new()));
+        }
+        unless_missing(self.store.get_range(&name(hash).into(), range).await.map(Vec::from).map_err(io::Error::from))
+    }
+
+    /// Copies a deleted blob back, if a run holds it.
+    async fn restore(&self, hash: &BlobHash) -> io::Result<Option<Listed>> {
+        let held = name(hash) + HELD;
+        let Some(found) = self.head(&held).await? else { return Ok(None) };
         tracing::warn!(blob = %hash, "restores a source that was deleted while a run needs it");
-        self.store.copy(&held.into(), &name.as_str().into()).await?;
-        self.read(&name).await
+        self.store.copy(&held.into(), &name(hash).into()).await?;
+        Ok(Some(found))
     }
 
     /// Every blob; one that was renewed or is held comes more than once. Logs are not listed.

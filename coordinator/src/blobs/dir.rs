@@ -1,7 +1,9 @@
 //! Blobs in a directory. These functions block on the disk.
 
-use std::fs::{self, File, Metadata};
-use std::io;
+use std::fs::{self, File, Metadata, Permissions};
+use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::ops::Range;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -41,6 +43,29 @@ pub(super) fn open(dir: &Path, hash: &BlobHash) -> io::Result<Option<File>> {
         link(&held(dir, hash), &file);
     }
     Ok(open)
+}
+
+/// The part of the range that the blob has.
+pub(super) fn read_range(dir: &Path, hash: &BlobHash, range: Range<u64>) -> io::Result<Option<Vec<u8>>> {
+    let Some(mut file) = open(dir, hash)? else { return Ok(None) };
+    let mut bytes = Vec::new();
+    file.seek(SeekFrom::Start(range.start.min(file.metadata()?.len())))?;
+    file.take(range.end - range.start).read_to_end(&mut bytes)?;
+    Ok(Some(bytes))
+}
+
+/// Copies a file to a blob. When this returns, the blob, its name and its folder are on disk.
+pub(super) fn place(dir: &Path, hash: &BlobHash, mut file: File) -> io::Result<()> {
+    // As for an upload, the umask decides who may read it.
+    let mut draft =
+        tempfile::Builder::new().permissions(Permissions::from_mode(0o666)).tempfile_in(dir.join(INCOMING))?;
+    io::copy(&mut file, draft.as_file_mut())?;
+    draft.as_file().sync_all()?;
+    let place = dir.join(name(hash));
+    let folder = place.parent().unwrap_or(dir);
+    fs::create_dir_all(folder)?;
+    draft.persist(&place)?;
+    [folder, dir].into_iter().try_for_each(|dir| File::open(dir)?.sync_all())
 }
 
 /// Marks a blob as uploaded now, and returns its size.

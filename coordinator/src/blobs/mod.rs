@@ -61,6 +61,13 @@ pub enum BlobError {
     Io(#[from] io::Error),
 }
 
+impl BlobError {
+    /// For a blob that must exist.
+    pub(crate) fn missing(hash: &BlobHash) -> Self {
+        Self::Io(io::Error::new(io::ErrorKind::NotFound, format!("the blob {hash} does not exist")))
+    }
+}
+
 /// What an upload is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BlobKind {
@@ -166,6 +173,16 @@ impl Blobs {
             }
             (None, Some(bucket)) => Ok(bucket.read_blob(hash).await?),
             (None, None) => Ok(None),
+        }
+    }
+
+    /// So many bytes of a blob from an offset, and fewer only at its end; `None` if it does not exist.
+    pub async fn read_range(&self, hash: &BlobHash, offset: u64, bytes: usize) -> Result<Option<Vec<u8>>, BlobError> {
+        let range = offset..offset.saturating_add(bytes as u64);
+        let in_dir = range.clone();
+        match (self.in_dir(hash, move |dir, hash| dir::read_range(dir, hash, in_dir)).await?, &self.bucket) {
+            (None, Some(bucket)) => Ok(bucket.read_range(hash, range).await?),
+            (found, _) => Ok(found),
         }
     }
 

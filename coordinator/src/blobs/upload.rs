@@ -47,6 +47,20 @@ impl Blobs {
         self.put_received(kind, received).await.map(|()| true)
     }
 
+    /// Stores a file that this process has written and hashed, as a [source](BlobKind::Source). All work on the
+    /// directory goes through [`blocking`], so the simulator can schedule it.
+    pub(crate) async fn put_file(&self, hash: &BlobHash, file: std::fs::File) -> Result<(), BlobError> {
+        if self.renew(hash).await?.is_some() {
+            return Ok(());
+        }
+        if let Some(bucket) = &self.bucket {
+            return Ok(bucket
+                .write(&name(hash), &mut BufReader::with_capacity(PIECE_BYTES, File::from_std(file)))
+                .await?);
+        }
+        Ok(self.in_dir(hash, move |dir, hash| dir::place(dir, hash, file)).await?)
+    }
+
     /// Stores a blob whose sender does not know its hash in advance. Returns the hash.
     pub async fn add<E: Display>(
         &self,

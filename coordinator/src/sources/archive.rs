@@ -82,9 +82,10 @@ impl Uploaded {
     pub(crate) fn pack(&self, pipeline: &mut Pipeline) -> Result<Sources, String> {
         match &self.archive {
             Some(archive) => archive.pack(pipeline),
-            None if pipeline.reads_files() => {
-                Err(format!("`sources`, `build` and `cache.files` need files: {}", Self::NO_ARCHIVE))
-            }
+            None if pipeline.reads_files() => Err(format!(
+                "`sources`, `build`, `cache.files` and the file of `for_each` need files: {}",
+                Self::NO_ARCHIVE
+            )),
             None => Ok(Sources::default()),
         }
     }

@@ -125,3 +125,22 @@ fn small_files_that_ask_for_much_work_are_refused() {
         assert!(error.contains("too much work"), "{name}: {error}");
     }
 }
+
+#[test]
+fn a_file_of_rows_is_read_only_within_the_archive_and_its_budget() {
+    let (scratch, outside) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
+    fs::write(&outside, "{}").unwrap();
+    let outside = outside.path().to_str().unwrap();
+    let tar = tar(&[("t.jsonl", "{}\n{}"), ("bad.jsonl", "{}\n1"), ("link", &format!("->{outside}"))]);
+    let of = |file: &str| plan(&tar, "", scratch.path(), &format!("for_each: {file}"));
+    assert_eq!(of("t.jsonl").unwrap().row_blobs().count(), 1);
+    assert!(of("bad.jsonl").unwrap_err().starts_with("bad.jsonl, line 2: "));
+    for file in ["link", outside, "none"] {
+        assert_eq!(of(file).unwrap_err(), format!("{file}: the file of rows does not exist"));
+    }
+
+    fs::write(scratch.path().join("t.jsonl"), "{}\n".repeat(1000)).unwrap();
+    let poor = Directory::within(scratch.path(), Path::new(""), scratch.path(), ENTRY_COST + 10_000).unwrap();
+    let error = Sources::pack(&mut of("t.jsonl").unwrap(), &poor).unwrap_err();
+    assert!(error.to_string().contains("too much work"), "{error}");
+}

@@ -27,6 +27,8 @@ pub enum SourceError {
     Base { build: String, base: String, reason: String },
     #[error("{}: {reason}", path.display())]
     DockerIgnore { path: PathBuf, reason: String },
+    #[error("{0}")]
+    Rows(String),
     #[error(transparent)]
     IgnoreFile(#[from] IgnoreFileError),
     #[error("the pack cannot be written to {}: {error}", dir.display())]

@@ -2,7 +2,7 @@
 //! with the user's own [`Directory`], the API with an uploaded [`archive`].
 //!
 //! [`ignore_file`] says what stays out, and of a build context [`docker_ignore`] too. [`content`], [`git`] and [`cache_files`]
-//! are what counts in cache keys; [`builds`] links images that begin with each other.
+//! are what counts in cache keys; [`builds`] links images that begin with each other. [`row_files`] reads the data files of `for_each`.
 
 mod archive;
 mod builds;
@@ -14,6 +14,7 @@ mod error;
 mod git;
 mod ignore_file;
 mod pack;
+mod row_files;
 mod tar_file;
 
 use std::collections::BTreeMap;
@@ -40,13 +41,15 @@ const TAR_HEADER_BYTES: u64 = 512;
 pub struct Sources {
     /// By directory and, for a build context, Dockerfile. With the hash of the content, if that is needed.
     packed: BTreeMap<(PathBuf, Option<String>), (Packed, Option<BlobHash>)>,
+    /// The blobs of its rows.
+    rows: Vec<Packed>,
 }
 
 impl Sources {
-    /// Packs every directory of the pipeline and fills in the blobs. Blocks on the disk.
+    /// Packs every directory of the pipeline, reads its files of rows, and fills in the blobs. Blocks on the disk.
     pub fn pack(pipeline: &mut Pipeline, base: &Directory) -> Result<Self, SourceError> {
         cache_files::hash_all(pipeline, base)?;
-        let mut sources = Self::default();
+        let mut sources = Self { rows: row_files::read_all(pipeline, base)?, ..Self::default() };
         let is_cached = pipeline.steps.iter().any(PlannedStep::is_cached);
         for source in pipeline.steps.iter_mut().flat_map(|step| &mut step.sources) {
             let (packed, content) = sources.add(base, &source.path, None, is_cached)?;
@@ -94,7 +97,7 @@ impl Sources {
 
     /// What is to be uploaded.
     pub fn into_packs(self) -> impl Iterator<Item = Packed> {
-        self.packed.into_values().map(|(packed, _)| packed)
+        self.packed.into_values().map(|(packed, _)| packed).chain(self.rows)
     }
 }
 
@@ -146,5 +149,20 @@ mod tests {
         let mut elsewhere = pipeline::parse("p.yaml", text).unwrap();
         let error = Sources::pack(&mut elsewhere, &Directory::own(dir.path().join("src"))).unwrap_err();
         assert!(matches!(error, SourceError::Missing { .. }), "{error}");
+    }
+
+    #[test]
+    fn a_file_of_rows_is_read_once_for_all_instances() {
+        // A pipe has nothing for a second reader.
+        let (pipe, mut writer) = io::pipe().unwrap();
+        io::Write::write_all(&mut writer, b"id,image\na,x\nb,y\nc,x\n").unwrap();
+        drop(writer);
+        let path = format!("/dev/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&pipe));
+        let keys = "matrix: {m: [1, 2]}, run: x, image: '${{ row.image }}'";
+        let text = format!("{{name: p, steps: [{{name: a, {keys}, for_each: {path}}}]}}");
+        let mut pipeline = pipeline::parse("p.yaml", &text).unwrap();
+        let sources = Sources::pack(&mut pipeline, &Directory::own(PathBuf::new())).unwrap();
+        let packs: Vec<_> = sources.into_packs().map(|packed| (packed.hash, packed.bytes)).collect();
+        assert_eq!((packs.len(), pipeline.row_blobs().filter(|blob| packs.contains(blob)).count()), (2, 4));
     }
 }

@@ -10,6 +10,7 @@ use std::io::{self, BufReader, Read};
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
+use longshore_pipeline::Blob;
 use longshore_protocol::BlobHash;
 use longshore_protocol::dockerfile::Dockerfile;
 use rustix::fs::{Mode, OFlags};
@@ -29,10 +30,10 @@ const READS_MAX: u32 = 5;
 /// What comparing one name with one pattern costs, in the terms of [`ENTRY_COST`].
 const COMPARISON_COST: u64 = 32;
 
-/// A packed directory.
+/// A packed directory, or rows.
 #[derive(Debug)]
 pub struct Packed {
-    /// The tar, positioned at its start. It has no name, so nothing is left if this process is killed.
+    /// The blob, positioned at its start. It has no name, so nothing is left if this process is killed.
     pub file: File,
     /// Its name as a blob.
     pub hash: BlobHash,
@@ -46,6 +47,12 @@ pub struct Packed {
     pub vanished: Vec<PathBuf>,
     /// In a build context: the name of the Dockerfile.
     pub(super) dockerfile: Option<String>,
+}
+
+impl Packed {
+    pub(super) fn of_file(file: File, (hash, bytes): Blob) -> Self {
+        Self { file, hash, bytes, entries: 1, special: Vec::new(), vanished: Vec::new(), dockerfile: None }
+    }
 }
 
 /// Packs a directory in constant memory. With a Dockerfile, which may be anywhere, it is a build context.

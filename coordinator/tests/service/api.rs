@@ -7,6 +7,7 @@ use axum::http::{Request, StatusCode};
 use longshore_coordinator::history::History;
 use longshore_coordinator::{Coordinator, CoordinatorError, Tokens, reader};
 use longshore_core::view::RunOutcome;
+use longshore_pipeline::RowData;
 use longshore_protocol::control::Control;
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::output::Offsets;
@@ -350,6 +351,23 @@ async fn a_pipeline_is_rejected_until_its_blobs_are_uploaded() {
     // The job names the blob.
     let mut worker = ScriptedWorker::join(&fleet, "w1").await;
     assert_eq!(worker.next_job().await.spec.sources[0].blob, hash);
+}
+
+#[tokio::test]
+async fn a_pipeline_is_rejected_until_its_rows_are_uploaded() {
+    let (fleet, run) = (Fleet::start().await, RunId::new());
+    let mut pipeline = pipeline("name: s\nsteps:\n  - {name: solve, image: busybox, run: x, for_each: t.jsonl}\n");
+    let (status, body) = fleet.submit(run, &pipeline).await;
+    assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY);
+    assert!(body["error"]["message"].as_str().unwrap().contains("the rows of t.jsonl were not read"), "{body}");
+    let line = "{\"number\":1,\"key\":\"1\",\"row\":{}}\n";
+    let hash = BlobHash::of(line.as_bytes());
+    let data = RowData { count: 1, lines: (hash.clone(), line.len() as u64), by_image: None };
+    pipeline.steps[0].for_each.as_mut().unwrap().data = Some(data);
+    assert_eq!(fleet.submit(run, &pipeline).await.1["error"]["code"], "blobs_missing");
+    let request = Request::put(format!("/v1/blobs/{hash}")).body(Body::from(line)).unwrap();
+    assert_eq!(json_answer(&fleet.router, request).await.0, StatusCode::CREATED);
+    assert_eq!(fleet.submit(run, &pipeline).await.0, StatusCode::CREATED);
 }
 
 #[tokio::test]

@@ -1,0 +1,143 @@
+//! Finds the separator and the header of a table in its first lines. What could be a row is never skipped silently.
+
+use super::error::{RowsError, listed};
+use super::records::{Dialect, Record};
+
+/// Of two that fit equally, the first counts: texts have commas more often than tabs.
+const SEPARATORS: [char; 4] = ['\t', ';', ',', '|'];
+
+/// Enough to outnumber the lines of a title.
+const RECORDS_MAX: usize = 100;
+
+/// How a table is written.
+pub(super) struct Layout {
+    pub(super) dialect: Dialect,
+    /// The number of its header's first line.
+    pub(super) header_line: u64,
+}
+
+/// `wanted`: the columns that the pipeline names. `None` if all lines are blank.
+pub(super) fn find(lines: &[(u64, String)], extension: &str, wanted: &[&str]) -> Result<Option<Layout>, RowsError> {
+    let usual = if matches!(extension, "tsv" | "tab") { '\t' } else { ',' };
+    let stated = lines.first().and_then(|(_, line)| stated_separator(line));
+    let lines = &lines[usize::from(stated.is_some())..];
+    let read = |separator| Reading::of(lines, separator, wanted);
+    let rank = |it: &Reading| {
+        (it.has_wanted, it.is_table(), it.fitting_percent, it.dialect.separator == '\t' && usual == '\t', it.width)
+    };
+    let others = SEPARATORS.into_iter().rev().filter(|_| stated.is_none()).map(read).filter(Reading::is_table);
+    // The last of equal ones is the maximum.
+    let best = [read(stated.unwrap_or(usual))].into_iter().chain(others).max_by_key(rank);
+    let Some(Reading { dialect, mut records, error, header, width, has_wanted, .. }) = best else { return Ok(None) };
+    let Some(at) = header else { return error.map_or(Ok(None), Err) };
+    let header = records.swap_remove(at);
+    if !has_wanted {
+        check_title(&records[..at], &header, lines)?;
+    }
+    if wanted.is_empty() {
+        check_is_header(&header, width, extension)?;
+    }
+    Ok(Some(Layout { dialect, header_line: header.line }))
+}
+
+/// Excel's first line `sep=;`.
+fn stated_separator(line: &str) -> Option<char> {
+    let mut rest = line.trim_matches('"').strip_prefix("sep=")?.chars();
+    rest.next().filter(|separator| !matches!(separator, '"' | ' ') && rest.all(|other| other == *separator))
+}
+
+/// The first lines, read with one separator.
+struct Reading {
+    dialect: Dialect,
+    /// Those that are not blank.
+    records: Vec<Record>,
+    /// What ended them. It may be only the end of these lines within a cell.
+    error: Option<RowsError>,
+    /// Its index.
+    header: Option<usize>,
+    /// How many columns most records fill.
+    width: usize,
+    /// How many records have as many cells as the header.
+    fitting_percent: usize,
+    /// Whether the pipeline names columns, and the header has them all.
+    has_wanted: bool,
+}
+
+impl Reading {
+    fn of(lines: &[(u64, String)], separator: char, wanted: &[&str]) -> Self {
+        let padded = Self::in_dialect(lines, Dialect { separator, is_padded: true }, wanted);
+        let header = padded.header.and_then(|at| lines.iter().find(|(line, _)| *line == padded.records[at].line));
+        let has_spaces = |(_, header): &(u64, String)| {
+            header.contains(separator) && header.split(separator).skip(1).all(|name| name.starts_with(' '))
+        };
+        if header.is_some_and(has_spaces) {
+            return padded;
+        }
+        Self::in_dialect(lines, Dialect { separator, is_padded: false }, wanted)
+    }
+
+    fn in_dialect(lines: &[(u64, String)], dialect: Dialect, wanted: &[&str]) -> Self {
+        let (mut lines, mut records, mut error) = (lines.iter(), Vec::new(), None);
+        while records.len() < RECORDS_MAX
+            && let Some(record) = dialect.next_record(&mut lines).map_err(|it| error = Some(it)).ok().flatten()
+        {
+            records.extend((record.width() > 0).then_some(record));
+        }
+        let widths: Vec<usize> = records.iter().map(Record::width).collect();
+        let count = |width: usize| widths.iter().filter(|other| **other == width).count();
+        // A title has one cell. In a short table its lines could outnumber the rows.
+        let wide = widths.iter().copied().filter(|width| *width > 1).max_by_key(|width| (count(*width), *width));
+        let width = wide.unwrap_or(1);
+        let widest = widths.iter().position(|own| *own >= width);
+        let names_all = |record: &Record| wanted.iter().all(|name| record.names().any(|own| own == *name));
+        let named = widest.filter(|_| !wanted.is_empty()).and_then(|at| records[..=at].iter().position(names_all));
+        let header = named.or(widest);
+        let fitting_percent = header.map_or(0, |at| {
+            let cells = records[at].cells.len();
+            // A title is no misfit of its table, but a table without one is more likely.
+            let fitting = records[at..].iter().filter(|record| record.cells.len() == cells).count();
+            (100 * fitting / (records.len() - at + usize::from(error.is_some()))).saturating_sub(at)
+        });
+        let width = header.map_or(0, |at| widths[at]);
+        Self { dialect, records, error, header, width, fitting_percent, has_wanted: named.is_some() }
+    }
+
+    /// Whether the separator divides most rows alike, and is not only in the text of some.
+    fn is_table(&self) -> bool {
+        let Some(at) = self.header else { return false };
+        let has_rows = at == 0 || at + 1 < self.records.len();
+        self.records[at].cells.len() > 1 && (self.has_wanted || (has_rows && self.fitting_percent >= 40))
+    }
+}
+
+/// What stands above the header is a title if a blank line follows it, or if it is a comment. Otherwise it may as well
+/// be the header, and the rows have too many cells.
+fn check_title(above: &[Record], header: &Record, lines: &[(u64, String)]) -> Result<(), RowsError> {
+    let Some(first) = above.first() else { return Ok(()) };
+    let is_blank = |line: &str| line.chars().all(|c| c.is_whitespace() || c == '"' || SEPARATORS.contains(&c));
+    let has_gap = lines.iter().any(|(number, line)| number + 1 == header.line && is_blank(line));
+    if has_gap || above.iter().all(|record| record.cells[0].starts_with('#')) {
+        return Ok(());
+    }
+    let (names, line) = (listed(first.names()), first.line);
+    let reason = format!(
+        "it has {} cells, and line {line} only {names}. If that is a title, put a blank line above the header; if it is \
+         the header, name every column, and put cells with separators in quotes",
+        header.width()
+    );
+    Err(RowsError::at(header.line, reason))
+}
+
+/// Without a column to look for, a file without a header would lose its first row.
+fn check_is_header(header: &Record, width: usize, extension: &str) -> Result<(), RowsError> {
+    let is_number = |name: &&str| name.contains(|c: char| c.is_ascii_digit()) && name.parse::<f64>().is_ok();
+    let why = match header.names().find(is_number) {
+        Some(number) => format!("{} is a number", listed([number])),
+        None if width == 1 && !matches!(extension, "csv" | "tsv" | "tab") => {
+            "this is neither JSON nor a table".to_owned()
+        }
+        None => return Ok(()),
+    };
+    let hint = "add a header; if this is one, name a column of it as the `key`";
+    Err(RowsError::at(header.line, format!("the first row must name the columns, but {why}; {hint}")))
+}

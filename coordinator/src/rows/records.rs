@@ -1,0 +1,134 @@
+//! Splits the lines of a table into cells, as RFC 4180 says.
+//!
+//! The crate `csv` accepts any quotes: after one that is never closed, or closed in the middle of a cell, it takes the
+//! rows that follow for one cell and reports nothing. Here that is an error.
+
+use longshore_protocol::features::ROW_BYTES_MAX;
+
+use super::error::RowsError;
+use super::text::{Text, utf8};
+
+/// A row as it is written. Each of its quotes may be doubled.
+const WRITTEN_BYTES_MAX: usize = 2 * ROW_BYTES_MAX;
+
+/// As many as a spreadsheet has. Each cell takes memory, even an empty one.
+const CELLS_MAX: usize = 16_384;
+
+const QUOTE_HINT: &str = "to have a quote in a cell, put the cell in quotes and write the quote twice";
+
+/// Gives lines without their ends.
+pub(super) trait Lines {
+    /// The next one and its number.
+    fn next_line(&mut self) -> Result<Option<(u64, String)>, RowsError>;
+}
+
+impl Lines for Text<'_> {
+    fn next_line(&mut self) -> Result<Option<(u64, String)>, RowsError> {
+        let (number, mut line) = (self.line(), Vec::new());
+        loop {
+            let bytes = self.peek()?;
+            let (end, length) = (memchr::memchr(b'\n', bytes), bytes.len());
+            line.extend_from_slice(&bytes[..end.unwrap_or(length)]);
+            self.consume(end.map_or(length, |end| end + 1));
+            match (end, length) {
+                _ if line.len() > WRITTEN_BYTES_MAX => return Err(RowsError::too_large(number)),
+                (None, 0) if line.is_empty() => return Ok(None),
+                (None, 1..) => {}
+                _ => return Ok(Some((number, utf8(&line, number)?.to_owned()))),
+            }
+        }
+    }
+}
+
+/// Lines that were read before.
+impl Lines for std::slice::Iter<'_, (u64, String)> {
+    fn next_line(&mut self) -> Result<Option<(u64, String)>, RowsError> {
+        Ok(self.next().cloned())
+    }
+}
+
+/// How cells are written.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Dialect {
+    pub(super) separator: char,
+    /// Spaces follow each separator, and are no part of the cell.
+    pub(super) is_padded: bool,
+}
+
+/// The cells of a row, a header or a title.
+#[derive(Debug)]
+pub(super) struct Record {
+    /// Its first line.
+    pub(super) line: u64,
+    pub(super) cells: Vec<String>,
+}
+
+impl Record {
+    /// Without the blank cells at its end. 0 for a blank row.
+    pub(super) fn width(&self) -> usize {
+        self.cells.iter().rposition(|cell| !cell.trim().is_empty()).map_or(0, |last| last + 1)
+    }
+
+    /// Its cells as the names of columns.
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.cells[..self.width()].iter().map(|cell| cell.trim())
+    }
+}
+
+impl Dialect {
+    pub(super) fn next_record(self, lines: &mut impl Lines) -> Result<Option<Record>, RowsError> {
+        let Some((first_line, mut line)) = lines.next_line()? else { return Ok(None) };
+        // Files that were joined have a mark each.
+        let mut at = line.len() - line.trim_start_matches('\u{feff}').len();
+        let (mut cells, mut bytes) = (Vec::new(), line.len());
+        while cells.len() <= CELLS_MAX {
+            if self.is_padded {
+                at = line.len() - line[at..].trim_start_matches(' ').len();
+            }
+            let mut cell = String::new();
+            if line[at..].starts_with('"') {
+                at += 1;
+                while !unquote(&line, &mut at, &mut cell) {
+                    let unclosed = || RowsError::at(first_line, format!("a quote is never closed; {QUOTE_HINT}"));
+                    (line, at) = (lines.next_line()?.ok_or_else(unclosed)?.1, 0);
+                    bytes += line.len() + 1;
+                    if bytes > WRITTEN_BYTES_MAX {
+                        let reason = format!("a quote is not closed within {ROW_BYTES_MAX} bytes, the limit of a row");
+                        return Err(RowsError::at(first_line, reason));
+                    }
+                    cell.push('\n');
+                }
+                at = line.len() - line[at..].trim_start_matches(' ').len();
+            } else {
+                let end = line[at..].find(self.separator).map_or(line.len(), |length| at + length);
+                cell.push_str(&line[at..end]);
+                at = end;
+            }
+            cells.push(cell);
+            match line[at..].chars().next() {
+                None => return Ok(Some(Record { line: first_line, cells })),
+                Some(next) if next == self.separator => at += next.len_utf8(),
+                Some(_) => {
+                    let reason = format!("cell {} goes on after its closing quote; {QUOTE_HINT}", cells.len());
+                    return Err(RowsError::at(first_line, reason));
+                }
+            }
+        }
+        Err(RowsError::at(first_line, format!("the row has more than {CELLS_MAX} cells")))
+    }
+}
+
+/// Adds what follows `at` to a cell in quotes. `false` if that goes on in the next line.
+fn unquote(line: &str, at: &mut usize, cell: &mut String) -> bool {
+    while let Some((text, rest)) = line[*at..].split_once('"') {
+        cell.push_str(text);
+        *at += text.len() + 1;
+        if !rest.starts_with('"') {
+            return true;
+        }
+        cell.push('"');
+        *at += 1;
+    }
+    cell.push_str(&line[*at..]);
+    false
+}
