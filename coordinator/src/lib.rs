@@ -12,7 +12,7 @@
 //!    [`history`].
 //!
 //! [`coordinator`] is the process that runs the API, the [`page`] and the driver. [`accounts`] says who may do what,
-//! and [`webhooks`] tell others what has settled.
+//! and [`webhooks`] tell others what has settled. [`results`] exports and adds up those of rows.
 //! [`replay`] checks the read tables against the journal.
 //!
 //! Modules form layers, from `coordinator` down to `store`: lower ones do not import higher ones. Time is a value
@@ -36,6 +36,7 @@ mod page;
 mod past;
 pub mod random;
 pub mod replay;
+pub mod results;
 pub mod retention;
 pub mod rows;
 mod secrets;

@@ -6,7 +6,7 @@ CREATE TABLE results (
     step    TEXT   NOT NULL, -- the step that stands for the rows
     number  BIGINT NOT NULL,
     repeat  BIGINT NOT NULL,
-    key     TEXT   NOT NULL,
+    key     TEXT   COLLATE "C" NOT NULL, -- ordered by its bytes, as in SQLite
     verdict TEXT   NOT NULL, -- or `open`
     exec_ms BIGINT NOT NULL, -- -1 if its command has not run
     view    TEXT   NOT NULL,
@@ -15,7 +15,7 @@ CREATE TABLE results (
 );
 CREATE INDEX results_by_key ON results (run, step, key, repeat);
 CREATE INDEX results_by_verdict ON results (run, step, verdict, number, repeat);
-CREATE INDEX results_by_time ON results (run, step, exec_ms, number, repeat);
+CREATE INDEX results_by_time ON results (run, step, verdict, exec_ms, number, repeat);
 
 -- A new leader finds the few open logs among those of a million rows.
 CREATE INDEX logs_open ON logs (run) WHERE NOT closed;

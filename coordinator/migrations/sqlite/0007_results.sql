@@ -15,7 +15,7 @@ CREATE TABLE results (
 );
 CREATE INDEX results_by_key ON results (run, step, key, repeat);
 CREATE INDEX results_by_verdict ON results (run, step, verdict, number, repeat);
-CREATE INDEX results_by_time ON results (run, step, exec_ms, number, repeat);
+CREATE INDEX results_by_time ON results (run, step, verdict, exec_ms, number, repeat);
 
 -- A new leader finds the few open logs among those of a million rows.
 CREATE INDEX logs_open ON logs (run) WHERE NOT closed;

@@ -11,6 +11,7 @@ use super::types::{ErrorBody, ErrorDetail, Problem};
 use crate::accounts::Scope;
 use crate::blobs::BlobError;
 use crate::logs::chunks::ChunkError;
+use crate::results::ResultsError;
 use crate::store::StoreError;
 
 /// How many missing blobs a message names: enough to see what is wrong.
@@ -236,6 +237,15 @@ impl IntoResponse for ApiError {
 impl From<StoreError> for ApiError {
     fn from(error: StoreError) -> Self {
         Self::Internal(error.to_string())
+    }
+}
+
+impl From<ResultsError> for ApiError {
+    fn from(error: ResultsError) -> Self {
+        match error {
+            ResultsError::Store(_) | ResultsError::Blob(_) => Self::Internal(error.to_string()),
+            ResultsError::UnknownField { .. } => Self::BadRequest(error.to_string()),
+        }
     }
 }
 

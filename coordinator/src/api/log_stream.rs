@@ -1,10 +1,11 @@
 //! Follows logs until nothing more can come: line by line, or in parts.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use longshore_core::view::{AttemptView, RebuildView, StepPhase, StepView};
+use longshore_pipeline::RowId;
 use longshore_protocol::output::Stream;
 use longshore_protocol::{Attempt, ExecutionId, RunId, StepName};
 use tokio::time::Instant;
@@ -84,35 +85,44 @@ pub(super) struct NamedLog {
     pub(super) execution: ExecutionId,
     pub(super) phase: StepPhase,
     pub(super) attempts: Vec<AttemptView>,
+    /// It stands for rows, which have the logs.
+    pub(super) has_rows: bool,
 }
 
 /// Finds a log by the name of its step, or of its rebuild, such as `build~1` (P20).
 pub(super) async fn find_log(store: &dyn Store, run: RunId, name: &StepName) -> Result<Option<NamedLog>, StoreError> {
     if let Some(view) = store.step(run, name).await? {
-        let StepView { execution, phase, attempts, .. } = view;
-        return Ok(Some(NamedLog { execution, phase, attempts }));
+        let StepView { execution, phase, attempts, rows, .. } = view;
+        return Ok(Some(NamedLog { execution, phase, attempts, has_rows: rows.is_some() }));
     }
     let Some((of, _)) = name.as_str().rsplit_once('~') else { return Ok(None) };
     let Some(view) = store.step(run, &of.into()).await? else { return Ok(None) };
     let rebuild = view.rebuilds.into_iter().find(|rebuild| rebuild.name == *name);
-    Ok(rebuild.map(|RebuildView { execution, phase, attempts, .. }| NamedLog { execution, phase, attempts }))
+    Ok(rebuild.map(|RebuildView { execution, phase, attempts, .. }| NamedLog { execution, phase, attempts, has_rows: false }))
 }
 
 /// Unfinished lines, and how much of each the client has.
 pub(super) struct Partials {
     feed: Arc<Feed>,
+    /// The selected logs whose names look like those of rows. All others with such a name are left out.
+    like_rows: BTreeSet<StepName>,
     /// Offset and length of the last partial line of each stream.
     sent: BTreeMap<(ExecutionId, Attempt, Stream), (u64, usize)>,
 }
 
 impl Partials {
-    pub(super) fn of(feed: Arc<Feed>) -> Self {
-        Self { feed, sent: BTreeMap::new() }
+    /// Those of these steps, and of whatever else is not a row.
+    pub(super) fn of(feed: Arc<Feed>, steps: impl Iterator<Item = StepName>) -> Self {
+        let like_rows = steps.filter(|step| RowId::of_name(step.as_str()).is_some()).collect();
+        Self { feed, like_rows, sent: BTreeMap::new() }
     }
 
     /// Those lines that are longer than what the client has.
     fn new_ones(&mut self, partials: Vec<Partial>) -> impl Iterator<Item = PartialLine> {
         partials.into_iter().filter_map(|Partial { execution, offset, line }| {
+            if RowId::of_name(line.step.as_str()).is_some() && !self.like_rows.contains(&line.step) {
+                return None;
+            }
             let sent = self.sent.entry((execution, line.attempt, line.stream)).or_default();
             let now = (offset, line.data.0.len());
             let is_new = now.0 != sent.0 || now.1 > sent.1;

@@ -37,7 +37,7 @@ const PIECE_BYTES: usize = 64 * 1024;
 /// Which lines the client wants.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 pub(super) struct Wanted {
-    /// Lines of this step or rebuild. Without it, of all steps.
+    /// Lines of this step, rebuild or row (`solve#17`). Without it, of all steps, and of no row.
     step: Option<StepName>,
     /// Lines of this attempt of the step. Without it, of all attempts.
     attempt: Option<Attempt>,
@@ -69,7 +69,11 @@ pub(super) async fn logs(
     // Created before the first look at the store, so that no change in between is missed.
     let wake = if wanted.follow { state.wake(&found) } else { None };
     let live = state.live.as_ref().filter(|_| wanted.follow && wanted.partial);
-    let partials = live.map(|live| Partials::of(Arc::clone(&live.feed)));
+    let steps = match &wanted.step {
+        None if live.is_some() => found.view().await?.steps.into_iter().map(|step| step.step).collect(),
+        step => Vec::from_iter(step.clone()),
+    };
+    let partials = live.map(|live| Partials::of(Arc::clone(&live.feed), steps.into_iter()));
     let (reader, selection) = reader(&state, &found, &wanted, last_event_id(&headers)?).await?;
     let one_step = wanted.step.is_some();
     let followed = Followed { store: found.store.clone(), selection, step: wanted.step };
@@ -96,6 +100,10 @@ async fn reader(
     match &wanted.step {
         Some(step) => {
             let log = find_log(&*found.store, run, step).await?.ok_or(ApiError::NotFound("step"))?;
+            if log.has_rows {
+                let why = format!("`{step}` has a log for each of its rows: name one, such as `{step}#1`");
+                return Err(ApiError::BadRequest(why));
+            }
             selection.execution = Some(log.execution);
             newest = log.attempts.last().map_or(newest, |attempt| attempt.attempt);
         }

@@ -30,6 +30,7 @@ pub(crate) mod origin;
 mod paging;
 pub(crate) mod pipelines;
 mod relay;
+mod results;
 mod retry;
 mod route;
 mod routes;

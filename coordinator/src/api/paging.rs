@@ -6,6 +6,11 @@ const PAGE: u32 = 50;
 /// Most entries on a page: half a MiB of JSON.
 const PAGE_MAX: u32 = 1_000;
 
+/// The size of a page for which a client asked, or did not.
+pub(super) fn page_size(limit: Option<u32>) -> u32 {
+    limit.unwrap_or(PAGE).clamp(1, PAGE_MAX)
+}
+
 /// Reads a page of the size that a client asked for. `read` gets how many entries to read at most. Returns them, and
 /// the cursor of the last one if more follow.
 pub(super) async fn page<T, C, E, F: Future<Output = Result<Vec<T>, E>>>(
@@ -13,7 +18,7 @@ pub(super) async fn page<T, C, E, F: Future<Output = Result<Vec<T>, E>>>(
     read: impl FnOnce(u32) -> F,
     cursor: impl FnOnce(&T) -> C,
 ) -> Result<(Vec<T>, Option<C>), E> {
-    let limit = limit.unwrap_or(PAGE).clamp(1, PAGE_MAX);
+    let limit = page_size(limit);
     let mut entries = read(limit + 1).await?;
     let has_more = entries.len() > limit as usize;
     entries.truncate(limit as usize);

@@ -14,11 +14,12 @@ use super::types::{
     WebhookList, WebhookRequest, WorkerList,
 };
 use super::{
-    blobs, cleanup, debug, events, health, log_lines, logs, pipelines, retry, runs, secrets, steps, submit, tokens,
+    blobs, cleanup, debug, events, health, log_lines, logs, pipelines, results, retry, runs, secrets, steps, submit, tokens,
     webhooks, workers,
 };
 use crate::accounts::Scope::{Admin, Cancel, Debug, Read, Secrets, Submit, Worker};
 use crate::logs::parts;
+use crate::results::{ChangeList, Format, RowList, Summaries};
 use crate::retention::Garbage;
 
 const BYTES: Content = Content::Bytes("application/octet-stream");
@@ -26,10 +27,11 @@ const TEXT: Content = Content::Raw("text/plain");
 const RESUME: &str = "The id of the last event that the client has: the stream continues after it.";
 
 /// The routes by topic, with the name of each topic.
-pub(super) fn by_topic() -> [(&'static str, Vec<Route>); 8] {
+pub(super) fn by_topic() -> [(&'static str, Vec<Route>); 9] {
     [
         ("Runs", of_runs()),
         ("Steps", of_steps()),
+        ("Results", of_results()),
         ("Logs", of_logs()),
         ("Debugging", of_debugging()),
         ("Blobs", of_blobs()),
@@ -110,6 +112,34 @@ fn of_steps() -> Vec<Route> {
         Route::new(Method::POST, "/v1/runs/{run}/steps/{step}/cancel", &[Cancel], steps::cancel)
             .named("cancelSteps", "Cancel a step, all instances of a matrix step, or those that match a pattern")
             .json::<StepList>(202, "They are being cancelled, or were settled before."),
+    ]
+}
+
+fn of_results() -> Vec<Route> {
+    let records = "By step, number and repeat. While a step runs, the rows that have a result; afterwards every row.";
+    vec![
+        Route::new(Method::GET, "/v1/runs/{run}/results", &[Read], results::export)
+            .named("getResults", "Download one record for each row: JSON lines, CSV or JUnit's XML")
+            .query::<results::Steps>()
+            .query::<results::Form>()
+            .answers(200, records, Content::Bytes(Format::Jsonl.media_type()))
+            .answers(200, records, Content::Bytes("text/csv"))
+            .answers(200, records, Content::Bytes(Format::Junit.media_type())),
+        Route::new(Method::GET, "/v1/runs/{run}/results/summary", &[Read], results::summary)
+            .named("summarizeResults", "Add up the results of rows: pass rate, pass@k, means. It reads every row")
+            .query::<results::Steps>()
+            .query::<results::Summarized>()
+            .json::<Summaries>(200, "One for each step."),
+        Route::new(Method::GET, "/v1/runs/{run}/steps/{step}/rows", &[Read], results::rows)
+            .named("listRows", "List the rows of a step that have begun")
+            .query::<results::Wanted>()
+            .query::<results::Paged>()
+            .json::<RowList>(200, "One page."),
+        Route::new(Method::GET, "/v1/runs/{run}/steps/{step}/changes", &[Read], results::changes)
+            .named("listChanges", "List the rows that newly fail and newly pass, compared with another run or step")
+            .query::<results::Against>()
+            .query::<results::Paged>()
+            .json::<ChangeList>(200, "One page."),
     ]
 }
 

@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use longshore_core::view::StepView;
 use longshore_core::why::Why;
-use longshore_pipeline::{find_name, select_names};
+use longshore_pipeline::{RowId, find_name, select_names};
 use longshore_protocol::features::SUMMARY_BYTES_MAX;
 use longshore_protocol::{RunId, StepName};
 
@@ -125,6 +125,12 @@ pub(super) async fn known_name(store: &dyn Store, run: RunId, typed: StepName) -
 async fn selected_steps(run: &FoundRun, typed: &str) -> Result<Vec<StepView>, ApiError> {
     let view = run.view().await?;
     let selected: Vec<bool> = select_names(typed, view.steps.iter().map(|step| step.step.as_str()));
+    if let Some((of, _)) = RowId::of_name(typed).filter(|_| !selected.contains(&true))
+        && view.steps.iter().any(|step| step.step == of && step.rows.is_some())
+    {
+        let why = format!("`{typed}` is a row, which cannot be cancelled alone: cancel `{of}` with all its rows");
+        return Err(ApiError::BadRequest(why));
+    }
     let steps: Vec<StepView> =
         view.steps.into_iter().zip(selected).filter_map(|(step, selected)| selected.then_some(step)).collect();
     if steps.is_empty() { Err(ApiError::NotFound("step")) } else { Ok(steps) }

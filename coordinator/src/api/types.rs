@@ -23,11 +23,12 @@ pub(super) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempote
 pub(super) const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// How long to wait for the answer to a request, if the `usual` limit is too short for it. Two routes wait for a whole
-/// cleanup, which may delete many thousand objects from a bucket one by one; one unpacks and packs a project. `path` may
-/// have a query.
+/// cleanup, which may delete many thousand objects from a bucket one by one; one unpacks and packs a project; a summary
+/// reads every row. `path` may have a query.
 pub fn answer_timeout(path: &str, usual: Duration) -> Duration {
     match path.split('?').next() {
         Some("/v1/gc" | "/v1/snapshots" | "/v1/pipelines") => Duration::from_hours(1),
+        Some(path) if path.ends_with("/results/summary") => Duration::from_hours(1),
         _ => usual,
     }
 }

@@ -8,7 +8,7 @@ use longshore_protocol::{Attempt, ExecutionId, RunId, StepName};
 pub struct Selection {
     /// Logs of this run.
     pub run: RunId,
-    /// Only those of this step or rebuild.
+    /// Only those of this step, rebuild or data row. `None`: those of all steps and their rebuilds, and of no data row.
     pub execution: Option<ExecutionId>,
     /// Only the one of this attempt.
     pub attempt: Option<Attempt>,
@@ -45,6 +45,9 @@ pub enum StoredContent {
     },
     /// Bytes that never arrived.
     Gap(LogGap),
+    /// It is the run's newest, and belongs to the log of a data row. A follower continues after it, and so does not
+    /// pass the same million rows at every change.
+    LeftOut,
 }
 
 /// A row without its lines, to find a position.

@@ -5,7 +5,7 @@
 //! * [`epoch`] who leads (P21): a row that is taken by compare-and-set, and renewed by every transaction;
 //! * [`batch`] the only way to write: everything that follows from a batch of inputs, in one transaction (P3);
 //! * [`recover`] what a new leader reads: entries of open runs, messages in the outbox, open logs;
-//! * [`runs`] and [`log_rows`] what the API reads; [`packed`] how lines are stored;
+//! * [`runs`], [`results`] and [`log_rows`] what the API reads; [`packed`] how lines are stored;
 //! * [`documents`] what the service keeps beside runs.
 //!
 //! All databases share the SQL statements in `sql/`. Each has a folder of migrations.
@@ -20,6 +20,7 @@ pub mod packed;
 pub mod postgres;
 pub(crate) mod postgres_dump;
 pub mod recover;
+pub mod results;
 pub mod runs;
 pub mod sqlite;
 
@@ -32,11 +33,12 @@ use documents::{DocumentRange, Kind};
 use futures_util::future::BoxFuture;
 use log_rows::{RowPlace, Selection, StoredRow};
 use longshore_core::journal::{CacheKey, CacheRecord, Entry, Millis};
-use longshore_core::view::{RunSummary, StepView};
+use longshore_core::view::{RowView, RunSummary, StepView};
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::secret::Sealed;
 use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, StepName};
 use recover::{Counters, JournalRow, OpenLog};
+use results::ResultQuery;
 use runs::{Changed, RunFilter, RunState, Submitted};
 use serde::de::DeserializeOwned;
 
@@ -121,17 +123,21 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// One step of a run by its name.
     fn step<'a>(&'a self, run: RunId, step: &'a StepName) -> Answer<'a, Option<StepView>>;
 
+    /// One page of the rows of a step that have begun. Not for a store of a format before 7, which has no step with rows.
+    fn results<'a>(&'a self, run: RunId, query: ResultQuery<'a>) -> Answer<'a, Vec<RowView>>;
+
     /// The changes of a run after this number, in order, each with its own; and whether the run is done. As of one
     /// moment.
     fn changes_after(&self, run: RunId, change: u64) -> Answer<'_, (Vec<(u64, Changed)>, bool)>;
 
-    /// At most `limit` rows of logs from change `from` on, in order.
+    /// At most `limit` rows of logs from change `from` on, in order. Of a whole run it leaves out the logs of
+    /// data rows, but for a [mark](log_rows::StoredContent::LeftOut) at the end.
     fn log_rows<'a>(&'a self, of: &'a Selection, from: u64, limit: u32) -> Answer<'a, Vec<StoredRow>>;
 
     /// The row that holds a line of one log. If the log is shorter, its last row.
     fn row_of_line(&self, execution: ExecutionId, attempt: Attempt, line: u64) -> Answer<'_, Option<RowPlace>>;
 
-    /// At most `limit` rows before a change, newest first, without their lines.
+    /// At most `limit` rows before a change, newest first, without their lines. It leaves out the same logs.
     fn rows_before<'a>(&'a self, of: &'a Selection, before: u64, limit: u32) -> Answer<'a, Vec<RowPlace>>;
 
     /// Whether another selected log has rows between two changes of this log.

@@ -97,7 +97,7 @@ pub async fn p14_a_sealed_chunk_replaces_its_rows(database: &impl TestDatabase) 
     let rows = store.log_rows(&of, 0, 10).await.unwrap();
     let sealed_in = |content: &StoredContent| match content {
         StoredContent::Sealed { chunk } => Some(*chunk),
-        StoredContent::Open(_) | StoredContent::Gap(_) => None,
+        StoredContent::Open(_) | StoredContent::Gap(_) | StoredContent::LeftOut => None,
     };
     let found: Vec<Option<u64>> = rows.iter().map(|row| sealed_in(&row.content)).collect();
     assert_eq!(found, [Some(1), Some(2), Some(2), None]);

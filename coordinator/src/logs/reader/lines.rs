@@ -40,6 +40,7 @@ impl LogReader {
         let at = RowPlace { change: row.change, first_line: row.first_line, lines: row.lines };
         let log = (&row.step, row.attempt);
         match row.content {
+            StoredContent::LeftOut => self.position = Position { change: row.change, lines: row.lines.max(1) },
             StoredContent::Gap(gap) => {
                 let position = Position { change: row.change, lines: 1 };
                 page.extend(Missing::at_end(gap).map(|missing| (position, gap_event(log, missing))));

@@ -83,6 +83,10 @@ impl LogReader {
         let (first, lines) = (row.first_line + skip, row.lines.saturating_sub(skip));
         let position = Position { change: row.change, lines: row.lines.max(1) };
         let part = match row.content {
+            StoredContent::LeftOut => {
+                self.position = position;
+                return Ok(());
+            }
             StoredContent::Gap(log_gap) => {
                 page.extend(Missing::at_end(log_gap).map(|missing| (position, gap(log, missing))));
                 return Ok(());

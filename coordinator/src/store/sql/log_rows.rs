@@ -7,26 +7,48 @@ use super::SqlStore;
 use crate::store::log_rows::{RowPlace, Selection, StoredContent, StoredRow};
 use crate::store::{StoreError, count, from_json, from_text, sql};
 
-type RawRow = (i64, String, String, i64, i64, i64, Option<Vec<u8>>, Option<String>, Option<i64>);
+type RawRow = (i64, String, String, i64, i64, i64, Option<Vec<u8>>, Option<String>, Option<i64>, bool);
+
+/// Whether the log `l` is that of a data row (`solve#17.2`) or of its rebuild (`solve#17~1`). A step may have such a name
+/// too.
+macro_rules! is_of_data_row {
+    () => {
+        "(rtrim(l.step, '0123456789.~') LIKE '%#' AND NOT EXISTS (SELECT 1 FROM steps s WHERE s.run = l.run \
+         AND s.step IN (l.step, rtrim(rtrim(l.step, '0123456789'), '~'))))"
+    };
+}
 
 /// The columns of a [`RawRow`]. The chunk of a sealed row is the last one that begins before it.
 macro_rules! rows_where {
-    ($condition:literal) => {
+    ($condition:expr) => {
+        rows_where!($condition, "FALSE")
+    };
+    ($condition:expr, $is_left_out:expr) => {
         concat!(
             "SELECT r.change, l.step, r.execution, r.attempt, r.first_line, r.lines, r.data, r.gap, \
              (SELECT MAX(c.first_line) FROM log_chunks c WHERE r.data IS NULL AND c.execution = r.execution \
-              AND c.attempt = r.attempt AND c.first_line <= r.first_line) \
-             FROM log_rows r JOIN logs l ON l.execution = r.execution AND l.attempt = r.attempt WHERE ",
+              AND c.attempt = r.attempt AND c.first_line <= r.first_line), ",
+            $is_left_out,
+            " FROM log_rows r JOIN logs l ON l.execution = r.execution AND l.attempt = r.attempt WHERE ",
             $condition,
             " AND r.change >= $2 ORDER BY r.change LIMIT $3"
         )
     };
 }
 
+const OF_RUN: &str = rows_where!(
+    concat!(
+        "r.run = $1 AND (NOT ",
+        is_of_data_row!(),
+        " OR r.change = (SELECT MAX(change) FROM log_rows WHERE run = $1))"
+    ),
+    is_of_data_row!()
+);
+
 impl SqlStore {
     pub(super) async fn log_rows(&self, of: &Selection, from: u64, limit: u32) -> Result<Vec<StoredRow>, StoreError> {
         let query = match (of.execution, of.attempt) {
-            (None, _) => sqlx::query_as::<_, RawRow>(rows_where!("r.run = $1")).bind(of.run.to_string()),
+            (None, _) => sqlx::query_as::<_, RawRow>(OF_RUN).bind(of.run.to_string()),
             (Some(execution), None) => sqlx::query_as(rows_where!("r.execution = $1")).bind(execution.to_string()),
             (Some(execution), Some(_)) => {
                 sqlx::query_as(rows_where!("r.execution = $1 AND r.attempt = $4")).bind(execution.to_string())
@@ -73,10 +95,12 @@ impl SqlStore {
         // -1 stands for any attempt.
         let rows: Vec<(i64, i64, i64)> = match of.execution {
             None => {
-                sqlx::query_as(
-                    "SELECT change, first_line, lines FROM log_rows WHERE run = $1 AND change < $2 \
-                     ORDER BY change DESC LIMIT $3",
-                )
+                sqlx::query_as(concat!(
+                    "SELECT r.change, r.first_line, r.lines FROM log_rows r JOIN logs l ON l.execution = r.execution \
+                     AND l.attempt = r.attempt WHERE r.run = $1 AND r.change < $2 AND NOT ",
+                    is_of_data_row!(),
+                    " ORDER BY r.change DESC LIMIT $3"
+                ))
                 .bind(of.run.to_string())
                 .bind(sql(before))
                 .bind(i64::from(limit))
@@ -138,8 +162,9 @@ fn place((change, first_line, lines): (i64, i64, i64)) -> RowPlace {
 }
 
 fn stored_row(row: RawRow) -> Result<StoredRow, StoreError> {
-    let (change, step, execution, attempt, first_line, lines, data, gap, chunk) = row;
+    let (change, step, execution, attempt, first_line, lines, data, gap, chunk, is_left_out) = row;
     let content = match (data, gap, chunk) {
+        _ if is_left_out => StoredContent::LeftOut,
         (Some(data), _, _) => StoredContent::Open(data),
         (None, Some(gap), _) => StoredContent::Gap(from_json("a gap", &gap)?),
         (None, None, Some(chunk)) => StoredContent::Sealed { chunk: count(chunk) },

@@ -13,6 +13,7 @@ mod epoch;
 mod insert;
 mod log_rows;
 mod recover;
+mod results;
 mod retention;
 mod runs;
 mod secrets;
@@ -22,7 +23,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use longshore_core::journal::{CacheKey, CacheRecord, Entry, Millis};
-use longshore_core::view::{RunSummary, StepView};
+use longshore_core::view::{RowView, RunSummary, StepView};
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::secret::Sealed;
 use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, StepName};
@@ -33,6 +34,7 @@ use crate::store::batch::{Batch, OutboxRow};
 use crate::store::documents::{DocumentRange, Kind};
 use crate::store::log_rows::{RowPlace, Selection, StoredRow};
 use crate::store::recover::{Counters, JournalRow, OpenLog};
+use crate::store::results::ResultQuery;
 use crate::store::runs::{Changed, RunFilter, RunState, Submitted};
 use crate::store::{Answer, Store, StoreError};
 
@@ -136,6 +138,10 @@ impl Store for SqlStore {
 
     fn step<'a>(&'a self, run: RunId, step: &'a StepName) -> Answer<'a, Option<StepView>> {
         within(READ_MAX, self.step(run, step))
+    }
+
+    fn results<'a>(&'a self, run: RunId, query: ResultQuery<'a>) -> Answer<'a, Vec<RowView>> {
+        within(READ_MAX, self.results(run, query))
     }
 
     fn changes_after(&self, run: RunId, change: u64) -> Answer<'_, (Vec<(u64, Changed)>, bool)> {

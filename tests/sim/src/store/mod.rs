@@ -3,6 +3,7 @@
 //!
 //! Several processes can use it. It has a clock of its own (P21).
 
+mod results;
 mod tables;
 
 use std::collections::BTreeMap;
@@ -16,10 +17,11 @@ use longshore_coordinator::store::documents::{DocumentRange, Kind};
 use longshore_coordinator::store::epoch::LAPSE_MS;
 use longshore_coordinator::store::log_rows::{RowPlace, Selection, StoredRow};
 use longshore_coordinator::store::recover::{Counters, JournalRow, OpenLog};
+use longshore_coordinator::store::results::ResultQuery;
 use longshore_coordinator::store::runs::{Changed, RunFilter, RunState, Submitted};
 use longshore_coordinator::store::{Answer, Store, StoreError};
 use longshore_core::journal::{CacheKey, CacheRecord, Entry, Millis};
-use longshore_core::view::{RunSummary, StepView};
+use longshore_core::view::{RowView, RunSummary, StepView};
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::process::simulated::Process;
 use longshore_protocol::secret::Sealed;
@@ -238,6 +240,10 @@ impl Store for SimStore {
 
     fn step<'a>(&'a self, run: RunId, step: &'a StepName) -> Answer<'a, Option<StepView>> {
         self.read(move |tables| Ok(tables.step(run, step)))
+    }
+
+    fn results<'a>(&'a self, run: RunId, query: ResultQuery<'a>) -> Answer<'a, Vec<RowView>> {
+        self.read(move |tables| Ok(tables.results(run, query)))
     }
 
     fn changes_after(&self, run: RunId, change: u64) -> Answer<'_, (Vec<(u64, Changed)>, bool)> {

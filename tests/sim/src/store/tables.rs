@@ -11,7 +11,8 @@ use longshore_coordinator::store::packed::unpack;
 use longshore_coordinator::store::recover::{Counters, JournalRow, OpenLog};
 use longshore_coordinator::store::runs::{Changed, Cursor, RunFilter, RunPhase, RunState};
 use longshore_core::journal::{CacheKey, CacheRecord, Entry, LogGap, Millis};
-use longshore_core::view::{RunSummary, RunView, StepView};
+use longshore_core::view::{RowView, RunSummary, RunView, StepView};
+use longshore_pipeline::RowId;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, StepName, WorkerId};
@@ -69,6 +70,7 @@ pub struct Tables {
     heard: BTreeMap<WorkerId, u64>,
     pub runs: BTreeMap<RunId, RunRow>,
     steps: BTreeMap<(RunId, usize), (u64, StepView)>,
+    pub results: BTreeMap<(RunId, StepName, RowId), (RowView, Option<Vec<u8>>)>,
     pub outbox: BTreeMap<i64, OutboxRow>,
     logs: BTreeMap<LogKey, LogRow>,
     rows: BTreeMap<u64, LinesRow>,
@@ -340,8 +342,23 @@ impl Tables {
     }
 
     pub fn log_rows(&self, of: &Selection, from: u64, limit: u32) -> Result<Vec<StoredRow>, StoreError> {
-        let rows = self.selected(of).filter(|(change, _)| **change >= from).take(limit as usize);
-        rows.map(|(change, row)| self.stored(*change, row)).collect()
+        let mut rows = self.selected(of).filter(|(change, _)| **change >= from).peekable();
+        let mut found = Vec::new();
+        while let Some((change, row)) = rows.next().filter(|_| found.len() < limit as usize) {
+            if !self.is_left_out(of, row) {
+                found.push(self.stored(*change, row)?);
+            } else if rows.peek().is_none() {
+                found.push(StoredRow { content: StoredContent::LeftOut, ..self.stored(*change, row)? });
+            }
+        }
+        Ok(found)
+    }
+
+    /// The logs of a whole run lack those of its data rows.
+    fn is_left_out(&self, of: &Selection, row: &LinesRow) -> bool {
+        let log = self.logs.get(&(row.execution, row.attempt)).filter(|_| of.execution.is_none());
+        let name = log.and_then(|log| log.step.as_str().split('~').next()).unwrap_or_default();
+        RowId::of_name(name).is_some() && self.steps_of(of.run).all(|(_, _, view)| view.step.as_str() != name)
     }
 
     fn stored(&self, change: u64, row: &LinesRow) -> Result<StoredRow, StoreError> {
@@ -369,7 +386,7 @@ impl Tables {
     }
 
     pub fn rows_before(&self, of: &Selection, before: u64, limit: u32) -> Vec<RowPlace> {
-        let rows = self.selected(of).rev().filter(|(change, _)| **change < before);
+        let rows = self.selected(of).rev().filter(|(change, row)| **change < before && !self.is_left_out(of, row));
         rows.take(limit as usize).map(|(change, row)| place(*change, row)).collect()
     }
 

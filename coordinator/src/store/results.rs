@@ -1,0 +1,143 @@
+//! What readers get of rows: pages of one step's results. Each query reads one range of an index, so its cost does not
+//! depend on the number of rows.
+
+use std::fmt;
+use std::str::FromStr;
+
+use longshore_core::view::{RowView, Verdict};
+use longshore_pipeline::RowId;
+use longshore_protocol::StepName;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// One page of the rows of a step that have begun.
+#[derive(Clone, Copy, Debug)]
+pub struct ResultQuery<'a> {
+    /// The step that stands for the rows.
+    pub step: &'a StepName,
+    /// Which of them, and in which order.
+    pub rows: Rows<'a>,
+    /// Whether that order is reversed.
+    pub descending: bool,
+    /// Those that come after this place.
+    pub after: Option<&'a RowCursor>,
+    /// At most so many.
+    pub limit: u32,
+}
+
+impl<'a> ResultQuery<'a> {
+    /// The first rows in ascending order.
+    pub fn first(step: &'a StepName, rows: Rows<'a>, limit: u32) -> Self {
+        Self { step, rows, descending: false, after: None, limit }
+    }
+}
+
+/// Which rows, and in which order. Keys are ordered by their bytes.
+#[derive(Clone, Copy, Debug)]
+pub enum Rows<'a> {
+    /// All, or those in one state, by number and repeat.
+    ByNumber(Option<RowState>),
+    /// The same by how long their command ran, then by number and repeat. Those that did not run come first.
+    ByDuration(Option<RowState>),
+    /// Those whose key begins like this, by key and repeat.
+    ByKey(&'a str),
+    /// Those with one of these keys, of all repeats or of one, by key and repeat. At most 1,000 keys.
+    WithKeys(&'a [&'a str], Option<u32>),
+}
+
+/// Whether a row is open, or how it counts.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    strum::EnumString,
+    strum::IntoStaticStr,
+    strum::VariantArray,
+)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum RowState {
+    /// It passed.
+    Passed,
+    /// It failed by the user's fault.
+    Failed,
+    /// The fleet could not run it.
+    Infra,
+    /// It declared itself unscored.
+    Unscored,
+    /// Its `when` is false.
+    Skipped,
+    /// It was cancelled.
+    Cancelled,
+    /// It has begun, and has no result yet.
+    Open,
+}
+
+impl RowState {
+    /// The state of a row with this verdict.
+    pub fn of(verdict: Option<Verdict>) -> Self {
+        match verdict {
+            Some(Verdict::Passed) => Self::Passed,
+            Some(Verdict::Failed) => Self::Failed,
+            Some(Verdict::Infra) => Self::Infra,
+            Some(Verdict::Unscored) => Self::Unscored,
+            Some(Verdict::Skipped) => Self::Skipped,
+            Some(Verdict::Cancelled) => Self::Cancelled,
+            None => Self::Open,
+        }
+    }
+
+    /// As in JSON, and in the store.
+    pub fn word(self) -> &'static str {
+        self.into()
+    }
+}
+
+/// A place in any order of rows. It stays valid when its row changes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RowCursor {
+    /// Its number and repeat.
+    pub id: RowId,
+    /// How long its command ran, ms.
+    pub exec_ms: Option<u64>,
+    /// Its key.
+    pub key: String,
+}
+
+impl RowCursor {
+    /// The place of a row.
+    pub fn at(row: &RowView) -> Self {
+        Self { id: row.id, exec_ms: row.exec_ms(), key: row.key.clone() }
+    }
+
+    /// A place in the order of numbers.
+    pub fn at_id(id: RowId) -> Self {
+        Self { id, ..Self::default() }
+    }
+}
+
+impl fmt::Display for RowCursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let exec_ms = self.exec_ms.map(|ms| ms.to_string()).unwrap_or_default();
+        write!(f, "{}.{}.{exec_ms}.{}", self.id.number, self.id.repeat, self.key)
+    }
+}
+
+impl FromStr for RowCursor {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let read = || {
+            let mut parts = text.splitn(4, '.');
+            let id = RowId { number: parts.next()?.parse().ok()?, repeat: parts.next()?.parse().ok()? };
+            let exec_ms = Some(parts.next()?).filter(|ms| !ms.is_empty()).map(str::parse).transpose().ok()?;
+            Some(Self { id, exec_ms, key: parts.next()?.to_owned() })
+        };
+        read().ok_or_else(|| "`cursor` is not the `next_cursor` of a list of rows".to_owned())
+    }
+}
