@@ -1,4 +1,4 @@
-//! Durations and sizes for people, on the page and in the terminal.
+//! Durations, sizes and other numbers for people, on the page and in the terminal.
 
 /// `0.4 s`, `12.3 s`, `3 min 05 s`, `1 h 02 min`.
 pub fn duration(ms: u64) -> String {
@@ -25,6 +25,27 @@ pub fn bytes(count: u64) -> String {
     if unit == 0 { format!("{count} B") } else { format!("{value:.1} {}", UNITS[unit]) }
 }
 
+/// `1,234,567`.
+pub fn count(number: u64) -> String {
+    if number < 1_000 { number.to_string() } else { format!("{},{:03}", count(number / 1_000), number % 1_000) }
+}
+
+/// `66.5 %` for a share from 0 to 1. Only all is `100.0 %`, and only none is `0.0 %`.
+pub fn percent(share: f64) -> String {
+    let shown = if share > 0.0 && share < 1.0 { share.clamp(0.001, 0.999) } else { share };
+    format!("{:.1} %", 100.0 * shown)
+}
+
+/// About four digits that matter: `0.6646`, `12.5`, `48211`, `1.500e-9`.
+pub fn number(value: f64) -> String {
+    if value != 0.0 && !(1e-3..1e12).contains(&value.abs()) {
+        return format!("{value:.3e}");
+    }
+    let decimals = [1e3, 1e2, 1e1, 1.0, 1e-1, 1e-2].iter().filter(|limit| value.abs() < **limit).count();
+    let text = format!("{value:.decimals$}");
+    if decimals == 0 { text } else { text.trim_end_matches('0').trim_end_matches('.').to_owned() }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -44,6 +65,14 @@ mod tests {
         for (ms, text) in cases {
             assert_eq!(duration(ms), text, "{ms}");
         }
+    }
+
+    #[test]
+    fn counts_shares_and_means_read_well() {
+        assert_eq!([0, 999, 1_000, 10_020_003].map(count), ["0", "999", "1,000", "10,020,003"]);
+        assert_eq!([0.0, 1e-6, 0.6646, 0.999_999, 1.0].map(percent), ["0.0 %", "0.1 %", "66.5 %", "99.9 %", "100.0 %"]);
+        let means = [0.0, 0.664_63, -12.5, 100.0, 48_210.7, 1.5e-9];
+        assert_eq!(means.map(number), ["0", "0.6646", "-12.5", "100", "48211", "1.500e-9"]);
     }
 
     #[test]

@@ -38,7 +38,7 @@ pub(crate) mod runs;
 mod schemas;
 mod secrets;
 mod state;
-mod steps;
+pub(crate) mod steps;
 pub(crate) mod submit;
 mod tokens;
 pub mod types;

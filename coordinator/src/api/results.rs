@@ -9,6 +9,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use futures_util::TryStreamExt as _;
+use longshore_core::view::StepView;
 use longshore_pipeline::select_names;
 use longshore_protocol::{RunId, StepName};
 use schemars::JsonSchema;
@@ -125,7 +126,7 @@ pub(super) async fn rows(
     paged: Asked<Paged>,
 ) -> Result<Json<RowList>, ApiError> {
     let (Path((run, step)), Query(wanted), Query(paged)) = (path?, wanted?, paged?);
-    let member = member(&state.run_of(&caller, run).await?, step).await?;
+    let (member, _) = member(&state.run_of(&caller, run).await?, step).await?;
     let Wanted { verdict, key, prefix, order, descending } = wanted;
     if (key.is_some() || prefix.is_some()) && order.is_some_and(|order| order != Order::Key) {
         return Err(ApiError::BadRequest("with `key` or `prefix`, the `order` is `key`".to_owned()));
@@ -144,12 +145,12 @@ pub(super) async fn changes(
     paged: Asked<Paged>,
 ) -> Result<Json<ChangeList>, ApiError> {
     let (Path((run, step)), Query(Against { against, against_step }), Query(paged)) = (path?, against?, paged?);
-    let now = member(&state.run_of(&caller, run).await?, step).await?;
+    let (now, _) = member(&state.run_of(&caller, run).await?, step).await?;
     if against.is_none() && against_step.is_none() {
         return Err(ApiError::BadRequest("name another run as `against`, or a step as `against_step`".to_owned()));
     }
     let step = against_step.unwrap_or_else(|| now.step.clone());
-    let before = state.other_member(&caller, against.unwrap_or(run), step).await?;
+    let (before, _) = state.other_member(&caller, against.unwrap_or(run), step).await?;
     let from = paged.cursor.as_deref().map(str::parse).transpose().map_err(ApiError::BadRequest)?;
     let from = from.unwrap_or(ChangeCursor::first(Change::NewlyFails));
     Ok(Json(results::changes(&now, &before, from, page_size(paged.limit)).await?))
@@ -157,7 +158,7 @@ pub(super) async fn changes(
 
 impl ApiState {
     /// The step that another one is compared with.
-    pub(crate) async fn other_member(&self, caller: &Caller, run: RunId, step: StepName) -> Result<Member, ApiError> {
+    pub(crate) async fn other_member(&self, caller: &Caller, run: RunId, step: StepName) -> Result<(Member, StepView), ApiError> {
         match member(&self.run_of(caller, run).await?, step).await {
             Err(ApiError::NotFound(_)) => Err(ApiError::NotFound("step with rows in the other run")),
             found => found,
@@ -165,9 +166,9 @@ impl ApiState {
     }
 }
 
-async fn member(found: &FoundRun, typed: StepName) -> Result<Member, ApiError> {
+async fn member(found: &FoundRun, typed: StepName) -> Result<(Member, StepView), ApiError> {
     let (_, view) = step_of(found, typed).await?;
-    Member::of(&found.store, found.summary.run, &view).ok_or(ApiError::NotFound("step with rows"))
+    Ok((Member::of(&found.store, found.summary.run, &view).ok_or(ApiError::NotFound("step with rows"))?, view))
 }
 
 /// The steps with rows that a typed name, a matrix step's name or a pattern selects; at least one.

@@ -34,7 +34,7 @@ pub(crate) struct ApiState {
     pub(crate) store: Arc<dyn Store>,
     /// The other runs of the machine, without a fleet.
     pub(super) history: Option<History>,
-    pub(super) blobs: Blobs,
+    pub(crate) blobs: Blobs,
     pub(crate) chunks: ChunkFiles,
     pub(crate) tokens: Arc<Tokens>,
     pub(super) limits: Arc<TenantLimits>,

@@ -104,7 +104,7 @@ impl ApiState {
 }
 
 /// The stored name and the view of a step.
-pub(super) async fn step_of(run: &FoundRun, typed: StepName) -> Result<(StepName, StepView), ApiError> {
+pub(crate) async fn step_of(run: &FoundRun, typed: StepName) -> Result<(StepName, StepView), ApiError> {
     let step = known_name(&*run.store, run.summary.run, typed).await?;
     let view = run.store.step(run.summary.run, &step).await?.ok_or(ApiError::NotFound("step"))?;
     Ok((step, view))

@@ -3,17 +3,23 @@
 //! A page asks the same functions as the [API](crate::api), with the same [`Caller`](crate::api::auth::Caller). Its
 //! buttons are plain forms.
 //!
-//! * [`runs`], [`run`], [`step`], [`workers`], [`submit`] and [`reference`] are the pages, [`session`] signs in and out;
+//! * [`runs`], [`run`], [`step`], [`rows`], [`matrix`], [`workers`], [`submit`] and [`reference`] are the pages,
+//!   [`session`] signs in and out;
+//! * [`progress`], [`failures`] and [`table`] are what rows and matrices have in common;
 //! * [`graph`], [`timeline`] and [`grid`] lay out the pictures of a run, [`status`] names states, [`usual`] compares
 //!   with the past; [`summaries`] are what steps wrote as [`markdown`];
 //! * [`render`] fills the templates in `coordinator/page/templates`, [`assets`] serves what is beside them.
 
 mod assets;
+mod failures;
 mod graph;
 mod grid;
 mod markdown;
+mod matrix;
+mod progress;
 mod reference;
 mod render;
+mod rows;
 mod run;
 mod runs;
 mod session;
@@ -21,6 +27,7 @@ mod status;
 mod step;
 mod submit;
 mod summaries;
+mod table;
 mod timeline;
 mod usual;
 mod workers;
@@ -48,6 +55,7 @@ pub(crate) fn router(state: Arc<ApiState>) -> Router {
         .route("/runs/{run}/cancel", post(run::cancel))
         .route("/runs/{run}/retry", post(run::retry))
         .route("/runs/{run}/steps/{step}", get(step::show))
+        .route("/runs/{run}/matrices/{name}", get(matrix::show))
         .route("/submit", get(submit::form).post(submit::submit))
         .route("/workers", get(workers::list))
         .route("/workers/{worker}/drain", post(workers::drain::<true>))

@@ -15,11 +15,13 @@ use minijinja::value::Serde;
 use minijinja::{Environment, UndefinedBehavior, Value, context};
 use serde::Serialize;
 use serde_json::json;
+use strum::VariantArray as _;
 
 use crate::accounts::Scope;
 use crate::api::ApiError;
 use crate::api::auth::{Caller, KnownBy};
 use crate::format;
+use crate::results::RowState;
 
 macro_rules! templates {
     ($($name:literal),+) => { [$(($name, include_str!(concat!("../../page/templates/", $name)))),+] };
@@ -29,9 +31,14 @@ static TEMPLATES: LazyLock<Environment<'static>> = LazyLock::new(|| {
     let mut all = Environment::new();
     all.set_undefined_behavior(UndefinedBehavior::SemiStrict);
     all.add_global("version", version::full());
+    all.add_global("verdicts", Value::from(Serde(RowState::VARIANTS)));
     all.add_filter("duration", format::duration);
     all.add_filter("bytes", format::bytes);
+    all.add_filter("count", format::count);
+    all.add_filter("number", format::number);
+    all.add_filter("percent", format::percent);
     all.add_filter("encoded", encoded);
+    all.add_filter("in_query", |text: &str| percent_encoded(text));
     all.add_filter("timestamp", |ms: i64| Timestamp::from_millisecond(ms).unwrap_or_default().to_string());
     let sources = templates![
         "layout.html",
@@ -40,6 +47,10 @@ static TEMPLATES: LazyLock<Environment<'static>> = LazyLock::new(|| {
         "runs.html",
         "run.html",
         "pictures.html",
+        "results.html",
+        "rows.html",
+        "matrix.html",
+        "grid.html",
         "step.html",
         "workers.html",
         "submit.html",

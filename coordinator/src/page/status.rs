@@ -1,11 +1,13 @@
 //! The states of runs, steps and attempts, as the page names and colours them.
 
-use longshore_core::view::{AttemptView, RunOutcome, RunSummary, StepPhase, StepView};
+use longshore_core::view::{AttemptView, RowView, RunOutcome, RunSummary, StepPhase, StepView, Verdict};
 use longshore_protocol::Outcome;
 use serde::Serialize;
 
+use crate::results::RowState;
+
 /// A class of the style sheet. Of several steps, the first in this order stands for all.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Class {
     Failed,
@@ -16,9 +18,24 @@ pub(super) enum Class {
     Passed,
     Cached,
     Skipped,
+    /// Some repeats of a row passed, and some failed.
+    Mixed,
 }
 
-#[derive(Clone, Debug, Serialize)]
+impl Class {
+    pub(super) fn of_state(state: RowState) -> Self {
+        match state {
+            RowState::Passed => Self::Passed,
+            RowState::Failed => Self::Failed,
+            RowState::Infra | RowState::Unscored => Self::Infra,
+            RowState::Skipped => Self::Skipped,
+            RowState::Cancelled => Self::Cancelled,
+            RowState::Open => Self::Running,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 pub(super) struct Status {
     pub(super) class: Class,
     /// A word or two.
@@ -57,6 +74,19 @@ impl Status {
         }
     }
 
+    /// A row that was skipped because of its parent counts as that one does.
+    pub(super) fn of_row(row: &RowView) -> Self {
+        match (&row.view.outcome, RowState::of(row.verdict)) {
+            (Some(outcome @ Outcome::Skipped { .. }), state) if ![RowState::Skipped, RowState::Open].contains(&state) => {
+                // Without the row's number, so that equal failures have equal texts.
+                let text = outcome.to_string();
+                let detail = text.rsplit_once('#').map_or(&*text, |(of_step, _)| of_step).to_owned();
+                Self { class: Class::of_state(state), word: state.word(), detail }
+            }
+            _ => Self::of_step(&row.view),
+        }
+    }
+
     pub(super) fn of_attempt(attempt: &AttemptView) -> Self {
         match &attempt.outcome {
             Some(outcome) => Self::of_outcome(outcome),
@@ -78,6 +108,9 @@ impl Status {
             Outcome::Error { reason } => (Class::Failed, "error", reason.clone()),
             Outcome::Cancelled { by } => (Class::Cancelled, "cancelled", format!("by {by}")),
             Outcome::Skipped { because } => (Class::Skipped, "skipped", format!("because of {because}")),
+            Outcome::Infra { reason, .. } if Verdict::of(outcome) == Verdict::Unscored => {
+                (Class::Infra, "unscored", reason.trim_start_matches("unscored: ").to_owned())
+            }
             Outcome::Infra { reason, .. } => (Class::Infra, "infra", reason.clone()),
         };
         Self { class, word, detail }

@@ -7,18 +7,24 @@ use axum::Extension;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use longshore_core::journal::Millis;
-use longshore_core::view::{RunSummary, StepView};
+use longshore_core::view::{RowView, RunSummary, StepView};
+use longshore_pipeline::RowId;
 use longshore_protocol::{RunId, StepName};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::render::{Answer, page};
+use super::rows;
 use super::status::Status;
 use super::summaries::Summaries;
+use super::table::Asked;
 use super::usual::{command_ms, is_flaky, is_slow, usual_ms};
 use crate::api::auth::Caller;
 use crate::api::find::FoundRun;
+use crate::api::steps::step_of;
 use crate::api::{ApiError, ApiState};
+use crate::results::{Member, text_of};
+use crate::store::results::Rows;
 use crate::store::runs::{Cursor, RunFilter};
 
 /// The history covers so many earlier runs of the pipeline.
@@ -34,6 +40,7 @@ pub(super) struct Chosen {
 #[derive(Serialize)]
 struct Past<'a> {
     run: &'a RunSummary,
+    step: &'a StepName,
     status: Status,
     command_ms: Option<Millis>,
     /// Of the longest one.
@@ -47,18 +54,32 @@ pub(super) async fn show(
     Extension(caller): Extension<Caller>,
     path: Result<Path<(RunId, StepName)>, PathRejection>,
     chosen: Result<Query<Chosen>, QueryRejection>,
+    asked: Result<Query<Asked>, QueryRejection>,
 ) -> Answer {
     let (Path((run, name)), Query(chosen)) = (path?, chosen?);
     let found = state.run_of(&caller, run).await?;
+    let (name, step) = step_of(&found, name).await?;
+    if let Some(member) = Member::of(&found.store, run, &step) {
+        return rows::show(&state, &caller, &found, (member, &step), asked?.0).await;
+    }
+    let row = row_of(&found, &name).await?;
     let (step, why) = state.explain(&found, name).await?;
     let (done, summary) = (found.done || found.summary.interrupted, found.summary);
-    let earlier = earlier(&state, &summary, &step.step).await?;
+    let earlier = match &row {
+        Some(row) => earlier_rows(&state, &summary, row).await?,
+        None => earlier(&state, &summary, &step.step).await?,
+    };
+    let row = row.map(|row| {
+        let fields: Vec<_> = row.fields.iter().map(|(name, value)| (name, text_of(value))).collect();
+        json!({ "of": row.of, "key": row.key, "repeat": row.id.repeat, "fields": fields })
+    });
     let summaries = Summaries::of(&state, slice::from_ref(&step)).await;
     let usual = usual_ms(earlier.iter().map(|(_, step)| step));
     let all = || [(&summary, &step)].into_iter().chain(earlier.iter().map(|(run, step)| (run, step)));
     let longest = all().filter_map(|(_, step)| command_ms(step)).max().unwrap_or(0).max(1);
     let history = all().map(|(run, step)| Past {
         run,
+        step: &step.step,
         status: Status::of_step(step),
         command_ms: command_ms(step),
         percent: command_ms(step).unwrap_or(0) * 100 / longest,
@@ -72,6 +93,7 @@ pub(super) async fn show(
         "done": done,
         "step": step,
         "status": Status::of_step(&step),
+        "row": row,
         "why": why,
         "summaries": summaries,
         "attempts": step.attempts.iter().map(|view| (view, Status::of_attempt(view))).collect::<Vec<_>>(),
@@ -82,8 +104,17 @@ pub(super) async fn show(
     Ok(page("step.html", Some(&caller), &shown))
 }
 
+/// `None` unless it is the name of a row.
+async fn row_of(found: &FoundRun, name: &StepName) -> Result<Option<RowView>, ApiError> {
+    let Some((of, id)) = RowId::of_name(name.as_str()) else { return Ok(None) };
+    let run = found.summary.run;
+    let member = found.store.step(run, &of).await?.and_then(|view| Member::of(&found.store, run, &view));
+    let Some(member) = member else { return Ok(None) };
+    Ok(member.row(id).await?)
+}
+
 /// The step in the tenant's earlier runs of the same name, newest first.
-async fn earlier(state: &ApiState, run: &RunSummary, name: &StepName) -> Result<Vec<(RunSummary, StepView)>, ApiError> {
+pub(super) async fn earlier(state: &ApiState, run: &RunSummary, name: &StepName) -> Result<Vec<(RunSummary, StepView)>, ApiError> {
     let filter = RunFilter {
         tenant: Some(run.tenant.clone()),
         name: Some(run.name.clone()),
@@ -94,6 +125,18 @@ async fn earlier(state: &ApiState, run: &RunSummary, name: &StepName) -> Result<
     for run in state.list_runs(&filter, HISTORY).await? {
         if let Some(FoundRun { store, .. }) = state.find(run.run).await? {
             found.extend(store.step(run.run, name).await?.map(|step| (run, step)));
+        }
+    }
+    Ok(found)
+}
+
+/// The same for a row. It is found by its key, because its number changes with the file.
+async fn earlier_rows(state: &ApiState, run: &RunSummary, row: &RowView) -> Result<Vec<(RunSummary, StepView)>, ApiError> {
+    let mut found = Vec::new();
+    for (run, step) in earlier(state, run, &row.of).await? {
+        if let Some(member) = state.find(run.run).await?.and_then(|it| Member::of(&it.store, run.run, &step)) {
+            let twin = member.read(Rows::WithKeys(&[&row.key], Some(row.id.repeat)), None, 1).await?.pop();
+            found.extend(twin.map(|twin| (run, twin.view)));
         }
     }
     Ok(found)

@@ -1,0 +1,110 @@
+//! The instances of a matrix: as a table that sorts and filters, or, if they have rows, as a grid of those.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
+use longshore_core::view::{StepView, Verdict};
+use longshore_pipeline::find_name;
+use longshore_protocol::RunId;
+use serde::Serialize;
+use serde_json::json;
+
+use super::failures::Failures;
+use super::grid::{Grid, label};
+use super::progress::{Progress, durations, histogram};
+use super::render::{Answer, page};
+use super::run::by_name_in_file;
+use super::table::{Asked, LINES, Line, Table, filled};
+use super::usual::command_ms;
+use crate::api::auth::Caller;
+use crate::api::find::FoundRun;
+use crate::api::{ApiError, ApiState};
+use crate::results::{Member, Order, RowState};
+
+/// A step of the file that has rows, with its instances.
+#[derive(Serialize)]
+pub(super) struct WithRows<'a> {
+    name: &'a str,
+    /// Those of the first instances.
+    members: Vec<Progress>,
+    instances: usize,
+    grid: Option<Grid>,
+}
+
+impl<'a> WithRows<'a> {
+    /// `None` if the steps have no rows. It has a grid of the rows after a number if there is one.
+    pub(super) async fn of(
+        found: &FoundRun,
+        (name, steps): (&'a str, &[&StepView]),
+        members_max: usize,
+        grid_after: Option<u64>,
+    ) -> Result<Option<Self>, ApiError> {
+        let with_rows = steps.iter().filter_map(|step| Some((*step, Member::of(&found.store, found.summary.run, step)?)));
+        let (views, members): (Vec<_>, Vec<_>) = with_rows.unzip();
+        let grid = match grid_after.filter(|_| members.len() <= members_max) {
+            Some(after) => Grid::of_rows(&members, after).await?,
+            None => None,
+        };
+        let shown = members.iter().zip(views).take(members_max).map(|(member, view)| Progress::of_rows(member, view));
+        Ok((!members.is_empty()).then(|| Self { name, members: shown.collect(), instances: members.len(), grid }))
+    }
+
+    pub(super) fn has_grid(&self) -> bool {
+        self.grid.is_some()
+    }
+}
+
+pub(super) async fn show(
+    State(state): State<Arc<ApiState>>,
+    Extension(caller): Extension<Caller>,
+    path: Result<Path<(RunId, String)>, PathRejection>,
+    asked: Result<Query<Asked>, QueryRejection>,
+) -> Answer {
+    let (Path((run, typed)), Query(asked)) = (path?, asked?);
+    let found = state.run_of(&caller, run).await?;
+    let view = found.state().await?.view;
+    let groups = by_name_in_file(&view.steps);
+    let name = find_name(&typed, groups.keys().copied()).ok_or(ApiError::NotFound("step"))?;
+    let steps = groups[name].as_slice();
+    let cursor = filled(&asked.cursor).map_or(Ok(0), str::parse::<u32>);
+    let cursor = cursor.map_err(|_| ApiError::BadRequest("`cursor` is not a number".to_owned()))?;
+    let done = found.done || found.summary.interrupted;
+    if let Some(with_rows) = WithRows::of(&found, (name, steps), usize::MAX, Some(cursor.into())).await? {
+        let shown = json!({ "run": view.summary, "done": done, "asked": asked, "with_rows": with_rows });
+        return Ok(page("grid.html", Some(&caller), &shown));
+    }
+    let shown = json!({
+        "run": view.summary,
+        "done": done,
+        "asked": asked,
+        "progress": Progress::of_matrix(name, steps).ok_or(ApiError::NotFound("step"))?,
+        "failures": Failures::of_steps(&state, &found, steps).await?,
+        "histogram": histogram(&durations(steps)),
+        "table": table(steps, &asked, cursor as usize)?,
+    });
+    Ok(page("matrix.html", Some(&caller), &shown))
+}
+
+/// A run has all its instances at hand, so the cursor is the number of lines before the page.
+fn table<'a>(steps: &[&'a StepView], asked: &Asked, skip: usize) -> Result<Table<'a>, ApiError> {
+    let state = asked.state()?;
+    let is_wanted = |(_, step): &(u64, &StepView)| {
+        state.is_none_or(|state| state == RowState::of(step.outcome.as_ref().map(Verdict::of)))
+            && label(&step.step).contains(&asked.key)
+    };
+    let mut wanted: Vec<(u64, &StepView)> = (1..).zip(steps.iter().copied()).filter(is_wanted).collect();
+    match asked.order {
+        Order::Number => {}
+        Order::Key => wanted.sort_by_key(|(_, step)| step.step.as_str()),
+        Order::Duration => wanted.sort_by_key(|(_, step)| command_ms(step)),
+    }
+    if asked.descending {
+        wanted.reverse();
+    }
+    let next = Some(skip + LINES as usize).filter(|end| *end < wanted.len());
+    let lines = wanted.into_iter().skip(skip).take(LINES as usize);
+    let lines = lines.map(|(number, step)| Line::of_instance(step, number, label(&step.step)));
+    Ok(Table::of(lines.collect(), next.map(|next| next.to_string())))
+}
