@@ -159,7 +159,7 @@ printf '%s\001\n' "$TEXT"; [ $LONGSHORE_REPEAT -le $PASSES ]
     lines = list(csv.DictReader(io.StringIO(up.api("GET", f"/v1/runs/{run}/results?format=csv").text)))
     assert [line["key"] for line in lines[::3]] == ["'" + ODD[0], *ODD[1:]]
     assert (lines[0]["values.score"], lines[0]["values.version"], lines[0]["other"]) == ("-1.5", "3.10", "")
-    (suite,) = ET.fromstring(up.api("GET", f"/v1/runs/{run}/results?format=junit").content)  # noqa: S314
+    (suite,) = ET.fromstring(up.api("GET", f"/v1/runs/{run}/results?format=junit").content)
     assert (suite.get("tests"), suite.get("failures"), len(suite.findall("*/failure"))) == ("12", "6", 6)
     assert suite[3].get("name") == f"{ODD[1]} (repeat 1)"
     (summary,) = up.api("GET", f"/v1/runs/{run}/results/summary").json()["steps"]

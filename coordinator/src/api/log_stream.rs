@@ -98,7 +98,12 @@ pub(super) async fn find_log(store: &dyn Store, run: RunId, name: &StepName) -> 
     let Some((of, _)) = name.as_str().rsplit_once('~') else { return Ok(None) };
     let Some(view) = store.step(run, &of.into()).await? else { return Ok(None) };
     let rebuild = view.rebuilds.into_iter().find(|rebuild| rebuild.name == *name);
-    Ok(rebuild.map(|RebuildView { execution, phase, attempts, .. }| NamedLog { execution, phase, attempts, has_rows: false }))
+    Ok(rebuild.map(|RebuildView { execution, phase, attempts, .. }| NamedLog {
+        execution,
+        phase,
+        attempts,
+        has_rows: false,
+    }))
 }
 
 /// Unfinished lines, and how much of each the client has.

@@ -158,7 +158,12 @@ pub(super) async fn changes(
 
 impl ApiState {
     /// The step that another one is compared with.
-    pub(crate) async fn other_member(&self, caller: &Caller, run: RunId, step: StepName) -> Result<(Member, StepView), ApiError> {
+    pub(crate) async fn other_member(
+        &self,
+        caller: &Caller,
+        run: RunId,
+        step: StepName,
+    ) -> Result<(Member, StepView), ApiError> {
         match member(&self.run_of(caller, run).await?, step).await {
             Err(ApiError::NotFound(_)) => Err(ApiError::NotFound("step with rows in the other run")),
             found => found,

@@ -14,8 +14,8 @@ use super::types::{
     WebhookList, WebhookRequest, WorkerList,
 };
 use super::{
-    blobs, cleanup, debug, events, health, log_lines, logs, pipelines, results, retry, runs, secrets, steps, submit, tokens,
-    webhooks, workers,
+    blobs, cleanup, debug, events, health, log_lines, logs, pipelines, results, retry, runs, secrets, steps, submit,
+    tokens, webhooks, workers,
 };
 use crate::accounts::Scope::{Admin, Cancel, Debug, Read, Secrets, Submit, Worker};
 use crate::logs::parts;

@@ -51,7 +51,8 @@ struct Cell {
 impl Grid {
     /// The matrix's last name is one dimension, and the others together are the second.
     pub(super) fn of_matrix(steps: &[&StepView]) -> Self {
-        let places = steps.iter().map(|step| label(&step.step)).map(|label| label.rsplit_once(',').unwrap_or((label, "")));
+        let places =
+            steps.iter().map(|step| label(&step.step)).map(|label| label.rsplit_once(',').unwrap_or((label, "")));
         let mut places: Vec<(&str, &str)> = places.collect();
         let (mut lines, mut columns): (IndexSet<&str>, IndexSet<&str>) = places.iter().copied().unzip();
         // Names whose values go together, as `include` makes them, would be a huge diagonal.
@@ -71,14 +72,15 @@ impl Grid {
         }
         let has_more = cells.len() > LINES_MAX;
         let lines = cells.into_iter().take(LINES_MAX).map(|(line, cells)| (line.to_owned(), cells));
-        Self::new(columns.into_iter().map(str::to_owned).collect(), lines.collect(), has_more, 0)
+        Self::new(columns.into_iter().map(str::to_owned).collect(), &lines.collect::<Vec<_>>(), has_more, 0)
     }
 
     /// The rows after a number that have begun. `None` unless these steps have the same rows, and two dimensions.
     pub(super) async fn of_rows(members: &[Member], after: u64) -> Result<Option<Self>, StoreError> {
         let Some(first) = members.first().map(|first| &first.rows) else { return Ok(None) };
         let (repeat, data) = (first.repeat as usize, first.data.as_ref().map(|data| &data.lines));
-        let is_alike = |it: &Member| it.rows.repeat == first.repeat && it.rows.data.as_ref().map(|it| &it.lines) == data;
+        let is_alike =
+            |it: &Member| it.rows.repeat == first.repeat && it.rows.data.as_ref().map(|it| &it.lines) == data;
         if !(2..=RESULTS_MAX).contains(&(members.len() * repeat)) || !members.iter().all(is_alike) {
             return Ok(None);
         }
@@ -94,13 +96,20 @@ impl Grid {
             }
         }
         let (has_more, last) = (lines.len() > wanted, lines.keys().take(wanted).next_back().copied());
-        let columns = members.iter().map(|it| if members.len() > 1 { label(&it.step).to_owned() } else { String::new() });
-        Ok(last.map(|last| Self::new(columns.collect(), lines.into_values().take(wanted).collect(), has_more, last)))
+        let columns =
+            members.iter().map(|it| if members.len() > 1 { label(&it.step).to_owned() } else { String::new() });
+        Ok(last.map(|last| {
+            Self::new(columns.collect(), &lines.into_values().take(wanted).collect::<Vec<_>>(), has_more, last)
+        }))
     }
 
-    fn new(columns: Vec<String>, lines: Vec<Line>, has_more: bool, last: u64) -> Self {
+    fn new(columns: Vec<String>, lines: &[Line], has_more: bool, last: u64) -> Self {
         let has_turned_labels = columns.len() > FLAT_COLUMNS_MAX || lines.len() > BLOCK_LINES;
-        let blocks = if columns.len() == 1 { lines.len().div_ceil(BLOCK_LINES).max(4) } else { lines.len().div_ceil(BLOCK_LINES) };
+        let blocks = if columns.len() == 1 {
+            lines.len().div_ceil(BLOCK_LINES).max(4)
+        } else {
+            lines.len().div_ceil(BLOCK_LINES)
+        };
         let blocks = lines.chunks(lines.len().div_ceil(blocks.max(1)).max(1)).map(<[Line]>::to_vec).collect();
         Self { columns, has_turned_labels, blocks, has_more, last }
     }

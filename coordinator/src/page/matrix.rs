@@ -41,7 +41,8 @@ impl<'a> WithRows<'a> {
         members_max: usize,
         grid_after: Option<u64>,
     ) -> Result<Option<Self>, ApiError> {
-        let with_rows = steps.iter().filter_map(|step| Some((*step, Member::of(&found.store, found.summary.run, step)?)));
+        let with_rows =
+            steps.iter().filter_map(|step| Some((*step, Member::of(&found.store, found.summary.run, step)?)));
         let (views, members): (Vec<_>, Vec<_>) = with_rows.unzip();
         let grid = match grid_after.filter(|_| members.len() <= members_max) {
             Some(after) => Grid::of_rows(&members, after).await?,

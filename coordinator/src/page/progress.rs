@@ -66,7 +66,8 @@ impl Progress {
         for outcome in steps.iter().filter_map(|step| step.outcome.as_ref()) {
             counts.add(Verdict::of(outcome), 1);
         }
-        let (status, total) = (steps.iter().map(|step| Status::of_step(step)).min_by_key(|it| it.class)?, steps.len() as u64);
+        let (status, total) =
+            (steps.iter().map(|step| Status::of_step(step)).min_by_key(|it| it.class)?, steps.len() as u64);
         Some(Self::new(name.into(), status, Some(total), counts, total - counts.total()))
     }
 

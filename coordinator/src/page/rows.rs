@@ -66,8 +66,11 @@ pub(super) async fn show(
         summary = Some(of_all);
     }
     let earlier = earlier(state, &found.summary, &member.step).await?;
-    let earlier: Vec<(RunSummary, Status)> =
-        earlier.into_iter().filter(|(_, step)| step.rows.is_some()).map(|(run, it)| (run, Status::of_step(&it))).collect();
+    let earlier: Vec<(RunSummary, Status)> = earlier
+        .into_iter()
+        .filter(|(_, step)| step.rows.is_some())
+        .map(|(run, it)| (run, Status::of_step(&it)))
+        .collect();
     let containers = member.rows.counts.containers.iter().map(|(from, count)| (count, from.why_new()));
     let shown = json!({
         "run": found.summary,
@@ -97,12 +100,18 @@ async fn siblings(found: &FoundRun, step: &StepName) -> Result<Vec<StepName>, Ap
     Ok(steps.filter(is_sibling).take(SIBLINGS_MAX).collect())
 }
 
-async fn compare(state: &ApiState, caller: &Caller, now: &Member, asked: &Asked) -> Result<Option<Comparison>, ApiError> {
+async fn compare(
+    state: &ApiState,
+    caller: &Caller,
+    now: &Member,
+    asked: &Asked,
+) -> Result<Option<Comparison>, ApiError> {
     let Some(against) = filled(&asked.against) else { return Ok(None) };
     let (run, step) = against.split_once('/').unwrap_or((against, now.step.as_str()));
     let run = run.parse().map_err(|_| ApiError::BadRequest("`against` is not the id of a run".to_owned()))?;
     let (before, view) = state.other_member(caller, run, step.into()).await?;
-    let cursor: Option<ChangeCursor> = filled(&asked.changes).map(str::parse).transpose().map_err(ApiError::BadRequest)?;
+    let cursor: Option<ChangeCursor> =
+        filled(&asked.changes).map(str::parse).transpose().map_err(ApiError::BadRequest)?;
     let mut lists = Vec::new();
     for change in [Change::NewlyFails, Change::NewlyPasses] {
         let from = cursor.filter(|cursor| cursor.change == change);

@@ -9,8 +9,8 @@ use axum::response::{IntoResponse, Redirect};
 use indexmap::IndexMap;
 use longshore_core::journal::Entry;
 use longshore_core::view::StepView;
-use longshore_protocol::process::wall_ms;
 use longshore_protocol::RunId;
+use longshore_protocol::process::wall_ms;
 use serde_json::json;
 
 use super::failures::Failures;
@@ -60,7 +60,9 @@ pub(super) async fn show(
         let has_room = with_rows.iter().filter(|it| WithRows::has_grid(it)).count() < GRIDS_OF_ROWS_MAX;
         match WithRows::of(&found, (name, steps), MEMBERS_MAX, has_room.then_some(0)).await? {
             Some(step) => with_rows.push(step),
-            None if steps.len() > ROWS_OF_MATRIX_MAX => grids.push((Progress::of_matrix(name, steps), Grid::of_matrix(steps))),
+            None if steps.len() > ROWS_OF_MATRIX_MAX => {
+                grids.push((Progress::of_matrix(name, steps), Grid::of_matrix(steps)));
+            }
             None => rows.extend(steps),
         }
     }

@@ -77,7 +77,9 @@ impl Status {
     /// A row that was skipped because of its parent counts as that one does.
     pub(super) fn of_row(row: &RowView) -> Self {
         match (&row.view.outcome, RowState::of(row.verdict)) {
-            (Some(outcome @ Outcome::Skipped { .. }), state) if ![RowState::Skipped, RowState::Open].contains(&state) => {
+            (Some(outcome @ Outcome::Skipped { .. }), state)
+                if ![RowState::Skipped, RowState::Open].contains(&state) =>
+            {
                 // Without the row's number, so that equal failures have equal texts.
                 let text = outcome.to_string();
                 let detail = text.rsplit_once('#').map_or(&*text, |(of_step, _)| of_step).to_owned();

@@ -114,7 +114,11 @@ async fn row_of(found: &FoundRun, name: &StepName) -> Result<Option<RowView>, Ap
 }
 
 /// The step in the tenant's earlier runs of the same name, newest first.
-pub(super) async fn earlier(state: &ApiState, run: &RunSummary, name: &StepName) -> Result<Vec<(RunSummary, StepView)>, ApiError> {
+pub(super) async fn earlier(
+    state: &ApiState,
+    run: &RunSummary,
+    name: &StepName,
+) -> Result<Vec<(RunSummary, StepView)>, ApiError> {
     let filter = RunFilter {
         tenant: Some(run.tenant.clone()),
         name: Some(run.name.clone()),
@@ -131,7 +135,11 @@ pub(super) async fn earlier(state: &ApiState, run: &RunSummary, name: &StepName)
 }
 
 /// The same for a row. It is found by its key, because its number changes with the file.
-async fn earlier_rows(state: &ApiState, run: &RunSummary, row: &RowView) -> Result<Vec<(RunSummary, StepView)>, ApiError> {
+async fn earlier_rows(
+    state: &ApiState,
+    run: &RunSummary,
+    row: &RowView,
+) -> Result<Vec<(RunSummary, StepView)>, ApiError> {
     let mut found = Vec::new();
     for (run, step) in earlier(state, run, &row.of).await? {
         if let Some(member) = state.find(run.run).await?.and_then(|it| Member::of(&it.store, run.run, &step)) {

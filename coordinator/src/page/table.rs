@@ -62,7 +62,8 @@ pub(super) struct Line<'a> {
     /// `None` where there are no repeats.
     repeat: Option<u32>,
     status: Status,
-    last_line: Option<&'a str>,
+    /// Its last line, if it did not pass.
+    printed: Option<&'a str>,
     values: BTreeMap<&'a str, String>,
     exec_ms: Option<u64>,
     /// Its host, or its worker.
@@ -83,7 +84,7 @@ impl<'a> Line<'a> {
         Self {
             repeat: has_repeats.then_some(row.id.repeat),
             status: Status::of_row(row),
-            last_line: row.last_line.as_deref(),
+            printed: row.last_line.as_deref(),
             exec_ms: row.exec_ms(),
             place: row.host.clone(),
             attempts: row.earlier_attempts as usize + row.view.attempts.len(),
@@ -100,7 +101,7 @@ impl<'a> Line<'a> {
             key,
             repeat: None,
             status: Status::of_step(step),
-            last_line: None,
+            printed: None,
             values: values.map(|(name, text)| (name.as_str(), shortened(text))).collect(),
             exec_ms: super::usual::command_ms(step),
             place: step.attempts.last().and_then(|last| Some(last.worker.as_ref()?.to_string())),

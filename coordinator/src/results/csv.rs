@@ -31,7 +31,9 @@ impl Columns {
         for member in members {
             let (mut records, mut seen) = (Records::new(member.clone(), blobs.clone()), 0);
             while let Some(page) = records.next_page().await? {
-                page.iter().for_each(|record| columns.add(record));
+                for record in &page {
+                    columns.add(record);
+                }
                 seen += page.len();
                 if seen >= SAMPLE / members.len() {
                     break;
@@ -93,7 +95,8 @@ impl Columns {
         }
         let values = record.values.keys().filter(|name| !self.values.contains(*name));
         let values: BTreeMap<_, _> = values.map(|name| (name, record.written(name))).collect();
-        let fields: BTreeMap<_, &Value> = record.fields.iter().filter(|(name, _)| !self.fields.contains(*name)).collect();
+        let fields: BTreeMap<_, &Value> =
+            record.fields.iter().filter(|(name, _)| !self.fields.contains(*name)).collect();
         let has_other = !(values.is_empty() && fields.is_empty());
         cell(&text(has_other.then(|| json!({ "values": values, "fields": fields }))), out);
         out.pop();

@@ -82,7 +82,9 @@ impl Export {
             };
             if let Some((records, repeat)) = &mut self.step {
                 if let (Some(page), Some(writer)) = (records.next_page().await?, &self.writer) {
-                    page.iter().for_each(|record| writer.write(record, *repeat, &mut out));
+                    for record in &page {
+                        writer.write(record, *repeat, &mut out);
+                    }
                 } else {
                     out.extend(is_junit.then_some(junit::SUITE_END));
                     self.step = None;

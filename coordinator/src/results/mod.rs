@@ -26,8 +26,8 @@ use longshore_core::view::{RowView, RowsView, StepView, Verdict};
 use longshore_pipeline::RowId;
 use longshore_protocol::{Outcome, RunId, StepName};
 
-pub use self::changes::{Change, ChangeCursor, ChangeList, ChangedRow, changes};
 pub(crate) use self::changes::changes_of_one_kind;
+pub use self::changes::{Change, ChangeCursor, ChangeList, ChangedRow, changes};
 pub use self::export::{Format, export};
 pub use self::list::{Order, RowFilter, RowList, list};
 pub use self::record::Record;
@@ -102,7 +102,12 @@ impl Member {
     }
 
     /// At most `limit` rows after a place, in ascending order.
-    pub async fn read(&self, rows: Rows<'_>, after: Option<&RowCursor>, limit: u32) -> Result<Vec<RowView>, StoreError> {
+    pub async fn read(
+        &self,
+        rows: Rows<'_>,
+        after: Option<&RowCursor>,
+        limit: u32,
+    ) -> Result<Vec<RowView>, StoreError> {
         self.store.results(self.run, ResultQuery { after, ..ResultQuery::first(&self.step, rows, limit) }).await
     }
 

@@ -147,10 +147,15 @@ pub(crate) fn text_of(value: &Value) -> Cow<'_, str> {
 /// The number that a value is, if it is written as in JSON or as `bc` writes fractions (`.5`), and a double can hold it.
 pub(super) fn number(text: &str) -> Option<Number> {
     let (sign, unsigned) = text.split_at(usize::from(text.starts_with('-')));
-    let is_json = if unsigned.starts_with('.') { format!("{sign}0{unsigned}") } else { text.to_owned() }.parse::<Number>();
+    let is_json =
+        if unsigned.starts_with('.') { format!("{sign}0{unsigned}") } else { text.to_owned() }.parse::<Number>();
     is_json.ok()?;
     if unsigned.bytes().all(|byte| byte.is_ascii_digit()) {
-        return text.parse::<i64>().ok().filter(|integer| integer.unsigned_abs() <= EXACT_INTEGER_MAX).map(Number::from);
+        return text
+            .parse::<i64>()
+            .ok()
+            .filter(|integer| integer.unsigned_abs() <= EXACT_INTEGER_MAX)
+            .map(Number::from);
     }
     // The standard library rounds correctly; serde_json may be off in the last digit.
     let float: f64 = text.parse().ok()?;
@@ -190,7 +195,8 @@ mod tests {
             assert_eq!(number(text).map(|number| number.to_string()).as_deref(), Some(json), "{text}");
         }
         let large = ["9007199254740993", "123456789012345678901234567890", "1e400", "1e-400"];
-        for text in ["", "-", ".", "007", "+1", " 1", "1 ", "1.", "1,5", "0x10", "NaN", "inf"].into_iter().chain(large) {
+        for text in ["", "-", ".", "007", "+1", " 1", "1 ", "1.", "1,5", "0x10", "NaN", "inf"].into_iter().chain(large)
+        {
             assert_eq!(number(text), None, "{text}");
         }
     }

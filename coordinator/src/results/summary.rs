@@ -180,7 +180,8 @@ impl<'a> Sums<'a> {
     }
 
     fn add_hosts(&mut self, row: &RowView) {
-        let is_made = !row.view.cached && matches!(row.verdict, Some(Verdict::Passed | Verdict::Failed | Verdict::Unscored));
+        let is_made =
+            !row.view.cached && matches!(row.verdict, Some(Verdict::Passed | Verdict::Failed | Verdict::Unscored));
         let made = row.host.iter().filter(|_| is_made).map(|host| (host, 0));
         for (host, infra) in made.chain(row.infra_hosts.iter().map(|host| (host, 1))) {
             let of_host = self.hosts.entry(host.clone()).or_default();
@@ -219,10 +220,12 @@ impl<'a> Sums<'a> {
 
 /// A host is suspect if its share of `infra` is several times the others', and their intervals do not overlap.
 fn with_suspects(hosts: BTreeMap<String, HostRows>) -> Vec<HostRows> {
-    let (attempts, infra) = hosts.values().fold((0, 0), |(attempts, infra), it| (attempts + it.attempts, infra + it.infra));
+    let (attempts, infra) =
+        hosts.values().fold((0, 0), |(attempts, infra), it| (attempts + it.attempts, infra + it.infra));
     let judged = hosts.into_iter().map(|(host, it)| {
         let shares = PassRate::of(it.infra, it.attempts).zip(PassRate::of(infra - it.infra, attempts - it.attempts));
-        let stands_out = shares.is_some_and(|(own, rest)| own.low > rest.high && own.rate >= SUSPECT_FACTOR * rest.rate);
+        let stands_out =
+            shares.is_some_and(|(own, rest)| own.low > rest.high && own.rate >= SUSPECT_FACTOR * rest.rate);
         HostRows { host, suspect: stands_out && it.infra >= SUSPECT_INFRA_MIN, ..it }
     });
     judged.collect()
@@ -235,7 +238,8 @@ mod tests {
     #[test]
     fn a_host_is_suspect_only_if_it_stands_out() {
         let suspects = |hosts: &[(u64, u64)]| {
-            let host = |(infra, attempts): &(u64, u64)| HostRows { infra: *infra, attempts: *attempts, ..HostRows::default() };
+            let host =
+                |(infra, attempts): &(u64, u64)| HostRows { infra: *infra, attempts: *attempts, ..HostRows::default() };
             let hosts = hosts.iter().enumerate().map(|(n, it)| (n.to_string(), host(it))).collect();
             with_suspects(hosts).iter().filter(|it| it.suspect).map(|it| it.host.clone()).collect::<Vec<_>>()
         };

@@ -93,9 +93,9 @@ impl SqlStore {
         limit: u32,
     ) -> Result<Vec<RowPlace>, StoreError> {
         // -1 stands for any attempt.
-        let rows: Vec<(i64, i64, i64)> = match of.execution {
-            None => {
-                sqlx::query_as(concat!(
+        let rows: Vec<(i64, i64, i64)> =
+            match of.execution {
+                None => sqlx::query_as(concat!(
                     "SELECT r.change, r.first_line, r.lines FROM log_rows r JOIN logs l ON l.execution = r.execution \
                      AND l.attempt = r.attempt WHERE r.run = $1 AND r.change < $2 AND NOT ",
                     is_of_data_row!(),
@@ -105,21 +105,20 @@ impl SqlStore {
                 .bind(sql(before))
                 .bind(i64::from(limit))
                 .fetch_all(&self.readers)
-                .await?
-            }
-            Some(execution) => {
-                sqlx::query_as(
-                    "SELECT change, first_line, lines FROM log_rows WHERE execution = $1 AND change < $2 \
+                .await?,
+                Some(execution) => {
+                    sqlx::query_as(
+                        "SELECT change, first_line, lines FROM log_rows WHERE execution = $1 AND change < $2 \
                      AND ($4 = -1 OR attempt = $4) ORDER BY change DESC LIMIT $3",
-                )
-                .bind(execution.to_string())
-                .bind(sql(before))
-                .bind(i64::from(limit))
-                .bind(of.attempt.map_or(-1, |attempt| i64::from(attempt.0)))
-                .fetch_all(&self.readers)
-                .await?
-            }
-        };
+                    )
+                    .bind(execution.to_string())
+                    .bind(sql(before))
+                    .bind(i64::from(limit))
+                    .bind(of.attempt.map_or(-1, |attempt| i64::from(attempt.0)))
+                    .fetch_all(&self.readers)
+                    .await?
+                }
+            };
         Ok(rows.into_iter().map(place).collect())
     }
 

@@ -77,7 +77,9 @@ fn select(query: &mut QueryBuilder<Db>, columns: &'static str, run: RunId, wante
         }
     }
     if let Some(after) = wanted.after {
-        query.push(" AND (").push(order(wanted.rows).join(", ")).push(if wanted.descending { ") < (" } else { ") > (" });
+        // An expression has no index. SQLite would else read on from the cursor, and not look the keys up.
+        let columns = if let Rows::WithKeys(..) = wanted.rows { &["key || ''", "repeat"] } else { order(wanted.rows) };
+        query.push(" AND (").push(columns.join(", ")).push(if wanted.descending { ") < (" } else { ") > (" });
         let mut values = query.separated(", ");
         match wanted.rows {
             Rows::ByNumber(_) => values.push_bind(sql(after.id.number)),

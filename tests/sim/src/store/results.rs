@@ -28,7 +28,9 @@ impl Tables {
             found.reverse();
         }
         if let Some(after) = after.cloned().map(rank) {
-            found.retain(|row| if descending { rank(RowCursor::at(row)) < after } else { rank(RowCursor::at(row)) > after });
+            found.retain(
+                |row| if descending { rank(RowCursor::at(row)) < after } else { rank(RowCursor::at(row)) > after },
+            );
         }
         found.into_iter().take(limit as usize).cloned().collect()
     }
