@@ -1,4 +1,5 @@
-//! What a command gets for as long as it runs: its secrets' files, the files for its values and summary, and its caches.
+//! What a command gets for as long as it runs: its secrets' files, its row, the files for its values and summary, and its
+//! caches.
 
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -7,7 +8,7 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as 
 use std::path::Path;
 
 use longshore_supervisor::wire::{
-    CacheMount, CannotStart, Fault, PRIVATE_DIR, SUMMARY_PATH, StartCommand, VALUES_PATH,
+    CacheMount, CannotStart, Fault, PRIVATE_DIR, ROW_PATH, SUMMARY_PATH, StartCommand, VALUES_PATH,
 };
 use rustix::fs::{AtFlags, FlockOperation, flock, symlinkat, unlinkat};
 use rustix::io::Errno;
@@ -46,6 +47,9 @@ impl Provided {
             let failed = |error| cannot(None, Fault::Container, format!("{path}: {error}"));
             let file = create(Path::new(path), owner).map_err(failed)?;
             rustix::fs::fchmod(&file, rustix::fs::Mode::from_raw_mode(0o666)).map_err(|error| failed(error.into()))?;
+        }
+        if let Some(row) = &start.row {
+            add_row(row, owner).map_err(|error| cannot(None, Fault::Container, format!("{ROW_PATH}: {error}")))?;
         }
         for (n, secret) in start.secrets.iter().enumerate() {
             let Some(link) = &secret.file else { continue };
@@ -105,6 +109,13 @@ fn give_back(mount_point: &Path) -> io::Result<()> {
         lchown(mount_point, Some(above.uid()), Some(above.gid()))?;
     }
     Ok(())
+}
+
+/// Everybody may read it: a script may switch users. It goes when `/dev` is cleaned.
+fn add_row(row: &str, owner: Owner) -> io::Result<()> {
+    let mut file = create(Path::new(ROW_PATH), owner)?;
+    rustix::fs::fchmod(&file, rustix::fs::Mode::from_raw_mode(0o444))?;
+    file.write_all(row.as_bytes())
 }
 
 pub(crate) fn has_summary() -> bool {

@@ -7,6 +7,7 @@ use longshore_engine::namespace_metrics::NAMESPACE_METRICS;
 use longshore_protocol::Outcome;
 use longshore_protocol::broker::DEAD_LETTERS_METRIC;
 use longshore_protocol::metric::{MetricDoc, MetricKind, describe_and_touch};
+use longshore_protocol::outcome::InfraCause;
 
 use crate::policy::Cause;
 
@@ -43,6 +44,16 @@ pub(crate) const TOKEN_REFUSED: &str = "longshore_worker_token_refused";
 pub(crate) const DISK_BYTES: &str = "longshore_worker_disk_bytes";
 pub(crate) const SOURCES: &str = "longshore_worker_source_cache_total";
 pub(crate) const SOURCE_BYTES: &str = "longshore_worker_source_cache_bytes";
+
+/// The `outcome` of a row that has declared itself unscored. It is no fault of its host, so it does not count as `infra`.
+const UNSCORED: &str = "unscored";
+
+/// The values of `outcome`.
+const OUTCOMES: [&str; Outcome::WORDS.len() + 1] = {
+    let mut all = [UNSCORED; Outcome::WORDS.len() + 1];
+    all.split_at_mut(Outcome::WORDS.len()).0.copy_from_slice(Outcome::WORDS);
+    all
+};
 
 /// The values of `size`: each ten times the one before.
 const COMMIT_SIZES: [&str; 5] = ["1MB", "10MB", "100MB", "1GB", "more"];
@@ -101,7 +112,7 @@ pub const METRICS: &[MetricDoc] = &[
         name: STEPS,
         kind: MetricKind::Counter,
         help: "Attempts that finished on this worker, by outcome; abandoned ones are not counted.",
-        labels: &[("outcome", Outcome::WORDS)],
+        labels: &[("outcome", &OUTCOMES)],
     },
     MetricDoc { name: SLOTS, kind: MetricKind::Gauge, help: "How many steps the worker runs at once.", labels: &[] },
     MetricDoc {
@@ -294,6 +305,11 @@ pub(crate) fn start(slots: u32) {
     describe_and_touch(METRICS);
     metrics::gauge!(SLOTS).set(f64::from(slots));
     metrics::gauge!(SLOTS_FREE).set(f64::from(slots));
+}
+
+/// One of [`OUTCOMES`].
+pub(crate) fn outcome_label(outcome: &Outcome) -> &'static str {
+    if outcome.cause() == Some(InfraCause::Unscored) { UNSCORED } else { outcome.word() }
 }
 
 /// Records a successful commit.

@@ -37,7 +37,7 @@ pub use codec::{
     Decoded, Decoder, FRAME_BYTES_MAX, Message, OUTPUT_BYTES_MAX, WireError, encode, encode_inject_data, encode_output,
 };
 pub use contents::{Contents, SparseFile};
-pub use provided::{CacheMount, PRIVATE_DIR, SUMMARY_PATH, Secret, VALUES_PATH};
+pub use provided::{CacheMount, PRIVATE_DIR, ROW_PATH, SUMMARY_PATH, Secret, VALUES_PATH};
 pub use undo::{FileTime, Undo};
 
 use crate::extraction::Extract;
@@ -148,6 +148,10 @@ pub struct StartCommand {
     /// Whether it gets an empty file at [`SUMMARY_PATH`]. A supervisor of 0.1.0 ignores this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub summary: bool,
+    /// What it finds at [`ROW_PATH`]. An older supervisor would ignore this, and gets no row: a parked container serves
+    /// only its own run, all of whose steps ran on workers that know rows (P28).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub row: Option<String>,
     /// They are locked while it runs. If one is in use, the answer is [`Fault::Busy`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub caches: Vec<CacheMount>,

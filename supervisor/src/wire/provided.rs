@@ -13,6 +13,9 @@ pub const VALUES_PATH: &str = "/dev/longshore-step/values";
 /// The file to which a command appends its summary.
 pub const SUMMARY_PATH: &str = "/dev/longshore-step/summary";
 
+/// The file with the row that a command runs.
+pub const ROW_PATH: &str = "/dev/longshore-step/row";
+
 /// A secret of a command.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secret {

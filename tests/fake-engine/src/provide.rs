@@ -19,6 +19,9 @@ impl State {
             added.extend(entries.map(|(below, node)| (format!("{dir}{below}"), node.clone())));
         }
         added.extend(provided.files().map(|file| (container.path_of(file), Node::File("".into()))));
+        if let Some(row) = &provided.row {
+            added.push((Files::resolve("", Provided::row_path(!container.direct)), Node::File(row.clone().into())));
+        }
         for secret in &provided.secrets {
             added.extend(
                 secret.file.iter().map(|path| (Files::resolve("", path), Node::File(secret.value.clone().into()))),

@@ -7,7 +7,7 @@ use longshore_protocol::features::Shape;
 use longshore_protocol::job::{Network, Resources};
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{Fence, WorkerId};
-use longshore_supervisor::wire::{CacheMount, SUMMARY_PATH, Secret, VALUES_PATH};
+use longshore_supervisor::wire::{CacheMount, ROW_PATH, SUMMARY_PATH, Secret, VALUES_PATH};
 
 use super::error::EngineError;
 use super::running::Running;
@@ -141,6 +141,8 @@ pub struct Provided {
     pub values: bool,
     /// Likewise [`StepFile::Summary`].
     pub summary: bool,
+    /// What it finds at [`row_path`](Self::row_path). Everybody may read it.
+    pub row: Option<String>,
     /// The container's caches, which are locked meanwhile. An exclusive one needs a supervisor.
     pub caches: Vec<CacheMount>,
     /// Supervised: mount points of its parent, which the Engine made for root. Each goes to the owner of the directory
@@ -170,6 +172,11 @@ impl StepFile {
 }
 
 impl Provided {
+    /// `$LONGSHORE_ROW`. Without a supervisor it is among the container's files, like a [`StepFile`].
+    pub fn row_path(is_supervised: bool) -> &'static str {
+        if is_supervised { ROW_PATH } else { "/.longshore-row" }
+    }
+
     /// The files that the command gets.
     pub fn files(&self) -> impl Iterator<Item = StepFile> + use<> {
         [self.values.then_some(StepFile::Values), self.summary.then_some(StepFile::Summary)].into_iter().flatten()

@@ -106,7 +106,7 @@ fn obstacle(step: &PastStep, no_rebuild: bool) -> Option<&'static str> {
 /// Runs a step on the sandbox's files. Returns whether it has passed.
 async fn rebuild<E: Engine>(sandbox: &mut Sandbox<'_, E>, step: &PastStep, user: &User) -> Result<bool, Failed> {
     let entrypoint = if step.spec.features.entrypoint { sandbox.entrypoint().await? } else { Entrypoint::default() };
-    let (context, command) = (sandbox.context, sandbox.command(step, &entrypoint));
+    let (context, command) = (sandbox.context, sandbox.command(step, &entrypoint).await);
     let container = sandbox.container_for(step, &command).await?;
     user.waits_for(inputs::inject_all(context, &container, &step.spec)).await?;
     let running = context.engine.start(&container, &command).await?;

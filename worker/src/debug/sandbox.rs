@@ -10,6 +10,7 @@ use longshore_protocol::{Attempt, ExecutionId, Fence, SnapshotId, WorkerId};
 
 use crate::state::context::Context;
 use crate::step::command::{self, Paths};
+use crate::step::features::rows;
 use crate::workspace::{commit, container};
 
 const EMPTY_TAR: [u8; 1024] = [0; 1024];
@@ -35,13 +36,14 @@ impl<'a, E: Engine> Sandbox<'a, E> {
         Self { context, lineage, fence, image: String::new(), own_snapshot: None, container: None }
     }
 
-    /// A step's command, without its secrets. Each is new to a supervisor.
-    pub(super) fn command(&mut self, step: &PastStep, entrypoint: &Entrypoint) -> CommandSpec {
+    /// A step's command, with its row and without its secrets. Each is new to a supervisor.
+    pub(super) async fn command(&mut self, step: &PastStep, entrypoint: &Entrypoint) -> CommandSpec {
         let PastStep { name, spec, attempt, .. } = step;
         let mut env = command::environment(self.lineage.run, name, attempt.attempt, spec, Paths::default());
         // P18: others trust it to mean that this is the one running attempt.
         env.retain(|(name, _)| name != command::FENCE_VARIABLE);
-        command::of(self.next_fence(), spec, entrypoint, env)
+        let is_supervised = self.context.supervised().await;
+        rows::give(command::of(self.next_fence(), spec, entrypoint, env), spec, is_supervised)
     }
 
     /// Continues with the files of a container in which no command runs.

@@ -31,7 +31,7 @@ pub(super) async fn run<E: Engine>(
     // proxies in its environment.
     let wait = format!("PATH=$PATH:/usr/bin:/bin; exec env -i sleep {}", SESSION_MAX.as_secs());
     let waiting =
-        CommandSpec { argv: script(&wait), limit: SESSION_MAX, ..sandbox.command(step, &Entrypoint::default()) };
+        CommandSpec { argv: script(&wait), limit: SESSION_MAX, ..sandbox.command(step, &Entrypoint::default()).await };
     let container = sandbox.container_for(step, &waiting).await?;
     for step in missing {
         user.waits_for(inject_all(context, &container, &step.spec)).await?;

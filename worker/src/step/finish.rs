@@ -12,7 +12,7 @@ use longshore_protocol::{Fence, InfraStage, Outcome, SnapshotId};
 use super::task::{End, Task};
 use super::{exclusive, snapshot};
 use crate::disk::records::ParkedContainer;
-use crate::metrics::STEPS;
+use crate::metrics::{STEPS, outcome_label};
 use crate::policy::Fate;
 use crate::state::context::Context;
 use crate::state::handle::AttemptHandle;
@@ -118,7 +118,7 @@ pub(super) async fn report<E: Engine>(
         return false;
     }
     tracing::info!(attempt = %context.fence(&attempt.claim), outcome = %finished.result.outcome, "finished");
-    metrics::counter!(STEPS, "outcome" => finished.result.outcome.word()).increment(1);
+    metrics::counter!(STEPS, "outcome" => outcome_label(&finished.result.outcome)).increment(1);
     // Nobody waits for the confirmation: the record stays on disk until the coordinator sends `settled`.
     drop(context.reporter.send(Event::Finished(finished)).await);
     true

@@ -27,6 +27,7 @@ mod real;
 mod real_transfers;
 mod remotes;
 mod reports;
+mod rows;
 mod secrets;
 mod service_containers;
 mod siblings;

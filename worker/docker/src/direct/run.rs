@@ -8,9 +8,7 @@ use std::time::Duration;
 use bollard::errors::Error as ClientError;
 use bollard::query_parameters::{AttachContainerOptionsBuilder, EventsOptionsBuilder, WaitContainerOptionsBuilder};
 use futures_util::stream::StreamExt;
-use longshore_engine::{
-    ContainerName, EngineError, Exit, ExitStatus, OUTPUT_PIECES_MAX, Piece, Provided, Running, StepFile,
-};
+use longshore_engine::{ContainerName, EngineError, Exit, ExitStatus, OUTPUT_PIECES_MAX, Piece, Provided, Running};
 use longshore_protocol::output::Offsets;
 use longshore_protocol::process::watch;
 use tokio::sync::{mpsc, oneshot};
@@ -39,7 +37,11 @@ pub(crate) async fn start(api: &Api, container: &ContainerName, provided: &Provi
         return Err(EngineError::Refused { operation: "start", status: 400, reason });
     }
     for file in provided.files() {
-        Box::pin(add_file(api, container, file)).await?;
+        // Everybody may write it: a script may switch users.
+        Box::pin(add_file(api, container, file.path(false), 0o666, "")).await?;
+    }
+    if let Some(row) = &provided.row {
+        Box::pin(add_file(api, container, Provided::row_path(false), 0o444, row)).await?;
     }
     // The Engine connects the streams before it answers, so no output is lost from here on.
     let options = AttachContainerOptionsBuilder::new().stream(true).stdout(true).stderr(true).logs(false).build();
@@ -58,14 +60,14 @@ pub(crate) async fn start(api: &Api, container: &ContainerName, provided: &Provi
     Ok(Running { exit, output, spooled })
 }
 
-/// It replaces that of an earlier step. Everybody may write it: a script may switch users.
-async fn add_file(api: &Api, container: &ContainerName, file: StepFile) -> Result<(), EngineError> {
+/// It replaces that of an earlier step.
+async fn add_file(api: &Api, container: &ContainerName, path: &str, mode: u32, text: &str) -> Result<(), EngineError> {
     let mut header = tar::Header::new_gnu();
-    header.set_mode(0o666);
-    header.set_size(0);
+    header.set_mode(mode);
+    header.set_size(text.len() as u64);
     header.set_mtime(0);
     let mut tar = tar::Builder::new(Vec::new());
-    let written = tar.append_data(&mut header, file.path(false).trim_start_matches('/'), io::empty());
+    let written = tar.append_data(&mut header, path.trim_start_matches('/'), text.as_bytes());
     let tar = written.and_then(|()| tar.into_inner()).expect("INVARIANT: it is in memory, and its name is short");
     inject(api, container, Some(""), "/", io::Cursor::new(tar)).await
 }

@@ -108,6 +108,7 @@ fn run_of(image: &ImageDefaults, command: &CommandSpec, proxies: &ProxyEnvironme
         secrets: command.provided.secrets.clone(),
         values: command.provided.values,
         summary: command.provided.summary,
+        row: command.provided.row.clone(),
         caches: command.provided.caches.clone(),
         unmounted: command.provided.unmounted.clone(),
     }

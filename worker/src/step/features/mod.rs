@@ -9,6 +9,7 @@ pub(crate) mod inputs;
 mod network;
 mod outputs;
 mod problem;
+pub(crate) mod rows;
 mod secrets;
 mod services;
 mod summary;
@@ -55,10 +56,11 @@ pub(super) fn command_of(task: &Task) -> CommandSpec {
         summary: summary.then(|| StepFile::Summary.path(is_supervised)),
     };
     let (secrets, unmounted) = (task.secrets.clone(), spec.features.unmounted.clone());
-    CommandSpec {
-        provided: Provided { secrets, values, summary, caches: caches::mounts(&task.job), unmounted },
+    let command = CommandSpec {
+        provided: Provided { secrets, values, summary, row: None, caches: caches::mounts(&task.job), unmounted },
         ..command::of(&task.fence, spec, &task.entrypoint, command::environment(*run, step, *attempt, spec, paths))
-    }
+    };
+    rows::give(command, spec, is_supervised)
 }
 
 /// The container is there, and has its files.
@@ -77,6 +79,7 @@ pub(super) async fn after_command<E: Engine>(
     let hands_out = features.values || !features.outputs.is_empty() || !features.services.is_empty();
     if hands_out && !is_collected {
         end = Box::pin(outputs::collect(context, task, end)).await;
+        end = rows::unless_unscored(task, end).await;
     }
     summary::upload(context, task, &end).await;
     if hands_out {

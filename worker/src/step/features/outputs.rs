@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::problem::Problem;
 use super::services::{self, Log};
-use super::{secrets, values};
+use super::{rows, secrets, values};
 use crate::files::archive::Archive;
 use crate::remote::store::Stored;
 use crate::remote::{Content, RemoteError};
@@ -85,7 +85,9 @@ async fn collect_all<E: Engine>(context: &Context<E>, task: &mut Task) -> Result
             }
         }
     }
-    outputs.files = store_files(context, task, &logs, &mut problems).await?;
+    if rows::unscored(task, &outputs.values).is_none() {
+        outputs.files = store_files(context, task, &logs, &mut problems).await?;
+    }
     if problems.iter().any(Problem::is_own)
         && let Some(missing) = missing_secret(task).await?
     {

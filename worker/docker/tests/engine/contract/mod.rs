@@ -129,6 +129,7 @@ part!(of_commands:
         outputs::the_selected_files_of_a_failed_command_are_extracted,
         outputs::too_many_bytes_are_refused_with_a_name,
         outputs::values_are_read_and_not_inherited,
+        outputs::the_largest_row_is_read_by_any_user,
     ]
     supervised [
         reuse::a_signal_differs_from_an_exit,

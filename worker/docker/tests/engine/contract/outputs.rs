@@ -2,7 +2,8 @@
 
 use std::io::Read as _;
 
-use longshore_engine::{ContainerName, ContainerSpec, Engine, ExecMode, Extract, Extracted, StepFile};
+use longshore_engine::{ContainerName, ContainerSpec, Engine, ExecMode, Extract, Extracted, Provided, StepFile};
+use longshore_protocol::features::ROW_BYTES_MAX;
 use longshore_protocol::output::Offsets;
 
 use crate::contract::bench::{Bench, create, read};
@@ -88,5 +89,22 @@ pub async fn p10_files_are_extracted_after_a_restart<E: Engine>(bench: Bench<E>)
     assert_eq!(life.await, ["a=1"]);
     read(bench.adopt_command(&spec.name, &spec.command.attempt, Offsets::default()).await.1).await;
     assert_eq!(extract(&bench.engine, &spec.name, &["a"]).await.1, ["a=1"]);
+    bench.clean().await;
+}
+
+pub async fn the_largest_row_is_read_by_any_user<E: Engine>(bench: Bench<E>) {
+    let is_supervised = bench.begun().await.exec_mode().await.unwrap() == ExecMode::Supervised;
+    let path = Provided::row_path(is_supervised);
+    // Each quote doubles on its way to a supervisor.
+    let row = "\"".repeat(ROW_BYTES_MAX) + "\n";
+    let mut spec = bench.spec(&format!("cat {path}"));
+    (spec.command.provided.row, spec.command.user) = (Some(row.clone()), Some("1234".to_owned()));
+    let ran = bench.run(&spec).await;
+    assert!(ran.code() == 0 && ran.text() == row, "exit {}, {} bytes", ran.code(), ran.text().len());
+
+    let snapshot = bench.snapshot();
+    bench.engine.commit(&spec.name, &snapshot).await.unwrap();
+    let child = bench.run(&bench.spec_on(snapshot.as_str(), &format!("test -e {path}"))).await;
+    assert_eq!(child.code(), u8::from(is_supervised), "only without a supervisor it is among the files");
     bench.clean().await;
 }

@@ -1,0 +1,47 @@
+//! A row of a data set on its worker: its command gets it as a file, and may declare it unscored.
+
+use std::collections::BTreeMap;
+
+use longshore_engine::{CommandSpec, Provided};
+use longshore_protocol::InfraStage;
+use longshore_protocol::features::{REPEAT_VARIABLE, ROW_KEY_VARIABLE, ROW_VARIABLE, UNSCORED_VALUE};
+use longshore_protocol::job::StepSpec;
+use longshore_protocol::outcome::InfraCause;
+
+use crate::step::task::{End, Task};
+
+/// An outcome is one line in tables, and travels in heartbeats. The values have the whole reason.
+const REASON_CHARS_MAX: usize = 500;
+
+/// Gives the command the row of its step, if that has one. The pipeline's own variables win, as over all of Longshore's.
+pub(crate) fn give(mut command: CommandSpec, spec: &StepSpec, is_supervised: bool) -> CommandSpec {
+    let Some(row) = &spec.features.row else { return command };
+    let variables = [
+        (ROW_VARIABLE, Provided::row_path(is_supervised).to_owned()),
+        (ROW_KEY_VARIABLE, row.key.clone()),
+        (REPEAT_VARIABLE, row.repeat.to_string()),
+    ];
+    let variables = variables.into_iter().filter(|(name, _)| !spec.env.contains_key(*name));
+    command.env.extend(variables.map(|(name, value)| (name.to_owned(), value)));
+    // A shell's `read` fails on a line without its end.
+    command.provided.row = Some(format!("{}\n", row.json));
+    command
+}
+
+/// Why the task is a row that has no score, if its `values` say so.
+pub(super) fn unscored<'a>(task: &Task, values: &'a BTreeMap<String, String>) -> Option<&'a str> {
+    task.job.spec.features.row.as_ref().and(values.get(UNSCORED_VALUE)).map(String::as_str)
+}
+
+/// Replaces the command's own outcome if the row is unscored. Call when its values are collected.
+pub(super) async fn unless_unscored(task: &mut Task, end: End) -> End {
+    let is_own = end.outcome.is_passed() || end.outcome.is_users_failure();
+    let Some(reason) = task.outputs.as_ref().filter(|_| is_own).and_then(|outputs| unscored(task, &outputs.values))
+    else {
+        return end;
+    };
+    let line: String = reason.trim().lines().next().unwrap_or_default().chars().take(REASON_CHARS_MAX).collect();
+    let reason = if line.is_empty() { InfraCause::Unscored.into() } else { InfraCause::Unscored.with(line) };
+    task.note("the row has declared itself unscored").await;
+    End { usage: end.usage, ..End::infra(InfraStage::Exec, reason) }
+}
