@@ -3,7 +3,7 @@
 use axum::extract::DefaultBodyLimit;
 use axum::handler::Handler as _;
 use axum::http::Method;
-use longshore_core::view::{RunSummary, RunView, WorkerView};
+use longshore_core::view::{RunSummary, RunView, StepView, WorkerView};
 use longshore_core::why::Why;
 use longshore_protocol::debug::{DebugInput, DebugOutput, DebugRequest, MEDIA_TYPE as JSON_LINES};
 
@@ -100,6 +100,9 @@ fn of_runs() -> Vec<Route> {
 
 fn of_steps() -> Vec<Route> {
     vec![
+        Route::new(Method::GET, "/v1/runs/{run}/steps/{step}", &[Read], steps::show)
+            .named("getStep", "Get one step, or one row by a name such as `solve#17`")
+            .json::<StepView>(200, "It, with its attempts and outputs."),
         Route::new(Method::GET, "/v1/runs/{run}/steps/{step}/why", &[Read], steps::why)
             .named("explainStep", "Explain why a step waits, was retried, or ended as it did")
             .json::<Why>(200, "Sentences for people."),

@@ -1,4 +1,4 @@
-//! Single steps of a run: cancel them, explain why one is in its state, download its outputs and its summary.
+//! Single steps of a run: get and cancel them, explain why one is in its state, download its outputs and its summary.
 
 use std::iter;
 use std::sync::Arc;
@@ -38,6 +38,15 @@ pub(super) async fn cancel(
     let steps = selected_steps(&found, &typed).await?.iter().map(|step| step.execution).collect();
     state.command(|reply| Request::CancelSteps { run, steps, reply }).await?;
     Ok((StatusCode::ACCEPTED, Json(StepList { steps: selected_steps(&found, &typed).await? })))
+}
+
+pub(super) async fn show(
+    State(state): State<Arc<ApiState>>,
+    Extension(caller): Extension<Caller>,
+    path: Result<Path<(RunId, StepName)>, PathRejection>,
+) -> Result<Json<StepView>, ApiError> {
+    let Path((run, step)) = path?;
+    Ok(Json(step_of(&state.run_of(&caller, run).await?, step).await?.1))
 }
 
 pub(super) async fn why(
