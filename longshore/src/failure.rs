@@ -7,6 +7,7 @@ use longshore_pipeline::PipelineErrors;
 use serde_json::json;
 
 use crate::client::ClientError;
+use crate::render::sanitize::sanitize;
 use crate::render::screen;
 
 /// Bad input: nothing was started.
@@ -86,7 +87,10 @@ impl Failure {
             Self::Pipeline(errors) => screen::note(&format!("{:?}", miette::Report::new(*errors))),
             Self::Input(Message { text, hint }) | Self::Infra(Message { text, hint }) => {
                 let hint = hint.map_or_else(String::new, |hint| format!("; {hint}"));
-                screen::note(&format!("longshore: {text}{hint}"));
+                // It may quote a data file.
+                for line in format!("longshore: {text}{hint}").lines() {
+                    screen::note(&sanitize(line.as_bytes(), false));
+                }
             }
             Self::ClosedPipe => {}
         }

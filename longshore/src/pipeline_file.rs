@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{ErrorKind, Read};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use longshore_coordinator::sources::{Directory, Packed, SourceError, Sources};
@@ -11,7 +11,7 @@ use longshore_protocol::RunId;
 use longshore_protocol::encoding::{SAVE_AS_UTF8, decode};
 
 use crate::checkout::Local;
-use crate::cli::PipelineArgs;
+use crate::cli::{PipelineArgs, SelectArgs};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::render::format::{bytes, counted};
@@ -34,27 +34,38 @@ pub(crate) struct Prepared {
 
 /// Reads a pipeline file, or stdin for `-`, and prints its warnings. `run` and `name` are those of the run that it is for.
 pub(crate) fn read(args: &PipelineArgs, run: Option<RunId>, name: Option<&str>) -> Result<Pipeline, Failure> {
-    let submission = Submission {
+    let submission = Submission { parameters: args.set.clone(), ..submission(directory_of(&args.file), run, name) };
+    let planned = pipeline::parse_for(&submission, &args.file.display().to_string(), &text_of(&args.file)?)?;
+    accept(planned, submission.name, &args.select)
+}
+
+/// What the templates of a pipeline in `dir` know.
+pub(crate) fn submission(dir: &Path, run: Option<RunId>, name: Option<&str>) -> Submission {
+    Submission {
         run,
         name: name.map(|name| pipeline::normalized(name).into_owned()),
-        parameters: args.set.clone(),
-        parameter_flag: None,
-        checkout: Some(Arc::new(Local(directory_of(&args.file)))),
-    };
-    let Planned { mut pipeline, warnings } =
-        pipeline::parse_for(&submission, &args.file.display().to_string(), &text_of(&args.file)?)?;
+        checkout: Some(Arc::new(Local(Directory::own(dir.to_owned())))),
+        ..Submission::default()
+    }
+}
+
+/// Prints the warnings of a plan, and applies `--name`, `--limit` and `--rows` to it.
+pub(crate) fn accept(planned: Planned, name: Option<String>, select: &SelectArgs) -> Result<Pipeline, Failure> {
+    let Planned { mut pipeline, warnings } = planned;
     for warning in warnings {
         screen::note(&format!("longshore: warning: {warning}"));
     }
-    if let Some(name) = submission.name {
+    if let Some(name) = name {
         pipeline.name = name;
         pipeline::validate(&pipeline).map_err(|error| Failure::input(format!("--name: {error}")))?;
     }
+    pipeline.select_rows(select.limit, &select.keys()).map_err(Failure::input)?;
     Ok(pipeline)
 }
 
-fn directory_of(file: &Path) -> Directory {
-    Directory::own(file.parent().map_or_else(PathBuf::new, Path::to_owned))
+/// What the paths in a pipeline file are relative to.
+pub(crate) fn directory_of(file: &Path) -> &Path {
+    file.parent().unwrap_or(Path::new(""))
 }
 
 fn text_of(path: &Path) -> Result<String, Failure> {
@@ -78,9 +89,9 @@ fn text_of(path: &Path) -> Result<String, Failure> {
     Ok(text)
 }
 
-/// Packs the sources and build contexts of a pipeline. Submits nothing.
-pub(crate) async fn prepare(mut pipeline: Pipeline, file: &Path) -> Result<Prepared, Failure> {
-    let base = directory_of(file);
+/// Packs the sources, build contexts and rows of a pipeline, which are relative to `dir`. Submits nothing.
+pub(crate) async fn prepare(mut pipeline: Pipeline, dir: &Path) -> Result<Prepared, Failure> {
+    let base = Directory::own(dir.to_owned());
     let packing = tokio::task::spawn_blocking(move || {
         let sources = Sources::pack(&mut pipeline, &base)?;
         Ok::<_, SourceError>(Prepared { pipeline, sources })

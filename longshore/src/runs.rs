@@ -37,6 +37,11 @@ pub(crate) fn fleet_if_any(remote: &Remote) -> Result<Option<Client>, Failure> {
     named(remote).map(str::to_owned).or_else(of_up).map(|address| connect(&address, remote)).transpose()
 }
 
+/// The coordinator that the command line or the environment names.
+pub(crate) fn named_fleet(remote: &Remote) -> Result<Option<Client>, Failure> {
+    named(remote).map(|address| connect(address, remote)).transpose()
+}
+
 /// An empty variable counts as unset.
 fn named(remote: &Remote) -> Option<&str> {
     remote.coordinator.as_deref().filter(|address| !address.is_empty())

@@ -6,6 +6,7 @@
 mod backup;
 mod cleanup;
 mod daemons;
+mod rows;
 mod secrets;
 mod service;
 
@@ -13,13 +14,14 @@ use std::path::PathBuf;
 use std::sync::LazyLock;
 
 use clap::builder::TypedValueParser as _;
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{ArgGroup, Args, Parser, Subcommand, ValueEnum};
 use longshore_protocol::RunId;
 
 pub(crate) use self::backup::{BackupArgs, RestoreArgs};
 pub(crate) use self::cleanup::{GcArgs, KeepArgs, PinArgs, SnapshotsArgs};
 use self::daemons::SLOTS_MAX;
 pub(crate) use self::daemons::{CoordinatorArgs, FleetArgs, HealthArgs, LogFormat, PlaceArgs, WorkerArgs};
+pub(crate) use self::rows::{BatchArgs, ContainerArgs, RecordFormat, ResultsArgs, RowArgs, SelectArgs};
 pub(crate) use self::secrets::{SecretArgs, SecretCommand};
 pub(crate) use self::service::{DebugArgs, DrainArgs, TokenArgs, TokenCommand, UpArgs};
 
@@ -54,6 +56,8 @@ pub(crate) enum Output {
 pub(crate) enum Command {
     /// Run a pipeline on this machine; needs only a Docker Engine
     Run(RunArgs),
+    /// Run a command for each row of a data file, on this machine or on a fleet
+    Batch(Box<BatchArgs>),
     /// Start a coordinator, a worker and the web page on this machine; needs only a Docker Engine
     Up(UpArgs),
     /// Print the steps of a pipeline file without running them
@@ -68,6 +72,8 @@ pub(crate) enum Command {
     Logs(LogsArgs),
     /// Show a run and its steps
     Show(ShowArgs),
+    /// Summarise the results of a run's rows, print them, or compare them with another run's
+    Results(ResultsArgs),
     /// Download the outputs of a step
     Get(GetArgs),
     /// List runs, newest first
@@ -76,7 +82,7 @@ pub(crate) enum Command {
     Why(WhyArgs),
     /// Open a shell among the files that a step left or failed with
     Debug(DebugArgs),
-    /// Retry the steps of a run that did not pass, or resume an interrupted run
+    /// Retry the steps and rows of a run that did not pass, or resume an interrupted run
     Retry(RetryArgs),
     /// Cancel a run on a fleet, or some of its steps
     Cancel(CancelArgs),
@@ -133,6 +139,9 @@ pub(crate) struct PipelineArgs {
     /// Give a parameter of the pipeline a value; may be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = parameter)]
     pub(crate) set: Vec<(String, String)>,
+
+    #[command(flatten)]
+    pub(crate) select: SelectArgs,
 }
 
 fn parameter(text: &str) -> Result<(String, String), &'static str> {
@@ -166,14 +175,6 @@ pub(crate) struct RunArgs {
     #[command(flatten)]
     pub(crate) pipeline: PipelineArgs,
 
-    /// How many steps run at the same time [default: number of cores]
-    #[arg(long, env = "LONGSHORE_SLOTS", value_parser = clap::value_parser!(u32).range(1..=SLOTS_MAX))]
-    pub(crate) slots: Option<u32>,
-
-    /// Address of the Docker Engine [default: the one that the docker command uses]
-    #[arg(long, env = "LONGSHORE_DOCKER", value_name = "ADDRESS")]
-    pub(crate) docker: Option<String>,
-
     /// Name of the run [default: the pipeline's name]
     #[arg(long)]
     pub(crate) name: Option<String>,
@@ -181,6 +182,21 @@ pub(crate) struct RunArgs {
     /// Run cached steps too, and replace their results
     #[arg(long)]
     pub(crate) no_cache: bool,
+
+    #[command(flatten)]
+    pub(crate) here: HereArgs,
+}
+
+/// How a new run runs on this machine.
+#[derive(Args, Debug)]
+pub(crate) struct HereArgs {
+    /// How many steps run at the same time [default: number of cores]
+    #[arg(long, env = "LONGSHORE_SLOTS", value_parser = clap::value_parser!(u32).range(1..=SLOTS_MAX))]
+    pub(crate) slots: Option<u32>,
+
+    /// Address of the Docker Engine [default: the one that the docker command uses]
+    #[arg(long, env = "LONGSHORE_DOCKER", value_name = "ADDRESS")]
+    pub(crate) docker: Option<String>,
 
     #[command(flatten)]
     pub(crate) grants: GrantArgs,
@@ -246,6 +262,7 @@ pub(crate) struct WatchArgs {
 }
 
 #[derive(Args, Debug)]
+#[command(group = ArgGroup::new("one").args(["step", "row"]).multiple(true))]
 pub(crate) struct LogsArgs {
     /// Id of the run, a unique prefix of it, or last
     #[arg(default_value = "last")]
@@ -253,6 +270,9 @@ pub(crate) struct LogsArgs {
 
     /// Only this step, without its name before each line
     pub(crate) step: Option<String>,
+
+    #[command(flatten)]
+    pub(crate) row: RowArgs,
 
     /// Keep printing until the log is complete
     #[arg(short, long)]
@@ -263,7 +283,7 @@ pub(crate) struct LogsArgs {
     pub(crate) tail: Option<u64>,
 
     /// Only this attempt of the step [default: all]
-    #[arg(long, value_name = "N", requires = "step")]
+    #[arg(long, value_name = "N", requires = "one")]
     pub(crate) attempt: Option<u32>,
 
     #[command(flatten)]
@@ -296,6 +316,9 @@ pub(crate) struct GetArgs {
     pub(crate) dir: PathBuf,
 
     #[command(flatten)]
+    pub(crate) row: RowArgs,
+
+    #[command(flatten)]
     pub(crate) remote: Remote,
 }
 
@@ -319,6 +342,9 @@ pub(crate) struct WhyArgs {
     pub(crate) step: Option<String>,
 
     #[command(flatten)]
+    pub(crate) row: RowArgs,
+
+    #[command(flatten)]
     pub(crate) remote: Remote,
 }
 
@@ -328,7 +354,7 @@ pub(crate) struct RetryArgs {
     #[arg(default_value = "last")]
     pub(crate) run: String,
 
-    /// Only steps that ended in this way; may be repeated [default: all that did not pass]
+    /// Only steps and rows that ended in this way; may be repeated [default: all that did not pass]
     #[arg(long, value_enum, value_name = "HOW")]
     pub(crate) only: Vec<Only>,
 
@@ -356,7 +382,7 @@ pub(crate) struct RetryArgs {
 pub(crate) enum Only {
     /// Failed by its own fault: a timeout and too little memory count too
     Failed,
-    /// Failed by the fleet's fault
+    /// Failed by the fleet's fault, or a row that declared itself unscored
     Infra,
     /// Skipped or cancelled
     Missing,

@@ -8,7 +8,7 @@ use longshore_protocol::WorkerId;
 use longshore_worker::config::FAILED_FOR;
 
 use super::daemons::SLOTS_MAX;
-use super::{KeepArgs, Remote};
+use super::{KeepArgs, Remote, RowArgs};
 
 #[derive(Args, Debug)]
 pub(crate) struct UpArgs {
@@ -97,6 +97,9 @@ pub(crate) struct DebugArgs {
 
     /// Name of the step
     pub(crate) step: String,
+
+    #[command(flatten)]
+    pub(crate) row: RowArgs,
 
     /// Program to run, with its arguments [default: bash, or else sh]
     #[arg(last = true)]

@@ -89,6 +89,11 @@ impl Client {
         self.get(format!("/v1/runs/{run}")).await
     }
 
+    /// One step of a run, or one of its rows.
+    pub(crate) async fn step(&self, run: RunId, step: &StepName) -> Result<StepView, ClientError> {
+        self.get(format!("/v1/runs/{run}/steps/{}", path_segment(step.as_str())?)).await
+    }
+
     /// Cancels a run. Does nothing to a settled one.
     pub(crate) async fn cancel(&self, run: RunId) -> Result<(), ClientError> {
         self.send(Request::new(Method::POST, format!("/v1/runs/{run}/cancel"))).await.map(drop)
@@ -229,7 +234,7 @@ impl Client {
         expect_success(self.transport.send(request).await?).await
     }
 
-    async fn get<T: DeserializeOwned>(&self, path: String) -> Result<T, ClientError> {
+    pub(super) async fn get<T: DeserializeOwned>(&self, path: String) -> Result<T, ClientError> {
         read(self.send(Request::get(path)).await?).await
     }
 }

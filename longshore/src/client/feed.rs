@@ -97,8 +97,8 @@ impl Baseline {
     /// Forgets the outcomes of steps that run again, so that their next outcomes are news.
     pub(crate) fn without_retried(mut self, now: &RunView) -> Self {
         for (known, now) in self.run.steps.iter_mut().zip(&now.steps) {
-            // The rebuild of a step that passed (P20) changes neither.
-            if (&known.outcome, known.attempts.len()) != (&now.outcome, now.attempts.len()) {
+            // The rebuild of a step that passed (P20) changes none of these.
+            if (&known.outcome, known.attempts.len(), &known.rows) != (&now.outcome, now.attempts.len(), &now.rows) {
                 known.outcome = None;
             }
         }

@@ -10,6 +10,7 @@ mod error;
 pub(crate) mod events;
 pub(crate) mod feed;
 pub(crate) mod logs;
+mod results;
 pub(crate) mod stream;
 mod transport;
 

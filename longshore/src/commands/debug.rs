@@ -10,6 +10,7 @@ use longshore_protocol::process::blocking;
 use tokio::signal::unix::SignalKind;
 use tokio::sync::mpsc;
 
+use super::row_name::{find_row, require_one};
 use super::step_name::find_step;
 use crate::cli::DebugArgs;
 use crate::embedded::{self, find_engine};
@@ -26,8 +27,11 @@ const EXIT_TERMINATED: u8 = 143;
 
 pub(super) async fn run(args: DebugArgs) -> Result<u8, Failure> {
     let (runs, run) = runs::find(&args.remote, &args.run).await?;
-    let view = runs.client(run)?.run(run).await?;
-    let step = find_step(&args.step, &view)?;
+    let client = runs.client(run)?;
+    let view = client.run(run).await?;
+    let row = find_row(&client, &view, Some(&args.step), &args.row).await?;
+    let step = row.as_ref().map_or_else(|| find_step(&args.step, &view), Ok)?;
+    require_one(step, "files")?;
     let request = DebugRequest { command: args.command, terminal: terminal::find(), no_rebuild: args.no_rebuild };
     let ((inputs, to_send), (received, outputs)) = (mpsc::channel(BATCH_MAX), mpsc::channel(BATCH_MAX));
     let attending = attend(request.terminal.is_some(), inputs, outputs);

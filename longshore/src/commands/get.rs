@@ -7,6 +7,7 @@ use longshore_pipeline::{find_name, instance_dir, select_names};
 use longshore_protocol::features::OutputFiles;
 use serde_json::json;
 
+use super::row_name::{find_row, require_one};
 use super::step_name::no_such_step;
 use crate::cli::{GetArgs, Output};
 use crate::failure::Failure;
@@ -21,7 +22,12 @@ pub(super) async fn run(args: &GetArgs, output: Output) -> Result<u8, Failure> {
     let (runs, run) = runs::find(&args.remote, &args.run).await?;
     let client = runs.client(run)?;
     let view = client.run(run).await?;
-    let steps = select(&args.step, &view)?;
+    let row = find_row(&client, &view, Some(&args.step), &args.row).await?;
+    let steps = match &row {
+        Some(row) => vec![(row, None)],
+        None => select(&args.step, &view)?,
+    };
+    steps.iter().try_for_each(|(step, _)| require_one(step, "outputs"))?;
     let (mut found, mut lacking, mut others) = (false, Vec::new(), Vec::new());
     for (step, below) in steps {
         let Some(files) = files_of(step) else {

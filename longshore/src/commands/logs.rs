@@ -1,15 +1,18 @@
 //! `longshore logs RUN [STEP]`: prints the output of steps.
 
+use longshore_core::view::RunView;
 use longshore_protocol::{Attempt, StepName};
 
+use super::row_name::{find_row, require_one};
 use super::step_name::known_name;
 use crate::cli::{LogsArgs, Output};
-use crate::client::LogQuery;
 use crate::client::logs::LogItem;
+use crate::client::{Client, LogQuery};
 use crate::failure::Failure;
-use crate::render::json;
 use crate::render::lines::LinePrinter;
+use crate::render::rows::members;
 use crate::render::style::{Colour, Style};
+use crate::render::{json, screen};
 use crate::runs;
 
 /// As much as a pipe takes at once.
@@ -18,10 +21,12 @@ const WRITE_BYTES: usize = 64 * 1024;
 pub(super) async fn run(args: LogsArgs, output: Output) -> Result<u8, Failure> {
     let (runs, run) = runs::find(&args.remote, &args.run).await?;
     let client = runs.client(run)?;
-    let step = match &args.step {
-        Some(typed) => Some(known_name(typed, &client.run(run).await?)?.to_owned()),
-        None => None,
-    };
+    let is_one = args.step.is_some() || args.row.row.is_some();
+    let view = client.run(run).await?;
+    let step = if is_one { Some(name_of_log(&client, &view, &args).await?) } else { None };
+    if !is_one && members(&view).next().is_some() {
+        screen::note("longshore: the logs of rows are left out; name a step, and a row with --row KEY");
+    }
     let mut printer = LogPrinter::new(step.is_none());
     let query = LogQuery { step, attempt: args.attempt.map(Attempt), tail: args.tail, follow: args.follow };
     let mut log = client.logs(run, &query);
@@ -41,6 +46,16 @@ pub(super) async fn run(args: LogsArgs, output: Output) -> Result<u8, Failure> {
             return Ok(0);
         }
     }
+}
+
+/// The step, rebuild or row that the arguments name.
+async fn name_of_log(client: &Client, view: &RunView, args: &LogsArgs) -> Result<String, Failure> {
+    if let Some(row) = find_row(client, view, args.step.as_deref(), &args.row).await? {
+        return Ok(row.step.to_string());
+    }
+    let name = known_name(args.step.as_deref().unwrap_or_default(), view)?;
+    view.steps.iter().filter(|step| step.step.as_str() == name).try_for_each(|step| require_one(step, "log"))?;
+    Ok(name.to_owned())
 }
 
 /// Prints a log as text.

@@ -11,13 +11,21 @@ use crate::render::{json, screen};
 use crate::runs::Runs;
 
 pub(super) async fn run(args: &LsArgs, output: Output) -> Result<u8, Failure> {
-    let listed = Runs::open(&args.remote)?.list(args.limit).await?;
+    let runs = Runs::open(&args.remote)?;
+    let listed = runs.list(args.limit).await?;
     let text = match output {
         Output::Json => listed.iter().map(json::run).collect(),
         Output::Text if listed.is_empty() => "no runs yet; start one with `longshore run FILE`\n".to_owned(),
         Output::Text => table(&listed, Style::detect()),
     };
     screen::print(text.as_bytes())?;
+    // On stderr: scripts count the lines of the table.
+    if let Some(newest) = listed.iter().find(|summary| summary.interrupted && output == Output::Text) {
+        screen::note(&format!(
+            "longshore: `{}` goes on where that run was interrupted",
+            runs.how_to_resume(newest.run)
+        ));
+    }
     Ok(0)
 }
 

@@ -1,6 +1,7 @@
 //! A file for each command.
 
 mod backup;
+mod batch;
 mod cancel;
 mod coordinator;
 mod debug;
@@ -15,7 +16,9 @@ mod ls;
 mod pin;
 mod plan;
 mod replay;
+mod results;
 mod retry;
+mod row_name;
 mod run;
 mod schema;
 mod secret;
@@ -38,6 +41,7 @@ pub(crate) async fn run(cli: Cli) -> Result<u8, Failure> {
     let output = cli.output;
     match cli.command {
         Command::Run(args) => Box::pin(run::run(args, output)).await,
+        Command::Batch(args) => Box::pin(batch::run(*args, output)).await,
         Command::Up(args) => Box::pin(up::run(args, output)).await,
         Command::Plan(args) => plan::run(&args, output),
         Command::Schema => schema::run(),
@@ -45,6 +49,7 @@ pub(crate) async fn run(cli: Cli) -> Result<u8, Failure> {
         Command::Watch(args) => watch::run(&args, output).await,
         Command::Logs(args) => logs::run(args, output).await,
         Command::Show(args) => show::run(&args, output).await,
+        Command::Results(args) => results::run(&args, output).await,
         Command::Get(args) => get::run(&args, output).await,
         Command::Ls(args) => ls::run(&args, output).await,
         Command::Why(args) => why::run(&args, output).await,

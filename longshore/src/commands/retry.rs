@@ -1,9 +1,9 @@
-//! `longshore retry RUN`: retries the steps of a run that did not pass, or resumes an interrupted run.
+//! `longshore retry RUN`: retries the steps and rows of a run that did not pass, or resumes an interrupted run.
 
 use longshore_coordinator::api::types::RunEvent;
 use longshore_coordinator::history::Owner;
 use longshore_core::journal::NotPassed;
-use longshore_core::view::RunOutcome;
+use longshore_core::view::{RunOutcome, Verdict};
 use longshore_protocol::RunId;
 
 use crate::cli::{Only, Output, RetryArgs};
@@ -12,7 +12,8 @@ use crate::client::feed::Baseline;
 use crate::embedded::{Embedded, Session, Settings, find_engine, still_running};
 use crate::failure::{EXIT_CANCELLED, Failure};
 use crate::follow::{Host, close, follow};
-use crate::render::format::counted;
+use crate::render::format::{counted, counted_rows};
+use crate::render::rows::{has_rows, members};
 use crate::render::{json, screen};
 use crate::runs::{self, Runs};
 use crate::signals::Interrupts;
@@ -47,7 +48,9 @@ async fn retry_on_fleet(client: &Client, run: RunId, args: &RetryArgs, output: O
         Output::Json => json::run(&summary),
         Output::Text => {
             let steps = counted(u64::from(summary.steps - summary.steps_settled), "step");
-            format!("{run} retries {steps}; follow it with `longshore watch {run}`\n")
+            let left = members(&client.run(run).await?).map(|(_, rows)| rows.left).max().filter(|left| *left > 0);
+            let rows = left.map(|left| format!(" with {}", counted_rows(left))).unwrap_or_default();
+            format!("{run} retries {steps}{rows}; follow it with `longshore watch {run}`\n")
         }
     };
     screen::print(text.as_bytes())?;
@@ -71,7 +74,7 @@ async fn retry_here(
         return Err(still_running(run));
     }
     let baseline = Baseline::now(reader, run).await?;
-    if baseline.run.summary.outcome == Some(RunOutcome::Passed) {
+    if baseline.run.summary.outcome == Some(RunOutcome::Passed) && !has_rows(&baseline.run, &[Verdict::Failed]) {
         return Err(Failure::input(format!("nothing to retry: every step of run {run} passed")));
     }
     let (store, worker) = (state.history().run_store(run), state.owner(run));

@@ -1,9 +1,11 @@
 //! `longshore run FILE`: runs a pipeline on this machine.
 
+use std::path::Path;
+
 use longshore_pipeline::Pipeline;
 use longshore_protocol::RunId;
 
-use crate::cli::{Output, RunArgs};
+use crate::cli::{HereArgs, Output, RunArgs};
 use crate::embedded::retention::{Cleanup, Scope};
 use crate::embedded::{Embedded, Session, Settings, find_engine};
 use crate::failure::{EXIT_CANCELLED, Failure};
@@ -17,10 +19,20 @@ pub(super) async fn run(args: RunArgs, output: Output) -> Result<u8, Failure> {
     let run = RunId::new();
     let pipeline = pipeline_file::read(&args.pipeline, Some(run), args.name.as_deref())?;
     let pipeline = Pipeline { no_cache: args.no_cache, ..pipeline };
+    here(run, pipeline, pipeline_file::directory_of(&args.pipeline.file), &args.here, output).await
+}
+
+/// Runs a pipeline whose sources are relative to `dir`, and returns the exit code.
+pub(super) async fn here(
+    run: RunId,
+    pipeline: Pipeline,
+    dir: &Path,
+    args: &HereArgs,
+    output: Output,
+) -> Result<u8, Failure> {
     let settings = Settings::new(args.slots, &args.grants, &pipeline)?;
     // Both may take a while, and neither leaves anything behind if the other one fails.
-    let (found, prepared) =
-        tokio::join!(find_engine(args.docker.as_deref()), pipeline_file::prepare(pipeline, &args.pipeline.file));
+    let (found, prepared) = tokio::join!(find_engine(args.docker.as_deref()), pipeline_file::prepare(pipeline, dir));
     let (prepared, found) = (prepared?, found?);
     let state = StateDir::open()?;
     let mut interrupts = Interrupts::catch()?;

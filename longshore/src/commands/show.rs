@@ -9,6 +9,7 @@ use crate::cli::{Output, ShowArgs};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::render::format::{bytes, counted, duration, local_time};
+use crate::render::rows::{containers_table, next_commands, rows_table};
 use crate::render::steps::{failed_steps, failure, has_log, printable, rebuild_reason, steps_table, worker_name};
 use crate::render::style::{Colour, Style};
 use crate::render::table::{Align, Table};
@@ -61,7 +62,10 @@ fn page(run: &RunView, style: Style) -> String {
     }
     text.push_str("\n\n");
     text.push_str(&steps_table(run, style));
-    for step in &run.steps {
+    text.push_str(&rows_table(run, style));
+    text.push_str(&next_commands(run, style));
+    text.push_str(&containers_table(run));
+    for step in run.steps.iter().filter(|step| step.rows.is_none()) {
         push_history(step, &mut text, style);
     }
     text.push_str(&outputs_table(run));

@@ -23,11 +23,16 @@ pub(super) fn find_step<'a>(name: &str, run: &'a RunView) -> Result<&'a StepView
 
 /// Lists the names that exist: those of matrix steps are easily mistyped.
 pub(super) fn no_such_step(step: &str, run: &RunView) -> Failure {
+    Failure::input(format!("the run has no step `{step}`")).hint(format!("its steps are {}", listed(run.steps.iter())))
+}
+
+/// The first names, for a hint.
+pub(super) fn listed<'a>(mut steps: impl Iterator<Item = &'a StepView>) -> String {
     // Without quotes a name with a space would read as two.
     let needs_quotes = |name: &str| name.contains([' ', ',', '\'', '"']);
     let quoted = |name: &str| if needs_quotes(name) { shell_quoted(name) } else { name.to_owned() };
-    let names = run.steps.iter().take(NAMES_MAX).map(|other| quoted(other.step.as_str()));
+    let names = steps.by_ref().take(NAMES_MAX).map(|other| quoted(other.step.as_str()));
     let names = names.collect::<Vec<_>>().join(", ");
-    let more = if run.steps.len() > NAMES_MAX { ", … (`longshore show` lists all)" } else { "" };
-    Failure::input(format!("the run has no step `{step}`")).hint(format!("its steps are {names}{more}"))
+    let more = if steps.next().is_some() { ", … (`longshore show` lists all)" } else { "" };
+    names + more
 }

@@ -1,9 +1,13 @@
 //! `longshore submit FILE`: submits a pipeline to a fleet.
 
+use std::path::Path;
+
 use longshore_pipeline::{Pipeline, check_labels};
+use longshore_protocol::RunId;
 use serde_json::json;
 
 use crate::cli::{Output, SubmitArgs};
+use crate::client::Client;
 use crate::failure::Failure;
 use crate::follow::{Host, follow};
 use crate::render::{json, screen};
@@ -13,12 +17,9 @@ use crate::{pipeline_file, runs};
 pub(super) async fn run(args: SubmitArgs, output: Output) -> Result<u8, Failure> {
     let run = args.run_id.unwrap_or_default();
     let pipeline = pipeline_file::read(&args.pipeline, Some(run), args.name.as_deref())?;
-    let pipeline = Pipeline { no_cache: args.no_cache, labels: args.label.into_iter().collect(), ..pipeline };
-    check_labels(&pipeline.labels).map_err(|reason| Failure::input(format!("--label: {reason}")))?;
+    let pipeline = labelled(Pipeline { no_cache: args.no_cache, ..pipeline }, &args.label)?;
     let client = runs::fleet(&args.remote)?;
-    let prepared = pipeline_file::prepare(pipeline, &args.pipeline.file).await?;
-    let pipeline = prepared.upload(&client).await?;
-    client.submit(run, &pipeline).await?;
+    send(&client, run, pipeline, pipeline_file::directory_of(&args.pipeline.file)).await?;
     if args.watch {
         return follow(run, Host::Fleet(&client), None, output, &mut Interrupts::catch()?).await;
     }
@@ -27,4 +28,16 @@ pub(super) async fn run(args: SubmitArgs, output: Output) -> Result<u8, Failure>
         Output::Json => json::print("submitted", &json!({ "run": run }))?,
     }
     Ok(0)
+}
+
+pub(super) fn labelled(pipeline: Pipeline, labels: &[(String, String)]) -> Result<Pipeline, Failure> {
+    let pipeline = Pipeline { labels: labels.iter().cloned().collect(), ..pipeline };
+    check_labels(&pipeline.labels).map_err(|reason| Failure::input(format!("--label: {reason}")))?;
+    Ok(pipeline)
+}
+
+/// Uploads the sources and rows of a pipeline, which are relative to `dir`, and submits it.
+pub(super) async fn send(client: &Client, run: RunId, pipeline: Pipeline, dir: &Path) -> Result<(), Failure> {
+    let pipeline = pipeline_file::prepare(pipeline, dir).await?.upload(client).await?;
+    Ok(client.submit(run, &pipeline).await?)
 }

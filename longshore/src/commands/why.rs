@@ -2,15 +2,17 @@
 
 use std::fmt::Write as _;
 
-use longshore_core::view::{RunView, StepView};
+use longshore_core::view::{RunView, StepView, Verdict};
 use longshore_core::why::{About, Charge, TimelineEntry, Why};
 use longshore_protocol::Outcome;
 
 use super::log_tail::{NOT_READABLE, log_tail};
+use super::row_name::find_row;
 use super::step_name::find_step;
 use crate::cli::{Output, WhyArgs};
 use crate::failure::Failure;
 use crate::render::format::{counted, local_date_and_time};
+use crate::render::rows::has_rows;
 use crate::render::steps::{is_failure, phase_word, printable};
 use crate::render::style::{Colour, Style};
 use crate::render::{json, screen};
@@ -27,15 +29,17 @@ pub(super) async fn run(args: &WhyArgs, output: Output) -> Result<u8, Failure> {
     let client = runs.client(run)?;
     let view = client.run(run).await?;
     let interrupted = view.summary.interrupted.then(|| runs.how_to_resume(run));
-    let (steps, more) = match &args.step {
-        Some(name) => (vec![find_step(name, &view)?], 0),
-        None => steps_to_explain(&view),
+    let row = find_row(&client, &view, args.step.as_deref(), &args.row).await?;
+    let (steps, more) = match (&row, &args.step) {
+        (Some(row), _) => (vec![row], 0),
+        (None, Some(name)) => (vec![find_step(name, &view)?], 0),
+        (None, None) => steps_to_explain(&view),
     };
     let style = Style::detect();
     // Prints each step at once: the next log may be slow to read.
     for (index, step) in steps.iter().enumerate() {
         let why = client.why(run, &step.step).await?;
-        let has_failed = step.outcome.as_ref().is_some_and(is_failure);
+        let has_failed = step.outcome.as_ref().is_some_and(is_failure) && step.rows.is_none();
         let tail = if has_failed { log_tail(&client, run, &step.step).await } else { Some(Vec::new()) };
         let text = match output {
             // Null if the log cannot be read.
@@ -43,13 +47,20 @@ pub(super) async fn run(args: &WhyArgs, output: Output) -> Result<u8, Failure> {
             Output::Text => {
                 let tail = tail.unwrap_or_else(|| vec![NOT_READABLE.to_owned()]);
                 let separator = if index > 0 { "\n" } else { "" };
-                format!("{separator}{}", page(&why, &tail, args.step.is_some(), style))
+                format!("{separator}{}", page(&why, &tail, args.step.is_some() || row.is_some(), style))
             }
         };
         screen::print(text.as_bytes())?;
     }
     if output == Output::Text {
         screen::print(hints(&view, steps.is_empty(), more, interrupted.as_deref(), style).as_bytes())?;
+        let is_about_rows = steps.is_empty() || steps.iter().any(|step| step.rows.is_some());
+        if is_about_rows && has_rows(&view, &[Verdict::Failed, Verdict::Infra, Verdict::Unscored]) {
+            let hint = format!(
+                "not all rows passed; `longshore results {run}` names some, `longshore why {run} STEP --row KEY` explains one"
+            );
+            screen::print(format!("\n{}\n", style.paint(Colour::Dim, &hint)).as_bytes())?;
+        }
     }
     Ok(0)
 }

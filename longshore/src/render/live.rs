@@ -8,6 +8,7 @@ use longshore_core::view::{RebuildView, RunView, StepPhase, StepView};
 use longshore_protocol::StepName;
 
 use super::format::{counted, duration};
+use super::row_progress::RowProgress;
 use super::screen;
 use super::style::{Colour, Style, mark};
 
@@ -33,24 +34,24 @@ impl Live {
     }
 
     /// Draws the run's current state.
-    pub(super) fn draw(&mut self, run: &RunView) {
-        let now = now_ms();
+    pub(super) fn draw(&mut self, run: &RunView, rows: &RowProgress, now: u64) {
         let rebuilds: Vec<StepView> = run.steps.iter().flat_map(|step| &step.rebuilds).map(as_step).collect();
-        let running: Vec<&StepView> = run.steps.iter().chain(&rebuilds).filter(|step| is_running(step)).collect();
+        let with_line = |step| Some((step, rows.line(step, now).or_else(|| step_line(step, now, self.style))?));
+        let running: Vec<(&StepView, String)> = run.steps.iter().chain(&rebuilds).filter_map(with_line).collect();
         let shown = &running[..running.len().min(STEPS_MAX)];
         self.steps.retain(|name, line| {
-            let stays = shown.iter().any(|step| step.step == *name);
+            let stays = shown.iter().any(|(step, _)| step.step == *name);
             if !stays {
                 self.progress.remove(line);
             }
             stays
         });
-        for step in shown {
+        for (step, text) in shown {
             let line = self.steps.entry(step.step.clone()).or_insert_with(|| {
                 let line = ProgressBar::new_spinner().with_style(template("{spinner} {wide_msg}"));
                 self.progress.insert_before(&self.run, line)
             });
-            line.set_message(step_line(step, now, self.style));
+            line.set_message(text.clone());
             line.tick();
         }
         self.run.set_message(run_line(run, running.len(), now, self.style));
@@ -87,12 +88,11 @@ fn as_step(rebuild: &RebuildView) -> StepView {
     }
 }
 
-fn is_running(step: &StepView) -> bool {
-    matches!(step.phase, StepPhase::Preparing | StepPhase::Running)
-}
-
-/// `test  preparing 0.3 s  attempt 2`.
-fn step_line(step: &StepView, now: u64, style: Style) -> String {
+/// `test  preparing 0.3 s  attempt 2`. `None` unless a worker has the step.
+fn step_line(step: &StepView, now: u64, style: Style) -> Option<String> {
+    if !matches!(step.phase, StepPhase::Preparing | StepPhase::Running) || step.rows.is_some() {
+        return None;
+    }
     let attempt = step.attempts.last();
     let since = attempt.map_or(now, |attempt| attempt.accepted_at_ms.unwrap_or(attempt.dispatched_at_ms));
     let mut line = format!("{}  ", style.paint(Colour::Bold, step.step.as_str()));
@@ -103,7 +103,7 @@ fn step_line(step: &StepView, now: u64, style: Style) -> String {
     if step.attempts.len() > 1 {
         line.push_str(&style.paint(Colour::Yellow, &format!("  attempt {}", step.attempts.len())));
     }
-    line
+    Some(line)
 }
 
 /// `2/6 steps · 3 running · 1 failed · 12.3 s`.
@@ -130,6 +130,6 @@ fn run_line(run: &RunView, running: usize, now: u64, style: Style) -> String {
 }
 
 /// Compared with the coordinator's times. People do not mind the difference between the two clocks.
-fn now_ms() -> u64 {
+pub(super) fn now_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(0))
 }

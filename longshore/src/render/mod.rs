@@ -3,16 +3,22 @@
 //! [`progress`] prints a run as text while it happens, [`json`] prints it as one object per line. [`lines`] prints the
 //! output of steps, [`steps`] prints the steps themselves. On a terminal [`live`] and [`partials`] draw below that what
 //! still changes. [`screen`] owns stdout and stderr, [`sanitize`] keeps a step's output from controlling the terminal.
+//! Of steps with rows, [`rows`] prints the counts, [`row_progress`] how they advance, [`summary`] what their results add
+//! up to, and [`changes`] how those differ from another run's.
 
+pub(crate) mod changes;
 pub(crate) mod format;
 pub(crate) mod json;
 pub(crate) mod lines;
 mod live;
 mod partials;
 pub(crate) mod progress;
+mod row_progress;
+pub(crate) mod rows;
 pub(crate) mod sanitize;
 pub(crate) mod screen;
 mod step_output;
 pub(crate) mod steps;
 pub(crate) mod style;
+pub(crate) mod summary;
 pub(crate) mod table;

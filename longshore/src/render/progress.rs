@@ -12,7 +12,9 @@ use longshore_core::view::{AttemptView, RunView, StepView};
 use longshore_protocol::{Attempt, StepName};
 
 use super::format::{counted, duration, shell_quoted};
-use super::live::Live;
+use super::live::{Live, now_ms};
+use super::row_progress::RowProgress;
+use super::rows::{next_commands, rows_table};
 use super::step_output::StepOutput;
 use super::steps::{
     computed_instances, failed_steps, failure, has_log, rebuilt_line, retried_line, settled_line, steps_table,
@@ -36,6 +38,7 @@ pub(crate) struct Progress {
     /// On a terminal.
     live: Option<Live>,
     output: StepOutput,
+    rows: RowProgress,
     /// The run as far as it is known.
     run: Option<RunView>,
     /// The run before it was retried or resumed: what it holds is no news.
@@ -60,6 +63,7 @@ impl Progress {
             style,
             live: style.is_terminal.then(|| Live::new(style)),
             output: StepOutput::new(style),
+            rows: RowProgress::new(style, baseline.is_some()),
             run: None,
             baseline,
             settled: Vec::new(),
@@ -79,19 +83,21 @@ impl Progress {
             }
         }
         self.push_settled(&mut out);
+        let now = now_ms();
+        self.push_rows(now, &mut out);
         printed = printed.and(self.output.printer.flush(&mut out));
         if let (Some(live), Some(run)) = (&mut self.live, &self.run) {
-            live.draw(run);
+            live.draw(run, &self.rows, now);
         }
         printed
     }
 
     /// Whether [`print`](Self::print) must be called although nothing happens.
     pub(crate) fn needs_ticks(&self) -> bool {
-        self.live.is_some() || !self.settled.is_empty()
+        self.live.is_some() || !self.settled.is_empty() || self.rows.is_active()
     }
 
-    /// Prints the end of each failed log, the steps as a table, and the outcome as the last line.
+    /// Prints the end of each failed log, the steps and their rows as tables, and the outcome as the last line.
     pub(crate) fn finish(&mut self) -> io::Result<()> {
         let mut out = Vec::new();
         self.log_ended = true;
@@ -104,7 +110,8 @@ impl Progress {
         self.output.printer.begin_line(&mut out);
         if let Some(run) = &self.run {
             let (failures, table, end) = (self.failures(run), steps_table(run, self.style), last_line(run, self.style));
-            out.extend(format!("{failures}\n{table}{end}").into_bytes());
+            let (rows, next) = (rows_table(run, self.style), next_commands(run, self.style));
+            out.extend(format!("{failures}\n{table}{rows}{next}{end}").into_bytes());
         }
         self.output.printer.flush(&mut out)
     }
@@ -242,6 +249,15 @@ impl Progress {
             }
             !is_complete
         });
+    }
+
+    /// Notes how far the rows are. Without a terminal, says it now and then.
+    fn push_rows(&mut self, now: u64, out: &mut Vec<u8>) {
+        let Some(run) = &self.run else { return };
+        self.rows.observe(run, now);
+        if self.live.is_none() {
+            self.rows.due_lines(run, now).iter().for_each(|line| push_line(out, line));
+        }
     }
 
     fn failures(&self, run: &RunView) -> String {

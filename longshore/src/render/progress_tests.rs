@@ -1,4 +1,4 @@
-use longshore_core::view::{RebuildView, RunOutcome, RunSummary, StepPhase};
+use longshore_core::view::{RebuildView, RowCounts, RowsView, RunOutcome, RunSummary, StepPhase, Verdict};
 use longshore_protocol::output::{Ending, LineData, Offsets, Segment, Stream};
 use longshore_protocol::{ExecutionId, InfraStage, Outcome, RunId};
 
@@ -238,4 +238,39 @@ fn a_failed_step_repeats_the_end_of_its_log() {
     let text = progress.failures(progress.run().unwrap());
     let expected_tail = (10..20).map(|n| format!("    line {n}")).collect::<Vec<_>>().join("\n");
     assert_eq!(text, format!("\n✗ test: failed{{2}}\n{expected_tail}\n  full log: longshore logs {RUN} 'test'\n"));
+}
+
+#[test]
+fn a_pipe_gets_counts_rate_and_time_left_now_and_then() {
+    let solve = |passed: u64| {
+        let counts = RowCounts { verdicts: [(Verdict::Passed, passed), (Verdict::Infra, 2)].into(), ..<_>::default() };
+        let rows = RowsView {
+            head: "solve".into(),
+            repeat: 1,
+            min_passed_percent: 100.0,
+            total: Some(10_000),
+            data: None,
+            counts,
+            open: 4,
+            began_at_ms: Some(1_000),
+            done: passed + 2,
+            left: 10_000 - passed - 2,
+        };
+        StepView { phase: StepPhase::Running, rows: Some(Box::new(rows)), ..step("solve") }
+    };
+    let mut progress = Progress::new(Style::PLAIN, None);
+    printed(&mut progress, vec![view(vec![step("solve")])]);
+    let mut at = |now, passed| {
+        let mut out = printed(&mut progress, vec![changed(solve(passed))]).into_bytes();
+        progress.push_rows(now, &mut out);
+        String::from_utf8(out).unwrap()
+    };
+    assert_eq!(at(1_500, 8), "… solve  10/10,000 rows · 8 passed · 2 infra\n");
+    assert_eq!(at(5_000, 198), "");
+    assert_eq!(at(21_000, 998), "… solve  1,000/10,000 rows · 998 passed · 2 infra · 50/s · 3 min 00 s left\n");
+
+    let by = longshore_protocol::outcome::CancelledBy::User;
+    let cancelled = StepView { outcome: Some(Outcome::Cancelled { by }), ..solve(998) };
+    let last = printed(&mut progress, vec![changed(cancelled)]);
+    assert_eq!(last, "- solve  10,000 rows: 998 passed, 2 infra, 9,000 cancelled\n");
 }

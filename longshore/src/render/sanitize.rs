@@ -74,7 +74,7 @@ fn escape(text: &str) -> (usize, Option<Sequence>) {
     }
 }
 
-fn visible(c: char) -> char {
+pub(super) fn visible(c: char) -> char {
     match c {
         '\t' => c,
         // Unicode has pictures of the control characters in the same order.

@@ -6,7 +6,8 @@ use longshore_core::view::{RebuildView, RunView, StepPhase, StepView};
 use longshore_protocol::{Outcome, StepName, WorkerId};
 
 use super::format::duration;
-use super::sanitize::sanitize;
+use super::rows::totals;
+use super::sanitize::{sanitize, visible};
 use super::style::{Colour, Style, mark, short_outcome};
 use super::table::{Align, Table};
 
@@ -35,7 +36,7 @@ pub(crate) fn steps_table(run: &RunView, style: Style) -> String {
         table.row([
             step.step.to_string(),
             outcome,
-            step.attempts.len().to_string(),
+            if step.rows.is_some() { String::new() } else { step.attempts.len().to_string() },
             origin(step).unwrap_or_else(|| worker.map(worker_name).unwrap_or_default().to_owned()),
             if has_ended { duration(last_attempt_ms(step)) } else { String::new() },
         ]);
@@ -47,6 +48,9 @@ pub(crate) fn steps_table(run: &RunView, style: Style) -> String {
 pub(super) fn settled_line(step: &StepView, outcome: &Outcome, style: Style) -> String {
     let (mark, colour) = mark(outcome);
     let mut line = style.paint(colour, &format!("{mark} {}", step.step));
+    if let Some(totals) = step.rows.as_ref().and_then(|rows| totals(step, rows, style)) {
+        return format!("{line}  {totals}");
+    }
     if *outcome != Outcome::Passed || step.cached {
         let _ = write!(line, "  {}", short_outcome(outcome, step.cached));
     }
@@ -99,10 +103,10 @@ pub(crate) fn is_failure(outcome: &Outcome) -> bool {
     outcome.is_users_failure() || outcome.is_infra()
 }
 
-/// The first steps that failed.
+/// The first steps that failed, without those that have rows: these have counts instead of a log.
 pub(crate) fn failed_steps(run: &RunView) -> impl Iterator<Item = (&StepView, &Outcome)> {
     let settled = run.steps.iter().filter_map(|step| Some((step, step.outcome.as_ref()?)));
-    settled.filter(|(_, outcome)| is_failure(outcome)).take(TAILS_MAX)
+    settled.filter(|(step, outcome)| is_failure(outcome) && step.rows.is_none()).take(TAILS_MAX)
 }
 
 /// Whether a step has a log: the coordinator ends some before any worker sees them.
@@ -140,6 +144,13 @@ pub(crate) fn failure<'a>(
 /// A reason or a value may quote what a step wrote, which must not control the terminal.
 pub(crate) fn printable(text: &str) -> String {
     text.lines().map(|line| sanitize(line.as_bytes(), false)).collect::<Vec<_>>().join("\n    ")
+}
+
+/// A row's key, field or value as a table's cell: on one line, and cut if it is long.
+pub(crate) fn printable_cell(text: &str, chars_max: usize) -> String {
+    // `sanitize` would drop what precedes a carriage return, and what an escape hides: two keys could look the same.
+    let shown: String = text.chars().take(chars_max).map(|c| if c == '\t' { '\u{2409}' } else { visible(c) }).collect();
+    if text.chars().nth(chars_max).is_some() { shown + "…" } else { shown }
 }
 
 /// What a step is doing, in one word.

@@ -20,15 +20,16 @@ const GAP: &str = "  ";
 
 impl Table {
     /// A table with its heading.
-    pub(crate) fn new<const N: usize>(heads: [(&str, Align); N]) -> Self {
-        let columns = heads.iter().map(|(_, align)| *align).collect();
-        Self { columns, rows: vec![heads.iter().map(|(head, _)| (*head).to_owned()).collect()] }
+    pub(crate) fn new<'a>(heads: impl IntoIterator<Item = (&'a str, Align)>) -> Self {
+        let (heads, columns) = heads.into_iter().map(|(head, align)| (head.to_owned(), align)).unzip();
+        Self { columns, rows: vec![heads] }
     }
 
     /// Adds a row with a cell for each column.
-    pub(crate) fn row<const N: usize>(&mut self, cells: [String; N]) {
-        debug_assert_eq!(N, self.columns.len());
-        self.rows.push(cells.into());
+    pub(crate) fn row(&mut self, cells: impl Into<Vec<String>>) {
+        let cells = cells.into();
+        debug_assert_eq!(cells.len(), self.columns.len());
+        self.rows.push(cells);
     }
 
     /// The table as lines, without trailing spaces.

@@ -1,0 +1,86 @@
+//! The requests about rows and their results.
+
+use bytes::Bytes;
+use futures_util::{Stream, TryStreamExt as _};
+use longshore_coordinator::results::{ChangeList, Record, RowList, Summaries, Summary};
+use longshore_core::view::Verdict;
+use longshore_protocol::http::percent_encoded;
+use longshore_protocol::{RunId, StepName};
+
+use super::api::{Client, path_segment};
+use super::error::ClientError;
+use super::transport::Request;
+
+/// The most that the API has on a page. All repeats of a row fit.
+const PAGE: u32 = 1_000;
+
+impl Client {
+    /// The summaries of the steps that a name or a pattern selects; without one, of all steps with rows.
+    pub(crate) async fn summaries(
+        &self,
+        run: RunId,
+        step: Option<&str>,
+        by: Option<&str>,
+    ) -> Result<Vec<Summary>, ClientError> {
+        let Summaries { steps } =
+            self.get(format!("/v1/runs/{run}/results/summary?{}", query(&[("step", step), ("by", by)]))).await?;
+        Ok(steps)
+    }
+
+    /// The records of the same steps in this format, piece by piece.
+    pub(crate) async fn records(
+        &self,
+        run: RunId,
+        step: Option<&str>,
+        format: &str,
+    ) -> Result<impl Stream<Item = Result<Bytes, ClientError>> + use<>, ClientError> {
+        let path = format!("/v1/runs/{run}/results?{}", query(&[("step", step), ("format", Some(format))]));
+        Ok(self.send(Request::get(path)).await?.body.map_err(|reason| ClientError::BadResponse { reason }))
+    }
+
+    /// The repeats of the row with this key that have begun.
+    pub(crate) async fn repeats(&self, run: RunId, step: &StepName, key: &str) -> Result<Vec<Record>, ClientError> {
+        self.rows(run, step, ("key", key), PAGE).await
+    }
+
+    /// The first rows with this verdict.
+    pub(crate) async fn first_rows(
+        &self,
+        run: RunId,
+        step: &StepName,
+        verdict: Verdict,
+        limit: u32,
+    ) -> Result<Vec<Record>, ClientError> {
+        self.rows(run, step, ("verdict", verdict.word()), limit).await
+    }
+
+    /// One page of what has changed in a step since another run.
+    pub(crate) async fn changes(
+        &self,
+        run: RunId,
+        step: &StepName,
+        against: RunId,
+        cursor: Option<&str>,
+    ) -> Result<ChangeList, ClientError> {
+        let (step, against) = (path_segment(step.as_str())?, against.to_string());
+        let query = query(&[("against", Some(&against)), ("cursor", cursor)]);
+        self.get(format!("/v1/runs/{run}/steps/{step}/changes?limit={PAGE}&{query}")).await
+    }
+
+    async fn rows(
+        &self,
+        run: RunId,
+        step: &StepName,
+        (name, value): (&str, &str),
+        limit: u32,
+    ) -> Result<Vec<Record>, ClientError> {
+        let (step, query) = (path_segment(step.as_str())?, query(&[(name, Some(value))]));
+        let RowList { rows, .. } = self.get(format!("/v1/runs/{run}/steps/{step}/rows?limit={limit}&{query}")).await?;
+        Ok(rows)
+    }
+}
+
+fn query(parameters: &[(&str, Option<&str>)]) -> String {
+    let given = parameters.iter().filter_map(|(name, value)| Some(format!("{name}={}", percent_encoded((*value)?))));
+    given.collect::<Vec<_>>().join("&")
+}

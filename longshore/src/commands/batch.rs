@@ -1,0 +1,149 @@
+//! `longshore batch FILE --image IMAGE -- COMMAND`: runs a command for each row of a file, without a pipeline file.
+//!
+//! The flags become the text of a pipeline, so the planner checks them as it checks a file.
+
+use std::fmt::Write as _;
+use std::path::Path;
+
+use longshore_pipeline::{self as pipeline, Pipeline, PipelineErrors};
+use longshore_protocol::RunId;
+use serde_json::{Map, Value, json};
+
+use super::run::here;
+use super::{results, submit};
+use crate::cli::{BatchArgs, ContainerArgs, Output};
+use crate::failure::{EXIT_CANCELLED, Failure};
+use crate::follow::{Host, follow};
+use crate::pipeline_file;
+use crate::runs::{self, Runs};
+use crate::signals::Interrupts;
+
+/// The names of the two steps.
+const ROWS_STEP: &str = "batch";
+const PREPARE_STEP: &str = "prepare";
+
+pub(super) async fn run(args: BatchArgs, output: Output) -> Result<u8, Failure> {
+    let (run, dir) = (RunId::new(), Path::new(""));
+    let pipeline = submit::labelled(plan(&args, run, dir)?, &args.label)?;
+    let code = match runs::named_fleet(&args.remote)? {
+        Some(client) => {
+            submit::send(&client, run, pipeline, dir).await?;
+            follow(run, Host::Fleet(&client), None, output, &mut Interrupts::catch()?).await?
+        }
+        None => Box::pin(here(run, pipeline, dir, &args.here, output)).await?,
+    };
+    if code != EXIT_CANCELLED {
+        let client = Runs::open(&args.remote)?.client(run)?;
+        match results::print_last_summary(&client, run, args.by.as_deref(), output).await {
+            // The exit code is the run's.
+            Ok(()) | Err(Failure::ClosedPipe) => {}
+            Err(failure) => return Err(failure),
+        }
+    }
+    Ok(code)
+}
+
+fn plan(args: &BatchArgs, run: RunId, dir: &Path) -> Result<Pipeline, Failure> {
+    let text = Text::of(args);
+    let submission = pipeline_file::submission(dir, Some(run), args.name.as_deref());
+    let planned = pipeline::parse_for(&submission, "batch", &text.lines).map_err(|errors| text.explain(&errors))?;
+    let pipeline = pipeline_file::accept(planned, submission.name, &args.select)?;
+    // Not every name of a file is one for a run.
+    let name = Path::new(&args.file).file_name().filter(|_| args.name.is_none() && args.file != "-");
+    let name = name.map(|name| pipeline::normalized(&name.to_string_lossy()).into_owned());
+    let named = name.map(|name| Pipeline { name, ..pipeline.clone() });
+    Ok(named.filter(|named| pipeline::validate(named).is_ok()).unwrap_or(pipeline))
+}
+
+/// A pipeline file with one value on each line, written as JSON.
+#[derive(Default)]
+struct Text {
+    lines: String,
+    /// For each line, what the user typed to get it.
+    flags: Vec<&'static str>,
+}
+
+impl Text {
+    fn of(args: &BatchArgs) -> Self {
+        let ContainerArgs { source, prepare, .. } = &args.container;
+        let sources: Vec<Value> = source.iter().map(|(path, target)| json!({"path": path, "target": target})).collect();
+        let mut text = Self::default();
+        text.set("name", "", ROWS_STEP);
+        text.open("steps");
+        // Sources are copied once, unless the rows may have different images.
+        if prepare.is_some() || (!sources.is_empty() && !args.image.contains("${{")) {
+            text.set("- name", "", PREPARE_STEP);
+            text.set("  image", "--image", args.image.as_str());
+            text.set("  sources", "--source", sources);
+            text.set("  run", "--prepare", prepare.as_deref().unwrap_or("true"));
+            text.shared_keys(args, |value| !value.contains("row.") && !value.contains("row["));
+            text.set("- name", "", ROWS_STEP);
+            text.set("  from", "", PREPARE_STEP);
+        } else {
+            text.set("- name", "", ROWS_STEP);
+            text.set("  image", "--image", args.image.as_str());
+            text.set("  sources", "--source", sources);
+        }
+        text.shared_keys(args, |_| true);
+        text.keys_of_rows(args);
+        text
+    }
+
+    /// What both steps have. `fits` says whether the step can render a template.
+    fn shared_keys(&mut self, args: &BatchArgs, fits: impl Fn(&str) -> bool) {
+        let ContainerArgs { env, secret, workdir, user, network, .. } = &args.container;
+        let env = env.iter().filter(|(_, value)| !value.contains("${{") || fits(value));
+        self.set("  env", "--env", env.map(|(name, value)| (name.clone(), json!(value))).collect::<Map<_, _>>());
+        self.set("  secrets", "--secret", secret.clone());
+        self.set("  workdir", "--workdir", workdir.as_deref());
+        self.set("  user", "--user", user.as_deref());
+        self.set("  network", "--network", network.as_deref());
+        self.set("  pool", "--pool", args.pool.as_deref());
+        self.set("  cache", "--cache", args.cache.then_some(true));
+    }
+
+    fn keys_of_rows(&mut self, args: &BatchArgs) {
+        let ContainerArgs { outputs, timeout, memory, cpus, gpus, fresh, .. } = &args.container;
+        self.set("  command", "the command", args.command.clone());
+        self.set("  outputs", "--outputs", outputs.clone());
+        self.set("  timeout", "--timeout", timeout.as_deref());
+        self.set("  retry", "--retry", args.retry);
+        self.set("  fresh", "--fresh", fresh.then_some(true));
+        self.open("  for_each");
+        self.set("    file", "the file", if args.file == "-" { "/dev/stdin" } else { &args.file });
+        self.set("    key", "--key", args.key.as_deref());
+        self.set("    repeat", "--repeat", args.repeat);
+        self.set("    parallel", "--parallel", args.parallel);
+        self.set("    min_passed", "--min-passed", args.min_passed.as_str());
+        if [memory, cpus, gpus].iter().any(|limit| limit.is_some()) {
+            let number = |text: &String| text.parse().map_or_else(|_| json!(text), Value::Number);
+            self.open("  resources");
+            self.set("    memory", "--memory", memory.as_deref());
+            self.set("    cpus", "--cpus", cpus.as_ref().map(number));
+            self.set("    gpus", "--gpus", gpus.as_ref().map(number));
+        }
+    }
+
+    /// Adds a key, unless its flag was not given.
+    fn set(&mut self, key: &str, flag: &'static str, value: impl Into<Value>) {
+        let value = value.into();
+        if ![Value::Null, json!([]), json!({})].contains(&value) {
+            let _ = writeln!(self.lines, "{key}: {value}");
+            self.flags.push(flag);
+        }
+    }
+
+    /// Adds a key whose value is on the next lines.
+    fn open(&mut self, key: &str) {
+        let _ = writeln!(self.lines, "{key}:");
+        self.flags.push("");
+    }
+
+    /// The first error, with its flag in the place of a line that the user never saw.
+    fn explain(&self, errors: &PipelineErrors) -> Failure {
+        let Some(error) = errors.diagnostics().first() else { return Failure::input(errors.to_string()) };
+        let flag = errors.place(error).and_then(|(line, _)| self.flags.get(line - 1)).filter(|flag| !flag.is_empty());
+        let message = flag.map_or_else(|| error.to_string(), |flag| format!("{flag}: {error}"));
+        Failure::input(message).maybe_hint(miette::Diagnostic::help(error).map(|hint| hint.to_string()))
+    }
+}

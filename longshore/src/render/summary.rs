@@ -1,0 +1,211 @@
+//! The summary of a step's results as text. Keys, fields, values and last lines are the user's data, and may hold anything.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+
+use longshore_coordinator::results::{Counts, Record, Scores, Summary};
+use longshore_core::view::Verdict;
+
+use super::format::{counted_rows, number, percent};
+use super::rows::{VERDICTS, cell, paint};
+use super::sanitize::sanitize;
+use super::steps::printable_cell;
+use super::style::{Colour, Style};
+use super::table::{Align, Table};
+
+/// How many failed, slow or flaky rows are named. `--output json` and `--format` have more.
+pub(crate) const NAMED_MAX: u8 = 5;
+
+/// A key and the last words of its row fit a wide terminal together.
+const NAME_CHARS_MAX: usize = 60;
+const WORDS_CHARS_MAX: usize = 100;
+
+/// The table of groups has a column for so many values.
+const MEANS_MAX: usize = 4;
+
+/// A line of a table of scores.
+struct Line<'a> {
+    name: String,
+    scores: &'a Scores,
+    /// The rows without a result.
+    left: u64,
+}
+
+/// A line for each step.
+pub(crate) fn steps_table(summaries: &[Summary], style: Style) -> String {
+    let lines = summaries.iter().map(|it| Line { name: it.step.to_string(), scores: &it.scores, left: it.pending });
+    scores_table("step", &lines.collect::<Vec<_>>(), &[], style)
+}
+
+/// Whatever else there is to say about one step. `not_passed`: its first rows of each such verdict.
+pub(crate) fn details(
+    summary: &Summary,
+    by: Option<&str>,
+    not_passed: &[(Verdict, Vec<Record>)],
+    style: Style,
+) -> String {
+    let mut parts = vec![notes(summary, style), means_table(&summary.scores)];
+    parts.extend(by.map(|field| groups_table(summary, field, style)));
+    let list = |title: String, all: u64, rows: &[Record], text: fn(&Record) -> String| {
+        rows_list(&title, all, rows.iter().map(|row| (row_label(row, summary.repeat > 1), text(row))), style)
+    };
+    for (verdict, rows) in not_passed {
+        parts.push(list(
+            paint(*verdict, verdict.word(), style),
+            count(&summary.scores.counts, *verdict),
+            rows,
+            last_words,
+        ));
+    }
+    let attempts = |row: &Record| format!("passed in attempt {}", row.attempts);
+    parts.push(list(style.paint(Colour::Yellow, "flaky"), summary.flaky_count, &summary.flaky, attempts));
+    let seconds = |row: &Record| format!("{:.3} s", row.seconds.unwrap_or_default());
+    parts.push(list("slowest".to_owned(), 0, &summary.slowest, seconds));
+    parts.retain(|part| !part.is_empty());
+    if parts.is_empty() {
+        return String::new();
+    }
+    let mut text = format!("\n{}\n", style.paint(Colour::Bold, summary.step.as_str()));
+    for line in parts.join("\n").lines() {
+        let _ = writeln!(text, "{}{line}", if line.is_empty() { "" } else { "  " });
+    }
+    text
+}
+
+/// `HumanEval/3`, `HumanEval/3 (repeat 2)`.
+pub(super) fn row_label(row: &Record, with_repeat: bool) -> String {
+    let key = printable_cell(&row.key, NAME_CHARS_MAX);
+    if with_repeat { format!("{key} (repeat {})", row.repeat) } else { key }
+}
+
+/// `exit code 1: AssertionError`.
+pub(super) fn last_words(row: &Record) -> String {
+    let line = row.last_line.as_ref().map(|line| format!(": {}", sanitize(line.as_bytes(), false)));
+    printable_cell(&(row.ending() + &line.unwrap_or_default()), WORDS_CHARS_MAX)
+}
+
+/// `infra` always has its column, beside those of the denominator.
+fn scores_table(head: &str, lines: &[Line<'_>], means: &[&str], style: Style) -> String {
+    let is_shown = |verdict: &Verdict| {
+        *verdict <= Verdict::Infra || lines.iter().any(|line| count(&line.scores.counts, *verdict) > 0)
+    };
+    let verdicts: Vec<Verdict> = VERDICTS.into_iter().filter(is_shown).collect();
+    let has_left = lines.iter().any(|line| line.left > 0);
+    let ks: BTreeSet<u32> = lines.iter().flat_map(|line| &line.scores.pass_at_k).map(|estimate| estimate.k).collect();
+    let words = ["rows"].into_iter().chain(verdicts.iter().map(|verdict| verdict.word()));
+    let words = words.chain(has_left.then_some("left")).chain(["pass rate", "95% interval"]);
+    let mut heads: Vec<String> = words.map(str::to_owned).collect();
+    heads.extend(ks.iter().map(|k| format!("pass@{k}")));
+    heads.extend(means.iter().map(|name| format!("mean {}", printable_cell(name, NAME_CHARS_MAX))));
+    let heads = heads.iter().map(|head| (head.as_str(), Align::Right));
+    let mut table = Table::new([(head, Align::Left)].into_iter().chain(heads));
+    for Line { name, scores: Scores { counts, pass_rate, pass_at_k, means: values }, left } in lines {
+        let mut cells = vec![name.clone(), number(counts.total() + left)];
+        cells.extend(verdicts.iter().map(|verdict| cell(*verdict, count(counts, *verdict), style)));
+        cells.extend(has_left.then(|| number(*left)));
+        cells.push(pass_rate.map(|it| style.paint(Colour::Bold, &percent(it.rate))).unwrap_or_default());
+        cells.push(pass_rate.map(|it| format!("{} to {}", percent(it.low), percent(it.high))).unwrap_or_default());
+        let at = |k: &u32| pass_at_k.iter().find(|estimate| estimate.k == *k).map(|estimate| percent(estimate.rate));
+        cells.extend(ks.iter().map(|k| at(k).unwrap_or_default()));
+        cells.extend(means.iter().map(|name| values.get(*name).map(|it| decimal(it.mean)).unwrap_or_default()));
+        table.row(cells);
+    }
+    table.render()
+}
+
+fn groups_table(summary: &Summary, field: &str, style: Style) -> String {
+    let name = |value: Option<&str>| printable_cell(value.unwrap_or("(none)"), NAME_CHARS_MAX);
+    let lines = summary.groups.iter().map(|it| Line { name: name(it.value.as_deref()), scores: &it.scores, left: 0 });
+    let means: Vec<&str> = summary.scores.means.keys().take(MEANS_MAX).map(String::as_str).collect();
+    let mut text = scores_table(&name(Some(field)), &lines.collect::<Vec<_>>(), &means, style);
+    if summary.ungrouped > 0 {
+        let _ = writeln!(text, "and {} with other values", counted_rows(summary.ungrouped));
+    }
+    text
+}
+
+fn means_table(scores: &Scores) -> String {
+    if scores.means.is_empty() {
+        return String::new();
+    }
+    let heads = ["mean", "min", "max", "rows"].map(|head| (head, Align::Right));
+    let mut table = Table::new([("value", Align::Left)].into_iter().chain(heads));
+    for (name, it) in &scores.means {
+        let name = printable_cell(name, NAME_CHARS_MAX);
+        table.row([name, decimal(it.mean), decimal(it.min), decimal(it.max), number(it.count)]);
+    }
+    table.render()
+}
+
+/// What a reader must know to trust the rates.
+fn notes(summary: &Summary, style: Style) -> String {
+    let (Scores { counts, pass_at_k, .. }, mut notes) = (&summary.scores, Vec::new());
+    if counts.scored() < counts.total() {
+        notes.push(format!("rates and means count only the {} that passed or failed", counted_rows(counts.scored())));
+    }
+    let keys = summary.total.unwrap_or(0) / u64::from(summary.repeat.max(1));
+    for estimate in pass_at_k.iter().filter(|estimate| estimate.rows < keys && summary.pending == 0) {
+        let (k, lacking) = (estimate.k, counted_rows(keys - estimate.rows));
+        notes.push(format!("pass@{k} leaves out {lacking} with too few scored repeats"));
+    }
+    for host in summary.hosts.iter().filter(|host| host.suspect) {
+        let (name, infra, all) =
+            (printable_cell(&host.host, NAME_CHARS_MAX), number(host.infra), number(host.attempts));
+        notes.push(format!("on {name}, {infra} of {all} attempts ended as infra: far more than on the other hosts"));
+    }
+    let mut text: String = notes.iter().map(|note| style.paint(Colour::Yellow, note) + "\n").collect();
+    if summary.cached > 0 {
+        let _ = writeln!(text, "{} from the cache", counted_rows(summary.cached));
+    }
+    text
+}
+
+/// A title, and the first of `all` rows, each with a text.
+fn rows_list(title: &str, all: u64, rows: impl Iterator<Item = (String, String)>, style: Style) -> String {
+    let rows: Vec<_> = rows.take(NAMED_MAX.into()).collect();
+    if rows.is_empty() {
+        return String::new();
+    }
+    let more = all.saturating_sub(rows.len() as u64);
+    let mut table = Table::new([(title, Align::Left), ("", Align::Left)]);
+    for (label, text) in rows {
+        table.row([format!("  {label}"), text]);
+    }
+    if more > 0 {
+        table.row([style.paint(Colour::Dim, &format!("  and {} more", number(more))), String::new()]);
+    }
+    table.render()
+}
+
+fn count(counts: &Counts, verdict: Verdict) -> u64 {
+    match verdict {
+        Verdict::Passed => counts.passed,
+        Verdict::Failed => counts.failed,
+        Verdict::Infra => counts.infra,
+        Verdict::Unscored => counts.unscored,
+        Verdict::Skipped => counts.skipped,
+        Verdict::Cancelled => counts.cancelled,
+    }
+}
+
+/// Four significant digits, and all before the point.
+fn decimal(value: f64) -> String {
+    let size = value.abs();
+    if size > 0.0 && !(1e-4..1e15).contains(&size) {
+        return format!("{value:.3e}");
+    }
+    let decimals = [1e3, 1e2, 1e1, 1.0, 1e-1, 1e-2, 1e-3].iter().filter(|bound| size < **bound).count();
+    let text = format!("{value:.decimals$}");
+    if decimals == 0 { text } else { text.trim_end_matches('0').trim_end_matches('.').to_owned() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mean_keeps_four_digits_at_any_size() {
+        let values = [0.0, 100.0, -2.5, 2.0 / 3.0, 0.001_234_56, 123_456.7, 1e-9];
+        assert_eq!(values.map(decimal), ["0", "100", "-2.5", "0.6667", "0.001235", "123457", "1.000e-9"]);
+    }
+}
