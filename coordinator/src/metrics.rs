@@ -189,6 +189,10 @@ pub(crate) fn entry_saved(entry: &Entry) {
         | Entry::ImageResolved { .. }
         | Entry::Followed { .. }
         | Entry::Detached { .. }
+        | Entry::RowsPrepared { .. }
+        | Entry::RowOpened { .. }
+        | Entry::RowClosed { .. }
+        | Entry::RowsReopened { .. }
         | Entry::Released { .. } => {}
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use longshore_core::journal::Entry;
 use longshore_core::lineage::lineage;
+use longshore_core::view::StepView;
 use longshore_pipeline::{Pipeline, SnapshotRule};
 use longshore_protocol::debug::Lineage;
 use longshore_protocol::{ExecutionId, RunId, WorkerId};
@@ -49,11 +50,11 @@ pub async fn past(store_file: &Path, run: RunId, worker: &WorkerId) -> Result<Op
 }
 
 /// A step of a past run and its ancestors, for a debug session without a coordinator. The error is for people.
-pub async fn past_lineage(store_file: &Path, run: RunId, step: ExecutionId) -> Result<Lineage, String> {
+pub async fn past_lineage(store_file: &Path, run: RunId, step: &StepView) -> Result<Lineage, String> {
     let store = SqliteStore::open_to_read(store_file).map_err(|error| error.to_string())?;
-    let entries = store.entries_to_recall(run).await;
+    let entries = (&store as &dyn Store).entries_of_step(run, &step.step).await;
     store.close().await;
-    lineage(run, step, &entries.map_err(|error| error.to_string())?)
+    lineage(run, step.execution, &entries.map_err(|error| error.to_string())?)
 }
 
 fn lasting_executions(entries: &[Entry]) -> BTreeSet<ExecutionId> {
@@ -94,7 +95,11 @@ fn lasting_executions(entries: &[Entry]) -> BTreeSet<ExecutionId> {
             | Entry::ImageResolved { .. }
             | Entry::Reused { .. }
             | Entry::Followed { .. }
-            | Entry::Detached { .. } => {}
+            | Entry::Detached { .. }
+            | Entry::RowsPrepared { .. }
+            | Entry::RowOpened { .. }
+            | Entry::RowClosed { .. }
+            | Entry::RowsReopened { .. } => {}
         }
     }
     lasting

@@ -201,6 +201,12 @@ impl ExecutionId {
         Self(uuid::Builder::from_custom_bytes(bytes).into_uuid())
     }
 
+    /// A step's instance for the row that opened as the `n`-th. Those of one step follow each other, so that a store appends
+    /// a million of them to its indexes, and does not scatter them.
+    pub fn of_row(step: Self, n: u64) -> Self {
+        Self(Uuid::from_u128(Self::of_rebuild(step, 0).0.as_u128() >> 48 << 48 | u128::from(n)))
+    }
+
     /// 32 hex digits, for container names and image tags.
     pub fn to_hex(self) -> String {
         self.0.simple().to_string()

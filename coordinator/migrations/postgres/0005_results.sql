@@ -11,11 +11,13 @@ CREATE TABLE results (
     exec_ms BIGINT NOT NULL, -- -1 if its command has not run
     view    TEXT   NOT NULL,
     journal BYTEA,           -- of a head's row that is closed: the entries of all its members, as JSON in zstd
+    keeps   BOOLEAN NOT NULL, -- whether those entries name blobs or snapshots
     PRIMARY KEY (run, step, number, repeat)
 );
 CREATE INDEX results_by_key ON results (run, step, key, repeat);
 CREATE INDEX results_by_verdict ON results (run, step, verdict, number, repeat);
 CREATE INDEX results_by_time ON results (run, step, verdict, exec_ms, number, repeat);
+CREATE INDEX results_keeping ON results (run, step, number, repeat) WHERE keeps;
 
 -- A new leader finds the few open logs among those of a million rows.
 CREATE INDEX logs_open ON logs (run) WHERE NOT closed;

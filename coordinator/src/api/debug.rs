@@ -44,7 +44,7 @@ pub(super) async fn open(
     let (Path((run, step)), Lenient(request)) = (path?, request?);
     let (step, view) = step_of(&state.own_run_of(&caller, run).await?, step).await?;
     let snapshots = state.command(|reply| Request::Snapshots { reply }).await?;
-    let entries = state.store.entries_to_recall(run).await?;
+    let entries = state.store.entries_of_step(run, &step).await?;
     let lineage = blocking(move || lineage(run, view.execution, &entries)).await.map_err(ApiError::Internal)?;
     let (workers, pool) = (candidates(&lineage, &state.workers(), &snapshots), lineage.step.spec.pool.clone());
     let session = ExecutionId(Uuid::new_v4());

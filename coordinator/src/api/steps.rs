@@ -70,7 +70,7 @@ impl ApiState {
         } else {
             None
         };
-        let entries = found.store.entries_to_recall(run).await?;
+        let entries = found.store.entries_of_step(run, &step).await?;
         let why = longshore_core::why::why(run, &step, &entries, present.as_ref()).ok_or(ApiError::NotFound("step"))?;
         Ok((view, why))
     }

@@ -6,8 +6,8 @@
 //! 2. [`inputs`] collects a batch: API [`request`]s, worker [`deliveries`], results of the tasks;
 //! 3. [`writer`] passes each input to the core, saves what follows in one transaction, then publishes and acks;
 //! 4. around it, [`outbox`] publishes messages (P3), [`lease_clock`] sends ticks (P8), [`job_queues`] looks for lost
-//!    jobs (P6), [`log_copies`] reads logs for followers (P26), [`webhook_sender`] posts events, and
-//!    [`feed`] wakes the streams of the API.
+//!    jobs (P6), [`log_copies`] reads logs for followers (P26), [`row_reader`] reads rows (P32),
+//!    [`webhook_sender`] posts events, and [`feed`] wakes the streams of the API.
 
 mod deliveries;
 mod error;
@@ -16,11 +16,13 @@ mod inputs;
 mod job_queues;
 mod lease_clock;
 mod log_copies;
+mod open_rows;
 mod open_steps;
 mod outbox;
 mod pool_gauges;
 mod recover;
 pub(crate) mod request;
+mod row_reader;
 mod tasks;
 mod term;
 mod usage;

@@ -7,6 +7,7 @@ use longshore_core::journal::Millis;
 use longshore_protocol::RunId;
 
 use super::job_queues::JobCounts;
+use super::open_rows::OpenRows;
 use super::open_steps::OpenSteps;
 use super::usage::TenantUsage;
 use super::{Shared, TermError};
@@ -14,7 +15,7 @@ use crate::logs::open_logs::OpenLogs;
 use crate::store::StoreError;
 use crate::store::batch::OutboxAbout;
 use crate::store::documents::{DocumentRange, Kind};
-use crate::store::recover::Counters;
+use crate::store::recover::{Counters, JournalRow};
 use crate::webhooks::StoredWebhook;
 
 /// Rows of the outbox read at a time.
@@ -29,6 +30,7 @@ pub(super) struct Recovered {
     pub(super) outbox: Outbox,
     pub(super) logs: OpenLogs,
     pub(super) open_steps: OpenSteps,
+    pub(super) rows: OpenRows,
     pub(super) usage: TenantUsage,
     pub(super) webhooks: Vec<StoredWebhook>,
 }
@@ -43,11 +45,12 @@ pub(super) struct Outbox {
 pub(super) async fn recover(shared: &Shared) -> Result<Recovered, TermError> {
     let mut core = Core::new(shared.core.clone());
     let mut newest = 0;
-    let (mut runs, mut usage) = (BTreeSet::new(), TenantUsage::default());
-    for (at, entry) in shared.store.entries_to_replay().await? {
+    let (mut runs, mut rows, mut usage) = (BTreeSet::new(), OpenRows::default(), TenantUsage::default());
+    for JournalRow { seq, at_ms: at, entry } in shared.store.entries_to_replay().await? {
         core.replay(&entry, at).map_err(|illegal| TermError::Replay(illegal.to_string()))?;
         newest = at;
         runs.extend(entry.run());
+        rows.note(seq, at, &entry);
         usage.note(&entry);
         // The replay has no await of its own, and other tasks share this thread.
         tokio::task::consume_budget().await;
@@ -57,7 +60,7 @@ pub(super) async fn recover(shared: &Shared) -> Result<Recovered, TermError> {
     let logs = OpenLogs::recovered(shared.store.open_logs().await?);
     let open_steps = open_steps(&core, runs);
     let webhooks = shared.store.read_all(DocumentRange::first(Kind::Webhook, u32::MAX)).await?;
-    Ok(Recovered { core, newest, counters, outbox, logs, open_steps, usage, webhooks })
+    Ok(Recovered { core, newest, counters, outbox, logs, open_steps, rows, usage, webhooks })
 }
 
 async fn read_outbox(shared: &Shared) -> Result<Outbox, StoreError> {

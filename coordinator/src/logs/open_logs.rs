@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use longshore_core::journal::LogGap;
 use longshore_protocol::event::AttemptId;
-use longshore_protocol::output::{Ending, Offsets, Segment};
+use longshore_protocol::output::{Ending, Offsets, Segment, Stream};
 use longshore_protocol::{Attempt, ExecutionId, RunId};
 
 use super::chunks::{CHUNK_BYTES, SealOrder, Sealed};
@@ -14,6 +14,9 @@ use crate::store::recover::OpenLog;
 
 /// About the largest row: readers load a page of rows at once, and a chunk ends between two rows.
 const ROW_BYTES: usize = 256 * 1024;
+
+/// What is kept of a last line: enough to tell errors apart.
+const LAST_LINE_BYTES: usize = 200;
 
 type Key = (RunId, ExecutionId, Attempt);
 
@@ -56,6 +59,8 @@ struct OpenEnd {
     sealing: bool,
     /// The beginning of the line that has not ended, for each stream. INVARIANT: it begins at the stream's `stored`.
     partial: Vec<Segment>,
+    /// The last line that is not blank, of stderr once that has one. A new term starts without it.
+    last_line: Option<(Stream, Vec<u8>)>,
 }
 
 /// The result of adding output to a log.
@@ -145,6 +150,12 @@ impl OpenLogs {
         self.open.get(&key(claim)).map_or(&[], |end| &end.partial)
     }
 
+    /// The last line of an open log that is not blank: of stderr if that has one.
+    pub fn last_line(&self, claim: &AttemptId) -> Option<String> {
+        let (_, line) = self.open.get(&key(claim))?.last_line.as_ref()?;
+        Some(String::from_utf8_lossy(line).into_owned())
+    }
+
     /// Closes a log: it will not grow any more. A gap becomes its last row (P14).
     pub fn close(&mut self, claim: &AttemptId, gap: LogGap, change: &mut u64, batch: &mut Batch) {
         let Some(mut end) = self.open.remove(&key(claim)) else { return };
@@ -229,6 +240,11 @@ impl OpenEnd {
         *self.stored.of_mut(run.stream) = run.end();
         self.lines += run.count();
         self.unwritten_lines += run.count();
+        let text = run.bytes.trim_ascii_end();
+        if !text.is_empty() && (run.stream == Stream::Stderr || !matches!(self.last_line, Some((Stream::Stderr, _)))) {
+            let line = &text[memchr::memrchr2(b'\n', b'\r', text).map_or(0, |end| end + 1)..];
+            self.last_line = Some((run.stream, line[..line.len().min(LAST_LINE_BYTES)].to_vec()));
+        }
         self.unwritten.push(run);
     }
 

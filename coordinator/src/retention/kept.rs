@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use longshore_core::journal::{End, Entry};
 use longshore_core::view::RunSummary;
+use longshore_pipeline::RowId;
 use longshore_protocol::event::AttemptResult;
 use longshore_protocol::transfer::{Transfer, TransferEnd};
 use longshore_protocol::{BlobHash, EngineId, ExecutionId, RunId, SnapshotId, StepName, WorkerId};
@@ -12,6 +13,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::store::{Store, StoreError};
 
+/// Closed rows that are read at a time.
+const PAGE_ROWS: u32 = 100;
+
 /// A stored run.
 #[derive(Clone, Debug, PartialEq)]
 pub struct KeptRun {
@@ -19,7 +23,7 @@ pub struct KeptRun {
     pub summary: RunSummary,
     /// The size of its journal entries, views and logs.
     pub bytes: u64,
-    /// Its sources, build contexts and outputs, and the layers of its cache records.
+    /// Its sources, build contexts, rows and outputs, and the layers of its cache records.
     pub blobs: BTreeSet<BlobHash>,
     /// The snapshots that it made or reused, and did not remove.
     pub snapshots: BTreeMap<SnapshotId, KeptSnapshot>,
@@ -70,41 +74,67 @@ impl KeptRun {
     ) -> Result<Self, StoreError> {
         let (bytes, entries) = (store.run_bytes(summary.run).await?, store.entries_of(summary.run).await?);
         let mut kept = Self { bytes, ..Self::new(summary) };
+        kept.add_entries(&entries, engines);
+        // After the journal: a row that closes meanwhile is then in both, not in neither (P32).
+        let steps = entries.iter().find_map(|entry| match entry {
+            Entry::Submitted { pipeline, .. } => Some(&pipeline.steps),
+            _ => None,
+        });
+        for head in steps.into_iter().flatten().filter(|step| step.for_each.is_some()) {
+            let mut after = RowId::default();
+            loop {
+                let page = store.rows_keeping(kept.summary.run, &head.name, after, PAGE_ROWS).await?;
+                let Some((last, _)) = page.last() else { break };
+                after = *last;
+                for (_, journal) in page {
+                    kept.add_entries(&journal.rows()?.into_iter().map(|row| row.entry).collect::<Vec<_>>(), engines);
+                }
+            }
+        }
+        Ok(kept)
+    }
+
+    fn add_entries(&mut self, entries: &[Entry], engines: &BTreeMap<WorkerId, EngineId>) {
         let (mut names, mut ran_on) = (BTreeMap::new(), BTreeMap::new());
-        for entry in &entries {
+        for entry in entries {
             match entry {
                 Entry::Submitted { run, pipeline, .. } => {
                     names
                         .extend(pipeline.steps.iter().map(|step| (ExecutionId::of_step(*run, &step.name), &step.name)));
                     let sources = pipeline.steps.iter().flat_map(|step| &step.sources);
-                    kept.blobs.extend(sources.filter_map(|source| Some(source.blob.clone()?.0)));
-                    kept.blobs.extend(pipeline.builds().filter_map(|build| Some(build.blob.clone()?.0)));
+                    self.blobs.extend(sources.filter_map(|source| Some(source.blob.clone()?.0)));
+                    self.blobs.extend(pipeline.builds().filter_map(|build| Some(build.blob.clone()?.0)));
+                    self.blobs.extend(pipeline.row_blobs().map(|(hash, _)| hash.clone()));
                     let caches = pipeline.steps.iter().flat_map(|step| &step.spec.features.shape.caches);
-                    kept.cache_keys.extend(caches.map(|cache| cache.key.clone()));
-                    kept.built_images.extend(pipeline.builds().map(|build| build.reference(&kept.summary.tenant)));
+                    self.cache_keys.extend(caches.map(|cache| cache.key.clone()));
+                    self.built_images.extend(pipeline.builds().map(|build| build.reference(&self.summary.tenant)));
                 }
                 Entry::Evaluated { run, evaluation, .. } => {
                     let instances = evaluation.instances().iter();
                     names.extend(instances.map(|step| (ExecutionId::of_step(*run, &step.name), &step.name)));
+                }
+                Entry::RowsPrepared { data, .. } => self.blobs.extend(data.blobs().map(|(hash, _)| hash.clone())),
+                Entry::RowOpened { opened, .. } => {
+                    names.extend(opened.steps.iter().map(|step| (step.execution, &step.name)))
                 }
                 Entry::RebuildStarted { execution, rebuild, .. } => {
                     names.extend(names.get(execution).map(|name| (*rebuild, *name)));
                 }
                 Entry::Transferred { execution, worker, transfer, .. } if transfer.end == TransferEnd::Fetched => {
                     if let Some(engine) = engines.get(worker) {
-                        kept.add_copy(transfer, engine, execution.is_none());
+                        self.add_copy(transfer, engine, execution.is_none());
                     }
                 }
                 Entry::Accepted { execution, worker, .. } => {
                     ran_on.extend(engines.get(worker).map(|engine| (execution, engine)));
                 }
                 Entry::Ended { execution, end: End::Finished(result), .. } => {
-                    kept.add(result, names.get(execution).copied(), ran_on.get(execution).copied());
+                    self.add(result, names.get(execution).copied(), ran_on.get(execution).copied());
                 }
                 Entry::Reused { execution, shared, .. } => {
-                    kept.add(&shared.result, names.get(execution).copied(), Some(&shared.engine));
+                    self.add(&shared.result, names.get(execution).copied(), Some(&shared.engine));
                 }
-                Entry::SnapshotDropped { snapshot, .. } => drop(kept.snapshots.remove(snapshot)),
+                Entry::SnapshotDropped { snapshot, .. } => drop(self.snapshots.remove(snapshot)),
                 Entry::CancelAsked { .. }
                 | Entry::StepCancelAsked { .. }
                 | Entry::RetryAsked { .. }
@@ -124,10 +154,11 @@ impl KeptRun {
                 | Entry::Transferred { .. }
                 | Entry::ImageResolved { .. }
                 | Entry::Followed { .. }
-                | Entry::Detached { .. } => {}
+                | Entry::Detached { .. }
+                | Entry::RowClosed { .. }
+                | Entry::RowsReopened { .. } => {}
             }
         }
-        Ok(kept)
     }
 
     fn add(&mut self, result: &AttemptResult, step: Option<&StepName>, engine: Option<&EngineId>) {

@@ -1,9 +1,9 @@
 //! The only way to write: everything that follows from a batch of inputs, in one transaction (P3).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use longshore_core::journal::{CacheKey, CacheRecord, Entry, JobQueue, LogGap, Millis};
-use longshore_core::view::{RunSummary, StepView};
+use longshore_core::view::{RowView, RunSummary, StepView};
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::secret::Sealed;
@@ -12,6 +12,7 @@ use longshore_protocol::{RunId, StepName};
 use serde::{Deserialize, Serialize};
 
 use super::documents::DocumentChanges;
+use super::row_journal::RowJournal;
 
 /// What one transaction writes. The writer assigns all numbers (`seq`, `change`, `id`). A `change` numbers the changes
 /// of runs, steps and logs in one order, so that clients can resume after it.
@@ -19,10 +20,14 @@ use super::documents::DocumentChanges;
 pub struct Batch {
     /// Journal entries, in order.
     pub entries: Vec<EntryRow>,
+    /// The numbers of entries that leave the journal, because their rows are closed (P32). Some may be among those above.
+    pub archived: BTreeSet<u64>,
     /// Runs that changed.
     pub runs: Vec<RunRow>,
     /// Steps that changed.
     pub steps: Vec<StepRow>,
+    /// Steps of rows that changed. None comes twice.
+    pub results: Vec<ResultRow>,
     /// Messages to publish.
     pub outbox: Vec<OutboxRow>,
     /// Messages that were confirmed or returned, and leave the outbox.
@@ -45,8 +50,8 @@ pub struct Batch {
     pub documents: DocumentChanges,
     /// Deletes documents that have expired at this time, or many of them, before those above are written.
     pub expire_documents: Option<Millis>,
-    /// Runs that are deleted, after all of the above: journal entries, views, logs, and the cache records of those logs.
-    /// One with very long logs may only lose its records and some rows: delete it again until it is unknown.
+    /// Runs that are deleted, after all of the above: journal entries, views, results, logs, and the cache records of those
+    /// logs. A very large one may lose only a part, its records first: delete it again until it is unknown.
     pub deleted: Vec<RunId>,
 }
 
@@ -95,6 +100,19 @@ pub struct StepRow {
     pub index: usize,
     /// The step as people see it.
     pub view: StepView,
+}
+
+/// The step of a row in the table of results.
+#[derive(Debug)]
+pub struct ResultRow {
+    /// The run.
+    pub run: RunId,
+    /// The step as people see it.
+    pub view: RowView,
+    /// Only with the head's step, once the row is closed.
+    pub journal: Option<RowJournal>,
+    /// Whether that names blobs or snapshots.
+    pub keeps: bool,
 }
 
 /// A message to publish.

@@ -6,6 +6,7 @@
 //! * [`batch`] the only way to write: everything that follows from a batch of inputs, in one transaction (P3);
 //! * [`recover`] what a new leader reads: entries of open runs, messages in the outbox, open logs;
 //! * [`runs`], [`results`] and [`log_rows`] what the API reads; [`packed`] how lines are stored;
+//! * [`row_journal`] the entries of rows that have left the journal (P32);
 //! * [`documents`] what the service keeps beside runs.
 //!
 //! All databases share the SQL statements in `sql/`. Each has a folder of migrations.
@@ -21,6 +22,7 @@ pub mod postgres;
 pub(crate) mod postgres_dump;
 pub mod recover;
 pub mod results;
+pub mod row_journal;
 pub mod runs;
 pub mod sqlite;
 
@@ -34,11 +36,13 @@ use futures_util::future::BoxFuture;
 use log_rows::{RowPlace, Selection, StoredRow};
 use longshore_core::journal::{CacheKey, CacheRecord, Entry, Millis};
 use longshore_core::view::{RowView, RunSummary, StepView};
+use longshore_pipeline::RowId;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::secret::Sealed;
 use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, StepName};
 use recover::{Counters, JournalRow, OpenLog};
 use results::ResultQuery;
+use row_journal::{RowJournal, StoredResult};
 use runs::{Changed, RunFilter, RunState, Submitted};
 use serde::de::DeserializeOwned;
 
@@ -80,9 +84,9 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// Whether a run exists. For the writer, which must not wait for readers.
     fn is_known(&self, run: RunId) -> Answer<'_, bool>;
 
-    /// The entries of the workers and of every run that is not done, in order, each with its time. Of a worker's
+    /// The entries of the workers and of every run that is not done, in order. Of a worker's
     /// `heard` entries only the newest matters, because each replaces the one before.
-    fn entries_to_replay(&self) -> Answer<'_, Vec<(Millis, Entry)>>;
+    fn entries_to_replay(&self) -> Answer<'_, Vec<JournalRow>>;
 
     /// What restores a run that is done: its own entries and those of the workers, in order, without `heard`, which no
     /// longer matters.
@@ -120,7 +124,7 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// A run without its steps, and whether it is done.
     fn summary(&self, run: RunId) -> Answer<'_, Option<(RunSummary, bool)>>;
 
-    /// One step of a run by its name.
+    /// One step of a run by its name, which may be that of a row.
     fn step<'a>(&'a self, run: RunId, step: &'a StepName) -> Answer<'a, Option<StepView>>;
 
     /// One page of the rows of a step that have begun. Not for a store of a format before 7, which has no step with rows.
@@ -172,6 +176,18 @@ pub trait Store: std::fmt::Debug + Send + Sync {
 
     /// The contents of some documents, by id.
     fn documents<'a>(&'a self, range: DocumentRange<'a>) -> Answer<'a, Vec<String>>;
+
+    /// One row of a step, if it has opened.
+    fn result<'a>(&'a self, run: RunId, step: &'a StepName, id: RowId) -> Answer<'a, Option<StoredResult>>;
+
+    /// At most `limit` closed rows that name blobs or snapshots, in order.
+    fn rows_keeping<'a>(
+        &'a self,
+        run: RunId,
+        head: &'a StepName,
+        after: RowId,
+        limit: u32,
+    ) -> Answer<'a, Vec<(RowId, RowJournal)>>;
 
     /// Whether a log exists and may still grow.
     fn is_log_open<'a>(&'a self, claim: &'a AttemptId) -> Answer<'a, bool>;

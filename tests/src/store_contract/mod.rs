@@ -2,7 +2,7 @@
 //!
 //! * [`leading`]: one process leads, by the store's own clock, and nobody else writes (P21);
 //! * [`writing`]: a batch is saved whole or not at all, and survives a crash (P3);
-//! * [`recovering`]: what a new leader reads;
+//! * [`recovering`]: what a new leader reads; [`archiving`]: what leaves the journal with a row (P32);
 //! * [`reading`]: what the API reads about runs; [`logs`]: about logs;
 //! * [`keeping`]: cache records, secrets, documents, pins, and the deletion of runs.
 //!
@@ -10,6 +10,7 @@
 
 #![allow(clippy::unwrap_used)] // a panic is how a test fails
 
+pub mod archiving;
 pub mod keeping;
 pub mod leading;
 pub mod logs;
@@ -65,6 +66,7 @@ macro_rules! store_contract {
             recovering::a_finished_run_is_recalled_with_the_worker_entries_of_its_time,
             recovering::p9_only_the_newest_heard_entry_of_a_worker_is_kept,
             recovering::p14_open_logs_are_returned_with_their_stored_length,
+            archiving::p32_a_closed_row_leaves_the_journal_with_its_result,
             reading::runs_are_listed_newest_first_page_by_page,
             reading::a_run_is_returned_with_its_steps_and_later_changes,
             reading::runs_are_found_by_name_state_and_label,

@@ -1,5 +1,6 @@
 //! What a new leader reads.
 
+use longshore_coordinator::store::Store;
 use longshore_coordinator::store::batch::{Batch, ChunkRow, OutboxRow};
 use longshore_coordinator::store::recover::Counters;
 use longshore_core::journal::Entry;
@@ -64,7 +65,7 @@ pub async fn only_open_runs_are_replayed(database: &impl TestDatabase) {
         ..Batch::default()
     };
     store.save(epoch, &batch).await.unwrap();
-    let replayed = store.entries_to_replay().await.unwrap();
+    let replayed = replayed(&*store).await;
     assert!(
         matches!(&replayed[..], [(2, Entry::RunSettled { run, .. }), (3, Entry::LeaseEnded { .. })] if *run == open)
     );
@@ -99,7 +100,7 @@ pub async fn p9_only_the_newest_heard_entry_of_a_worker_is_kept(database: &impl 
     let store = database.open().await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
     store.save(epoch, &entries(vec![heard(1, 1), heard(2, 2), lost(3), heard(4, 3)])).await.unwrap();
-    let replayed = store.entries_to_replay().await.unwrap();
+    let replayed = replayed(&*store).await;
     assert_eq!(replayed.len(), 2);
     assert!(matches!(replayed[0], (3, Entry::LeaseEnded { .. })));
     assert!(matches!(replayed[1], (4, Entry::EventsProcessed { number: 3, .. })));
@@ -132,4 +133,8 @@ pub async fn p14_open_logs_are_returned_with_their_stored_length(database: &impl
     assert!(second.open_bytes > 0);
     assert_eq!(store.open_rows(&half, 1, u64::MAX).await.unwrap().len(), 1, "the bytes of the sealed row are gone");
     assert_eq!(store.open_rows(&half, 1, 3).await.unwrap().len(), 0);
+}
+
+async fn replayed(store: &dyn Store) -> Vec<(u64, Entry)> {
+    store.entries_to_replay().await.unwrap().into_iter().map(|row| (row.at_ms, row.entry)).collect()
 }

@@ -7,7 +7,7 @@ use longshore_protocol::{ExecutionId, RunId};
 use super::fill_queues::run_group;
 use super::{Core, Decision};
 use crate::journal::{End, Entry, Millis};
-use crate::state::{AttemptKey, Stage};
+use crate::state::{AttemptKey, Stage, is_of_row};
 
 impl Core {
     pub(super) fn cancel(&mut self, id: RunId, by: &CancelledBy, now: Millis, out: &mut Decision) {
@@ -20,7 +20,7 @@ impl Core {
     /// Steps that wait for a cancelled one are skipped, as after a failure. The rest of the run goes on.
     pub(super) fn cancel_steps(&mut self, id: RunId, steps: &[ExecutionId], now: Millis, out: &mut Decision) {
         let Some(run) = self.state.runs.get(&id) else { return };
-        let named = steps.iter().filter_map(|execution| run.find(execution));
+        let named = steps.iter().filter_map(|execution| run.find(execution)).filter(|step| !is_of_row(*step));
         for index in named.flat_map(|step| run.instances_of(step).chain([step])).collect::<Vec<_>>() {
             let run = &self.state.runs[&id];
             let step = &run.steps[index];

@@ -14,7 +14,7 @@ impl Core {
     /// Notes that a step's files are in use, if it has children. A rebuild may need them after those have settled.
     pub(super) fn use_files(&mut self, id: RunId, step: usize) {
         let run = &self.state.runs[&id];
-        if let Some(files) = run.available_files(step).filter(|_| run.graph.children[step] > 0) {
+        if let Some(files) = run.available_files(step).filter(|_| run.graph.children[run.node(step)] > 0) {
             self.fleet.transfers.add_user(files.name(), id, Some(step));
         }
     }

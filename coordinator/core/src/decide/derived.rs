@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use longshore_protocol::event::{AttemptId, AttemptResult};
-use longshore_protocol::{Attempt, ExecutionId, RunId, WorkerId};
+use longshore_protocol::{Attempt, ExecutionId, RunId, SnapshotId, WorkerId};
 
 use super::fill_queues::{group_member, run_group};
 use super::{Core, Decision};
 use crate::journal::{End, Entry, JobQueue, JournaledBase, Millis};
-use crate::state::{AttemptKey, Run, Stage};
+use crate::state::{AttemptKey, Run, Stage, is_of_row, member_of};
 
 /// What people see differently after an entry.
 pub(super) enum Shown {
@@ -16,6 +16,7 @@ pub(super) enum Shown {
     Run(RunId),
     /// By its index in the run.
     Step(RunId, usize),
+    Steps(RunId, Vec<usize>),
     RunAndSteps(RunId, Vec<usize>),
 }
 
@@ -29,6 +30,7 @@ impl Shown {
             Self::Step(run, step) => {
                 out.touched.insert((run, step));
             }
+            Self::Steps(run, steps) => out.touched.extend(steps.into_iter().map(|step| (run, step))),
             Self::RunAndSteps(run, steps) => {
                 out.runs.insert(run);
                 out.touched.extend(steps.into_iter().map(|step| (run, step)));
@@ -44,7 +46,7 @@ impl Core {
             Entry::Submitted { run, .. } => self.submitted(*run),
             Entry::RetryAsked { run, steps, .. } => self.retry_asked(*run, steps),
             Entry::CancelAsked { run, .. } => self.cancel_asked(*run),
-            Entry::StepCancelAsked { run, execution } => self.step_changed(*run, execution),
+            Entry::StepCancelAsked { run, execution } => self.step_cancel_asked(*run, execution),
             Entry::EventsProcessed { worker, .. } => self.events_processed(worker),
             Entry::Joined { worker, .. } => {
                 self.fleet.joined(worker);
@@ -74,8 +76,10 @@ impl Core {
             Entry::Started { run, execution, .. } | Entry::FilesLost { run, execution, .. } => {
                 self.shown(*run, self.state.runs[run].index(execution))
             }
-            Entry::ImageResolved { run, .. } => {
-                self.use_images(*run);
+            Entry::ImageResolved { run, found, .. } => {
+                if let Some(found) = found {
+                    self.fleet.transfers.add_user(SnapshotId::of_image(found.image), *run, None);
+                }
                 Shown::Nothing
             }
             Entry::Followed { run, execution, attempt, log, .. } => {
@@ -93,6 +97,13 @@ impl Core {
                 self.note_copy(worker, transfer);
                 Shown::Nothing
             }
+            Entry::RowsPrepared { run, execution, .. } | Entry::RowsReopened { run, execution } => {
+                self.rows_changed(*run, execution, None)
+            }
+            Entry::RowOpened { run, execution, opened } => {
+                self.rows_changed(*run, execution, Some(&opened.steps[0].execution))
+            }
+            Entry::RowClosed { run, execution, row, .. } => self.rows_changed(*run, execution, Some(row)),
             Entry::SnapshotDropped { .. } | Entry::Released { .. } => Shown::Nothing,
         }
     }
@@ -107,7 +118,7 @@ impl Core {
     }
 
     fn submitted(&mut self, run: RunId) -> Shown {
-        let steps = (0..self.state.runs[&run].steps.len()).collect();
+        let steps = (0..self.state.runs[&run].steps.listed.len()).collect();
         self.opened(run, steps)
     }
 
@@ -145,7 +156,40 @@ impl Core {
                 self.changed.insert((id, step));
             }
         }
-        Shown::RunAndSteps(id, steps)
+        self.shown_with_run(id, steps)
+    }
+
+    /// A run's summary does not count rows.
+    fn shown_with_run(&self, id: RunId, steps: Vec<usize>) -> Shown {
+        let run = &self.state.runs[&id];
+        let members = |step: &usize| run.rows.sets.get(step).into_iter().flat_map(|set| set.members.clone());
+        if steps.iter().any(|step| is_of_row(*step)) {
+            Shown::Steps(id, steps)
+        } else {
+            Shown::RunAndSteps(id, steps.iter().flat_map(members).chain(steps.iter().copied()).collect())
+        }
+    }
+
+    /// Something changed about the rows of a head. `row`: the first step of the one that opened or closed.
+    fn rows_changed(&mut self, id: RunId, head: &ExecutionId, row: Option<&ExecutionId>) -> Shown {
+        let run = &self.state.runs[&id];
+        let (head, first) = (run.index(head), row.and_then(|row| run.find(row)));
+        let of_row = first.into_iter().flat_map(|first| run.steps_of_row(first));
+        let shown = run.rows.sets[&head].members.iter().copied().chain(of_row).collect();
+        self.changed.insert((id, head));
+        if let Some(first) = first.filter(|first| self.state.step(id, *first).outcome.is_none()) {
+            self.start_queue_timeout(id, first);
+            self.changed.insert((id, first));
+        }
+        Shown::Steps(id, shown)
+    }
+
+    fn step_cancel_asked(&mut self, id: RunId, execution: &ExecutionId) -> Shown {
+        let run = &self.state.runs[&id];
+        if run.rows.head_of(run.index(execution)).is_some() {
+            self.look_at_unsettled(id);
+        }
+        self.step_changed(id, execution)
     }
 
     fn cancel_asked(&mut self, run: RunId) -> Shown {
@@ -154,9 +198,7 @@ impl Core {
     }
 
     fn look_at_unsettled(&mut self, run: RunId) {
-        let steps = &self.state.runs[&run].steps;
-        let unsettled = (0..steps.len()).filter(|step| steps[*step].stage != Stage::Settled);
-        self.changed.extend(unsettled.map(|step| (run, step)));
+        self.changed.extend(self.state.runs[&run].unsettled().map(|step| (run, step)));
     }
 
     fn step_changed(&mut self, run: RunId, execution: &ExecutionId) -> Shown {
@@ -239,6 +281,7 @@ impl Core {
     fn log_closed(&mut self, key: AttemptKey) -> Shown {
         self.fleet.logs.close(key);
         self.equal.close(key);
+        self.changed.extend(is_of_row(key.step).then_some((key.run, key.step)));
         let run = &self.state.runs[&key.run];
         if run.is_detached() {
             Shown::RunAndSteps(key.run, vec![run.original(key.step)])
@@ -251,6 +294,10 @@ impl Core {
         self.fleet.queues.claimed(key, self.fleet.tick);
         self.fleet.logs.open(key, self.fleet.tick);
         self.shares.accepted((key.run, key.step), at);
+        if is_of_row(key.step) {
+            // The pool may have grown since the window was filled.
+            self.changed.insert((key.run, member_of(self.state.runs[&key.run].rows.row_index(key.step))));
+        }
         self.update_slots(worker);
         if let Some(queue) = self.state.attempt(key).queue.clone() {
             self.queue_changed(&queue);
@@ -316,6 +363,7 @@ impl Core {
         self.stop_waiting(id, step);
         self.use_files(id, self.state.runs[&id].original(step));
         self.look_up_parent_again(id, step);
+        self.changed.extend(is_of_row(step).then_some((id, step)));
         let run = &self.state.runs[&id];
         self.changed.extend(unneeded_rebuild(run, step).map(|step| (id, step)));
         let unblocked = if let Some(of) = run.steps[step].rebuild_of {
@@ -331,7 +379,7 @@ impl Core {
         for dependent in unblocked {
             self.start_queue_timeout(id, dependent);
         }
-        Shown::RunAndSteps(id, vec![self.state.runs[&id].original(step)])
+        self.shown_with_run(id, vec![self.state.runs[&id].original(step)])
     }
 }
 

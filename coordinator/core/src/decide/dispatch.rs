@@ -114,7 +114,8 @@ fn only_child_can_continue(run: &Run, parent: usize) -> bool {
     let once = to.retry.max == 0 || run.steps[child].rebuild_of.is_some();
     let misfit = MadeWith::of(&run.tenant, &from.spec).misfit(&run.tenant, &to.spec);
     let fits = from.spec.features.shares_containers() && misfit.is_none();
-    once && fits && !to.is_placeholder() && from.spec.pool == to.spec.pool
+    let is_several = to.is_placeholder() || run.rows.head_of(child).is_some();
+    once && fits && !is_several && from.spec.pool == to.spec.pool
 }
 
 /// The step with its packed sources, and what it took from other steps. The error is for people.
@@ -131,6 +132,7 @@ pub(crate) fn spec_of(run: &Run, index: usize) -> Result<StepSpec, String> {
         spec.env.extend(env);
         spec.features.inputs = evaluated.inputs.to_vec();
     }
+    spec.features.row = run.rows.row_of(index).map(|open| Box::new(open.row.clone()));
     spec.features.builds_mut().for_each(|build| build.no_cache = run.pipeline.no_cache);
     let of_parent =
         run.parent(index).into_iter().flat_map(|parent| run.planned(parent).spec.features.shape.mount_points());

@@ -9,7 +9,7 @@ use longshore_protocol::{Outcome, RunId, StepName};
 
 use super::{Core, Decision};
 use crate::journal::{End, Entry, Evaluation, Millis, PlannedInstance, Rendered, Runs, input_bytes};
-use crate::state::Run;
+use crate::state::{Run, is_of_row};
 
 /// What the inputs of one step may take in its job: twice those of a fan-in from the largest matrix.
 const INPUTS_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -57,9 +57,16 @@ impl Core {
 fn evaluation(run: &Run, index: usize) -> Result<Evaluation, Refusal> {
     let (planned, nothing) = (run.planned(index), Deferred::default());
     let deferred = planned.deferred.as_deref().unwrap_or(&nothing);
-    let mut scope = Scope::new(deferred, |names| result_of(run, names));
-    let mut awaited = run.graph.awaited.get(&index).into_iter().flatten();
-    if (planned.when == When::Failed && !awaited.any(|step| run.went_wrong(*step))) || !scope.holds()? {
+    let mut scope = Scope::new(deferred, |names| result_of(run, index, names));
+    let row = run.rows.row_of(index);
+    if let Some(open) = row {
+        scope.enter_row(&open.row.json)?;
+    }
+    // The condition of a step with `for_each` was decided once, for all its rows.
+    let is_decided = row.is_some() && run.rows.row_index(index) == index;
+    let mut awaited = run.graph.awaited.get(&run.node(index)).into_iter().flatten();
+    let mut follows_failure = || awaited.any(|step| run.went_wrong(run.seen_from(index, *step)));
+    if !is_decided && ((planned.when == When::Failed && !follows_failure()) || !scope.holds()?) {
         return Err(Refusal::Skipped(Outcome::CONDITION.to_owned()));
     }
     if let Some(parent) = run.parent(index)
@@ -68,11 +75,14 @@ fn evaluation(run: &Run, index: usize) -> Result<Evaluation, Refusal> {
     {
         return Err(Refusal::Skipped(run.planned(parent).name.to_string()));
     }
-    let mut room = TEXT_BYTES_MAX.saturating_sub(run.rendered_bytes);
+    if run.rows.sets.contains_key(&index) {
+        return Ok(Evaluation { inputs: Vec::new(), runs: Runs::Step(Rendered::default()) });
+    }
+    let mut room = TEXT_BYTES_MAX.saturating_sub(if row.is_some() { 0 } else { run.rendered_bytes });
     let (mut inputs, mut bytes) = (Vec::new(), 0);
     for input in &planned.inputs {
         let before = inputs.len();
-        add_inputs(run, input, &mut inputs)?;
+        add_inputs(run, index, input, &mut inputs)?;
         bytes += inputs[before..].iter().map(input_bytes).sum::<usize>();
         if bytes > room.min(INPUTS_BYTES_MAX) {
             let of = if bytes > INPUTS_BYTES_MAX { "it has" } else { "the steps of its run have" };
@@ -84,6 +94,10 @@ fn evaluation(run: &Run, index: usize) -> Result<Evaluation, Refusal> {
     room -= bytes;
     let runs = match &deferred.matrix {
         Some(matrix) => Runs::Instances(instances(run, index, matrix, &mut scope, &mut room)?),
+        None if is_of_row(index) => {
+            let rendered = render(run, index, &scope, &mut room)?;
+            Runs::Row { rendered, image: scope.image()?, limits: scope.limits(&planned.spec)? }
+        }
         None => Runs::Step(render(run, index, &scope, &mut room)?),
     };
     Ok(Evaluation { inputs, runs })
@@ -126,12 +140,14 @@ fn instances(
 /// A step that did not pass gives what it has, if anything.
 fn add_inputs(
     run: &Run,
+    index: usize,
     PlannedInput { from, path, target }: &PlannedInput,
     to: &mut Vec<Input>,
 ) -> Result<(), String> {
-    for step in ran_for(run, from) {
+    for step in ran_for(run, index, from) {
         let name = &run.planned(step).name;
-        let target = if name == from { target.clone() } else { instance_target(target, name.as_str()) };
+        let target =
+            if name == from || is_of_row(step) { target.clone() } else { instance_target(target, name.as_str()) };
         let optional = !run.steps[step].has_passed();
         match run.outputs(step).and_then(|outputs| outputs.files.clone()) {
             Some(files) => to.push(Input { from: name.clone(), files, path: path.clone(), target, optional }),
@@ -142,14 +158,16 @@ fn add_inputs(
     Ok(())
 }
 
-/// The step with this name, or its instances if its matrix was computed.
-fn ran_for(run: &Run, name: &StepName) -> std::ops::Range<usize> {
-    run.named(name).map_or(0..0, |step| run.graph.instances.get(&step).cloned().unwrap_or(step..step + 1))
+/// What a name means to a step: the step with this name, its instances if its matrix was computed, or the one of the same
+/// row.
+fn ran_for(run: &Run, index: usize, name: &StepName) -> std::ops::Range<usize> {
+    let named = run.named(name).map(|node| run.seen_from(index, node));
+    named.map_or(0..0, |step| run.graph.instances.get(&step).cloned().unwrap_or(step..step + 1))
 }
 
 /// Of several steps, the worst outcome counts.
-fn result_of<'a>(run: &'a Run, names: &[StepName]) -> StepResult<'a> {
-    let mut steps = names.iter().flat_map(|name| ran_for(run, name));
+fn result_of<'a>(run: &'a Run, index: usize, names: &[StepName]) -> StepResult<'a> {
+    let mut steps = names.iter().flat_map(|name| ran_for(run, index, name));
     let outcome = steps.clone().map(|step| severity(run, step)).min().map_or("passed", |(_, word)| word);
     StepResult { outcome, values: steps.next().and_then(|step| run.outputs(step)).map(|outputs| &outputs.values) }
 }

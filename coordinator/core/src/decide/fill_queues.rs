@@ -259,6 +259,6 @@ pub(crate) fn group_member(run: &Run, id: RunId, index: usize) -> Option<(GroupN
 }
 
 pub(super) fn ready_step(run: &Run, id: RunId, index: usize) -> ReadyStep {
-    let depth = run.graph.depth[run.original(index)];
+    let depth = run.graph.depth[run.node(index)];
     ReadyStep { tenant: Arc::clone(&run.tenant), priority: run.planned(index).priority, run: id, step: index, depth }
 }

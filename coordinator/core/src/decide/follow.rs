@@ -159,7 +159,7 @@ impl Core {
     /// The open logs of followers, each with the log that it is a copy of. Looks at every attempt, so it is only for
     /// the start of a term.
     pub fn logs_to_copy(&self) -> Vec<(AttemptId, AttemptId)> {
-        let steps = self.state.runs.iter().flat_map(|(id, run)| run.steps.iter().map(|step| (*id, step)));
+        let steps = self.state.runs.iter().flat_map(|(id, run)| run.steps.iter().map(|(_, step)| (*id, step)));
         let attempts = steps.flat_map(|(run, step)| {
             (1..)
                 .map(Attempt)

@@ -11,7 +11,7 @@
 //! exclusive steps (P18).
 //!
 //! `spread` and `transfers` move snapshots to other hosts (P23), `cleanup` removes them (P27). `images`, `cache` and
-//! `follow` find the steps that need not run (P24 to P26).
+//! `follow` find the steps that need not run (P24 to P26). `rows` opens and closes the rows of a data set (P32).
 
 mod cache;
 mod cancel;
@@ -31,6 +31,7 @@ mod next;
 mod placement;
 mod rebuild;
 mod retry;
+mod rows;
 mod secrets;
 mod settle;
 mod spread;
@@ -40,7 +41,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use longshore_protocol::control::Control;
 use longshore_protocol::event::AttemptId;
-use longshore_protocol::{Epoch, Incarnation, PoolName, RunId, WorkerId};
+use longshore_protocol::{Epoch, ExecutionId, Incarnation, PoolName, RunId, WorkerId};
 
 pub(super) use self::dispatch::spec_of;
 pub(crate) use self::fill_queues::group_member;
@@ -48,9 +49,11 @@ use self::images::Resolving;
 pub use self::retry::NotRetried;
 use super::config::CoreConfig;
 use super::fleet::Fleet;
-use super::journal::{CacheChange, CacheKey, Effect, Entry, ImageName, Input, JobQueue, Millis, SecretsWanted};
+use super::journal::{
+    CacheChange, CacheKey, Effect, Entry, ImageName, Input, JobQueue, Millis, RowsWanted, SecretsWanted,
+};
 use super::schedule::{Demands, EqualSteps, FairShare, Groups, Lane, Ready, RunGroups, Slots};
-use super::state::{AttemptKey, Graph, Illegal, Ownership, Stage, State};
+use super::state::{AttemptKey, Graph, Illegal, Ownership, State};
 
 /// The state, and whatever is derived from it and from heartbeats.
 #[derive(Debug)]
@@ -79,6 +82,8 @@ pub struct Core {
     /// By pool: lanes of a worker or an Engine that have a free slot and still wait, because a step in the pool's lane goes
     /// first.
     yielding: BTreeMap<PoolName, BTreeSet<Lane>>,
+    /// The steps that wait for the answer to a [`RowsWanted`].
+    reading_rows: BTreeSet<(RunId, ExecutionId)>,
 }
 
 /// What one input led to.
@@ -90,11 +95,13 @@ pub struct Decision {
     pub effects: Vec<Effect>,
     /// To be sealed, and published with the effects (P29).
     pub secrets: Vec<SecretsWanted>,
+    /// To be read once the entries are saved (P32).
+    pub rows_wanted: Vec<RowsWanted>,
     /// Changes of cache records, to be saved with the entries (P25).
     pub cache: Vec<(CacheKey, CacheChange)>,
     /// Runs whose [`RunSummary`](super::view::RunSummary) changed.
     pub runs: BTreeSet<RunId>,
-    /// Steps, by index, whose [`StepView`](super::view::StepView) changed.
+    /// Steps, by index, whose [`StepView`](super::view::StepView) or [`RowView`](super::view::RowView) changed.
     pub touched: BTreeSet<(RunId, usize)>,
     /// Stale messages, or parts of messages, that were dropped (P12).
     pub fenced: Vec<Fenced>,
@@ -178,6 +185,7 @@ impl Core {
             equal: EqualSteps::default(),
             resolving: BTreeMap::new(),
             yielding: BTreeMap::new(),
+            reading_rows: BTreeSet::new(),
         }
     }
 
@@ -229,6 +237,7 @@ impl Core {
             Input::Gap { claim, stored } => self.on_gap(claim, *stored, now, &mut out),
             Input::LookedUp { key, record } => self.on_looked_up(key, record.as_deref(), now, &mut out),
             Input::LogCopied { claim, stored, whole } => self.on_log_copied(claim, *stored, *whole, now, &mut out),
+            Input::Rows { by, answer } => self.on_rows(*by, answer, now, &mut out),
             Input::RemoveSnapshots { snapshots } => self.remove_snapshots(snapshots, &mut out),
             Input::Drain { worker, draining } => self.tell(worker, Control::Drain { draining: *draining }, &mut out),
             Input::Debug { worker, session } => self.tell(worker, Control::Debug { session: *session }, &mut out),
@@ -269,8 +278,7 @@ impl Core {
             self.fleet.heard_now(worker);
         }
         for (id, run) in &self.state.runs {
-            let unsettled = (0..run.steps.len()).filter(|step| run.steps[*step].stage != Stage::Settled);
-            self.changed.extend(unsettled.map(|step| (*id, step)));
+            self.changed.extend(run.unsettled().map(|step| (*id, step)));
         }
     }
 

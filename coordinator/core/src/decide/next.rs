@@ -22,12 +22,16 @@ impl Core {
 
     fn decide_step(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
         let Some(run) = self.state.runs.get(&id) else { return };
-        if index >= run.steps.len() {
-            return;
+        let Some(step) = run.steps.get(index) else { return };
+        if step.stage == Stage::Settled {
+            return self.close_row(id, index, now, out);
+        }
+        if run.rows.head_of(index).is_some() {
+            return self.decide_member(id, index, now, out);
         }
         if run.graph.instances.contains_key(&index) {
             // Whatever happens to the run, it ends with its instances.
-            if run.steps[index].blockers == 0 && run.steps[index].stage != Stage::Settled {
+            if step.blockers == 0 {
                 self.settle_placeholder(id, index, now, out);
             }
             return;

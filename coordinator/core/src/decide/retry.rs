@@ -1,6 +1,8 @@
 //! The user retries a settled run.
 
-use longshore_protocol::{ExecutionId, RunId};
+use std::collections::BTreeMap;
+
+use longshore_protocol::{ExecutionId, Outcome, RunId};
 
 use super::{Core, Decision};
 use crate::journal::{Entry, Millis, NotPassed};
@@ -31,16 +33,21 @@ impl Core {
             return Err(NotRetried::Open);
         }
         // Per step: one that it waits for is retried; one that blocks it is not.
-        let (mut after_retried, mut blocked) = (vec![false; run.steps.len()], vec![false; run.steps.len()]);
+        let (mut after_retried, mut blocked) =
+            (vec![false; run.steps.listed.len()], vec![false; run.steps.listed.len()]);
         let (mut chosen, mut all_passed) = (Vec::new(), true);
+        let mut heads = BTreeMap::new();
         // In this order a step stands behind all that it waits for.
         let submitted = run.users_steps().filter(|step| !run.graph.placeholder.contains_key(step));
         for index in submitted.flat_map(|step| run.instances_of(step).chain([step])) {
             let step = &run.steps[index];
-            let not_passed = step.outcome.as_ref().filter(|outcome| !outcome.is_passed() && !run.is_excused(index));
-            all_passed &= not_passed.is_none();
-            let wanted = not_passed.is_some_and(|it| only.is_empty() || only.iter().any(|only| only.covers(it)));
-            let retried = (wanted || after_retried[index]) && !blocked[index];
+            let not_passed = outcome_unless_passed(run, index);
+            all_passed &= !is_wanted(run, index, &[]);
+            let mut retried = (is_wanted(run, index, only) || after_retried[index]) && !blocked[index];
+            // A row runs again with all its steps.
+            if let Some(head) = run.rows.head_of(index) {
+                retried = *heads.entry(head).or_insert(retried);
+            }
             chosen.extend(retried.then_some(step.execution));
             if let Some(&placeholder) = run.graph.placeholder.get(&index) {
                 after_retried[placeholder] |= retried;
@@ -80,5 +87,20 @@ impl Core {
             self.state.runs.entry(run).or_insert(recalled);
         }
         Ok(())
+    }
+}
+
+fn outcome_unless_passed(run: &Run, step: usize) -> Option<&Outcome> {
+    run.steps[step].outcome.as_ref().filter(|outcome| !outcome.is_passed() && !run.is_excused(step))
+}
+
+/// Whether a step ended as asked for. A head also counts if one of its members did, or one of their rows.
+fn is_wanted(run: &Run, step: usize, only: &[NotPassed]) -> bool {
+    let ended_so = |step: &usize| {
+        outcome_unless_passed(run, *step).is_some_and(|it| only.is_empty() || only.iter().any(|only| only.covers(it)))
+    };
+    match run.rows.sets.get(&step) {
+        Some(set) => set.members.iter().any(ended_so) || set.count(&NotPassed::verdicts(only)) > 0,
+        None => ended_so(&step),
     }
 }

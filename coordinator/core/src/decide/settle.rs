@@ -11,6 +11,9 @@ use crate::config::users_backoff;
 use crate::journal::{End, Entry, Millis, RetryCause};
 use crate::state::{AttemptKey, AttemptState, Run, Stage};
 
+/// An unscored row first waits as long as a step after this many faults of the fleet: a rate limit takes a while to end.
+const UNSCORED_FIRST: u32 = 3;
+
 impl Core {
     /// P6: an attempt's job reached no worker. Ignored if a worker has claimed it meanwhile.
     pub(super) fn job_gone(&mut self, key: AttemptKey, reason: &str, now: Millis, out: &mut Decision) {
@@ -101,7 +104,10 @@ impl Core {
     fn backoff(&self, id: RunId, index: usize, cause: RetryCause) -> Millis {
         let step = self.state.step(id, index);
         let (execution, attempt, charged) = (step.execution, step.last(), step.charged);
+        let outcome = step.attempts.last().and_then(AttemptState::outcome);
+        let is_unscored = outcome.is_some_and(|outcome| outcome.cause() == Some(InfraCause::Unscored));
         match cause {
+            RetryCause::Infra if is_unscored => self.config.backoff(execution, attempt, charged.infra + UNSCORED_FIRST),
             RetryCause::Infra => self.config.backoff(execution, attempt, charged.infra + 1),
             // P26: the next follower runs at once.
             RetryCause::Gone if step.attempts.last().is_some_and(|attempt| attempt.follows.is_some()) => 0,
@@ -176,6 +182,10 @@ impl Core {
     fn cancel_others(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
         let planned = run.planned(index);
+        // A failed row is a result, and so is a model that fails too many.
+        if run.rows.set_of(index).is_some() {
+            return;
+        }
         if planned.keep_going || run.ended_by().is_some() || run.failed_first.is_some() {
             return;
         }
@@ -198,5 +208,5 @@ impl Core {
 
 /// The steps that run only if this one passes.
 fn needing(run: &Run, step: usize) -> impl Iterator<Item = usize> {
-    run.graph.dependents[step].iter().copied().filter(move |after| !run.only_waits(step, *after))
+    run.dependents(step).filter(move |after| !run.only_waits(step, *after))
 }

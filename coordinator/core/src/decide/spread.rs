@@ -14,7 +14,7 @@ use super::placement::Placement;
 use super::{Core, Decision};
 use crate::journal::Millis;
 use crate::schedule::{Demand, DemandKey, Lane, WorkerSlots};
-use crate::state::{Run, StartSnapshot};
+use crate::state::{Run, StartSnapshot, is_of_row};
 
 /// Transfers of one worker at a time. An idle host must not fetch every snapshot that has steps waiting.
 const ORDERS_MAX: usize = 4;
@@ -96,7 +96,10 @@ impl Core {
     ) {
         let run = &self.state.runs[&id];
         let (Some(start), Some(copies)) = (run.start_snapshot(index), self.fleet.transfers.get(&key.1)) else { return };
-        let receivers = self.receivers(key, &start, &self.bytes_held(run, index), holders, now);
+        // Rows outside the window will start from the same files.
+        let is_first_of_row = is_of_row(index) && run.rows.row_index(index) == index;
+        let unopened = run.rows.set_of(index).filter(|_| is_first_of_row).map_or(0, |set| set.unopened());
+        let receivers = self.receivers(key, &start, &self.bytes_held(run, index), holders, unopened, now);
         if receivers.is_empty() || copies.pushing.is_some() {
             return;
         }
@@ -133,6 +136,7 @@ impl Core {
         start: &StartSnapshot,
         bytes_held: &BTreeMap<&EngineId, u64>,
         holders: &[WorkerId],
+        unopened: u64,
         now: Millis,
     ) -> Vec<WorkerId> {
         let (pool, snapshot, _, needs) = &**key;
@@ -154,7 +158,7 @@ impl Core {
         let mut receivers = Vec::new();
         for (worker, slots) in self.slots.idle(pool).chain(busy).filter(|(_, slots)| is_able(slots)) {
             let enough = coming >= demand.len() || copies.fetching.len() + receivers.len() >= FETCHES_MAX;
-            let wait_ms = demand.wait_ms(held + coming, now);
+            let wait_ms = demand.wait_ms(unopened, held + coming, now);
             if enough || wait_ms <= least_ms || (coming > 0 && slots.spare() == 0) {
                 break;
             }

@@ -92,9 +92,18 @@ impl Transfers {
 
     /// A run is settled: forgets the snapshots that no other run uses.
     pub(crate) fn forget(&mut self, run: RunId) {
+        self.forget_where(run, |_| true);
+    }
+
+    /// The same for some of a run's [users](Copies::users).
+    pub(crate) fn forget_where(&mut self, run: RunId, is_gone: impl Fn(Option<usize>) -> bool) {
         for snapshot in self.of_run.remove(&run).unwrap_or_default() {
             let Some(copies) = self.snapshots.get_mut(&snapshot) else { continue };
-            copies.users.retain(|(user, _)| *user != run);
+            copies.users.retain(|(user, step)| *user != run || !is_gone(*step));
+            if copies.users.iter().any(|(user, _)| *user == run) {
+                self.of_run.entry(run).or_default().insert(snapshot);
+                continue;
+            }
             if copies.users.is_empty()
                 && let Some(copies) = self.snapshots.remove(&snapshot)
             {

@@ -1,6 +1,6 @@
 //! What is journalled: facts and decisions, in the order in which they became true.
 
-use longshore_pipeline::Pipeline;
+use longshore_pipeline::{Pipeline, RowData};
 use longshore_protocol::event::{AttemptId, Hello};
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::transfer::Transfer;
@@ -12,6 +12,7 @@ use super::cache::{ImageName, Origin, ResolvedImage, SharedResult};
 use super::effect::JobQueue;
 use super::evaluation::Evaluation;
 use super::outcome::{NotPassed, RunOutcome};
+use super::rows::{Checkpoint, OpenedRow};
 
 /// One entry of the journal. The state is the sum of its entries.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, strum::IntoStaticStr)]
@@ -273,11 +274,56 @@ pub enum Entry {
         /// The attempt.
         attempt: Attempt,
     },
+    /// The rows of a range or of a step's output are checked and stored.
+    RowsPrepared {
+        /// The run.
+        run: RunId,
+        /// The step with `for_each`.
+        execution: ExecutionId,
+        /// Where they are.
+        data: RowData,
+    },
+    /// A row entered the window (P32): from now on it has a step for each member.
+    RowOpened {
+        /// The run.
+        run: RunId,
+        /// The step with `for_each`.
+        execution: ExecutionId,
+        /// The row.
+        opened: Box<OpenedRow>,
+    },
+    /// A row has its results. Its entries, and the step's previous entry of this kind, may leave the journal (P32).
+    RowClosed {
+        /// The run.
+        run: RunId,
+        /// The step with `for_each`.
+        execution: ExecutionId,
+        /// The first step of the row.
+        row: ExecutionId,
+        /// With this row.
+        checkpoint: Box<Checkpoint>,
+    },
+    /// Every row that the user's retry covers has opened again.
+    RowsReopened {
+        /// The run.
+        run: RunId,
+        /// The step with `for_each`.
+        execution: ExecutionId,
+    },
 }
 
 impl Entry {
     /// Its run; `None` if it is about a worker.
     pub fn run(&self) -> Option<RunId> {
+        self.about().map(|(run, _)| run)
+    }
+
+    /// Its step, if it is about one.
+    pub fn execution(&self) -> Option<ExecutionId> {
+        self.about()?.1
+    }
+
+    fn about(&self) -> Option<(RunId, Option<ExecutionId>)> {
         match self {
             Self::EventsProcessed { .. }
             | Self::Joined { .. }
@@ -285,26 +331,30 @@ impl Entry {
             | Self::LeaseEnded { .. } => None,
             Self::Submitted { run, .. }
             | Self::CancelAsked { run, .. }
-            | Self::StepCancelAsked { run, .. }
             | Self::RetryAsked { run, .. }
-            | Self::Evaluated { run, .. }
-            | Self::Dispatched { run, .. }
-            | Self::Accepted { run, .. }
-            | Self::Started { run, .. }
-            | Self::Ended { run, .. }
-            | Self::Retried { run, .. }
-            | Self::Settled { run, .. }
             | Self::RunSettled { run, .. }
-            | Self::LogClosed { run, .. }
-            | Self::SnapshotDropped { run, .. }
-            | Self::Released { run, .. }
-            | Self::FilesLost { run, .. }
-            | Self::Transferred { run, .. }
-            | Self::ImageResolved { run, .. }
-            | Self::Followed { run, .. }
-            | Self::Reused { run, .. }
-            | Self::Detached { run, .. }
-            | Self::RebuildStarted { run, .. } => Some(*run),
+            | Self::ImageResolved { run, .. } => Some((*run, None)),
+            Self::Transferred { run, execution, .. } => Some((*run, *execution)),
+            Self::StepCancelAsked { run, execution }
+            | Self::Evaluated { run, execution, .. }
+            | Self::Dispatched { run, execution, .. }
+            | Self::Accepted { run, execution, .. }
+            | Self::Started { run, execution, .. }
+            | Self::Ended { run, execution, .. }
+            | Self::Retried { run, execution, .. }
+            | Self::Settled { run, execution, .. }
+            | Self::LogClosed { run, execution, .. }
+            | Self::SnapshotDropped { run, execution, .. }
+            | Self::Released { run, execution }
+            | Self::FilesLost { run, execution, .. }
+            | Self::Followed { run, execution, .. }
+            | Self::Reused { run, execution, .. }
+            | Self::Detached { run, execution, .. }
+            | Self::RebuildStarted { run, execution, .. }
+            | Self::RowsPrepared { run, execution, .. }
+            | Self::RowOpened { run, execution, .. }
+            | Self::RowClosed { run, execution, .. }
+            | Self::RowsReopened { run, execution } => Some((*run, Some(*execution))),
         }
     }
 

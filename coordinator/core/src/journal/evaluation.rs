@@ -1,6 +1,7 @@
 //! What the core made of the results of the steps that a step waits for.
 
 use indexmap::IndexMap;
+use longshore_pipeline::RowLimits;
 use longshore_protocol::StepName;
 use longshore_protocol::features::Input;
 use longshore_protocol::job::Command;
@@ -24,6 +25,17 @@ pub enum Runs {
     Step(Rendered),
     /// The instances of its computed matrix, which are appended to the run. The step is their *placeholder*.
     Instances(Vec<PlannedInstance>),
+    /// The step of a row.
+    Row {
+        /// Its command and variables.
+        rendered: Rendered,
+        /// Replaces the image.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        image: Option<String>,
+        /// Replaces the limits.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        limits: Option<RowLimits>,
+    },
 }
 
 /// The parts of a step that have values of other steps in them.
@@ -73,7 +85,7 @@ impl Evaluation {
     /// The steps that it appends.
     pub fn instances(&self) -> &[PlannedInstance] {
         match &self.runs {
-            Runs::Step(_) => &[],
+            Runs::Step(_) | Runs::Row { .. } => &[],
             Runs::Instances(instances) => instances,
         }
     }

@@ -12,6 +12,7 @@ use longshore_protocol::{EngineId, Epoch, ExecutionId, RunId, SnapshotId, Worker
 use super::cache::{CacheKey, CacheRecord};
 use super::effect::JobQueue;
 use super::outcome::NotPassed;
+use super::rows::{RowsAnswer, RowsAsker};
 
 /// Milliseconds since the Unix epoch, as the driver passed them in. The core compares them with each other only.
 pub type Millis = u64;
@@ -110,6 +111,13 @@ pub enum Input {
         stored: Offsets,
         /// Whether the other log had no gap.
         whole: bool,
+    },
+    /// The answer to a [`RowsWanted`](super::RowsWanted) (P32).
+    Rows {
+        /// Who asked.
+        by: RowsAsker,
+        /// The rows.
+        answer: RowsAnswer,
     },
     /// The runs that kept these snapshots were deleted (P27). Those that an open run needs stay.
     RemoveSnapshots {

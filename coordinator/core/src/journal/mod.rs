@@ -8,6 +8,7 @@ mod evaluation;
 mod input;
 mod outcome;
 mod row_counts;
+mod rows;
 
 pub use attempt::{CacheLook, End, JournaledBase, LogGap, RetryCause};
 pub use cache::{CacheChange, CacheKey, CacheRecord, ImageName, Origin, ResolvedImage, SharedResult};
@@ -18,3 +19,6 @@ pub use evaluation::{Evaluation, PlannedInstance, Rendered, Runs};
 pub use input::{Input, Millis};
 pub use outcome::{NotPassed, RunOutcome};
 pub use row_counts::{Counted, RowCounts, Verdict};
+pub use rows::{
+    Checkpoint, Earlier, OpenedRow, RowCursor, RowStep, RowsAnswer, RowsAsker, RowsQuestion, RowsWanted, StoredRow,
+};

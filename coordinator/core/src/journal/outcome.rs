@@ -6,6 +6,8 @@ use longshore_protocol::Outcome;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::row_counts::Verdict;
+
 /// How a run ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
@@ -60,6 +62,17 @@ pub enum NotPassed {
 }
 
 impl NotPassed {
+    /// The verdicts of the rows that these cover; none stands for all.
+    pub(crate) fn verdicts(only: &[Self]) -> Vec<Verdict> {
+        let all = [
+            (Self::Failed, Verdict::Failed),
+            (Self::Infra, Verdict::Infra),
+            (Self::Infra, Verdict::Unscored),
+            (Self::NotRun, Verdict::Cancelled),
+        ];
+        all.into_iter().filter(|(kind, _)| only.is_empty() || only.contains(kind)).map(|(_, verdict)| verdict).collect()
+    }
+
     /// Whether a step with this outcome is one of them.
     pub(crate) fn covers(self, outcome: &Outcome) -> bool {
         match self {

@@ -45,10 +45,10 @@ impl Demand {
         *self.lanes.values().flatten().next().expect("no demand is empty")
     }
 
-    /// How long its last step would wait for one of so many slots.
-    pub(crate) fn wait_ms(&self, slots: usize, now: Millis) -> Millis {
+    /// How long its last step would wait for one of so many slots, if `more` steps are still to come.
+    pub(crate) fn wait_ms(&self, more: u64, slots: usize, now: Millis) -> Millis {
         let step_ms = self.step_ms.unwrap_or(FIRST_STEP_MS).max(now.saturating_sub(self.progress_at));
-        if slots == 0 { Millis::MAX } else { step_ms.saturating_mul(self.len().div_ceil(slots) as u64) }
+        if slots == 0 { Millis::MAX } else { step_ms.saturating_mul((self.len() as u64 + more).div_ceil(slots as u64)) }
     }
 }
 

@@ -48,7 +48,7 @@ pub(crate) struct Ready {
     /// INVARIANT: none is empty.
     lanes: BTreeMap<Lane, Waiting>,
     /// The lane of each step, and since when it is ready. INVARIANT: the exact reverse of the lanes' contents.
-    places: BTreeMap<RunId, BTreeMap<u32, (Arc<Lane>, Millis)>>,
+    places: BTreeMap<RunId, BTreeMap<usize, (Arc<Lane>, Millis)>>,
     /// Lanes that may have room now. Workers' lanes first: a step that continues in a parked container frees it.
     changed: BTreeSet<Lane>,
 }
@@ -74,7 +74,7 @@ struct Level {
 }
 
 /// Deeper steps first, so that a chain ends and frees its parked container before another begins. Then the pipeline's order.
-type Place = (Reverse<u32>, u32);
+type Place = (Reverse<u32>, usize);
 
 /// A step, with what is needed to find it in its lane.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,17 +88,13 @@ pub(crate) struct ReadyStep {
 
 impl ReadyStep {
     fn place(&self) -> Place {
-        (Reverse(self.depth), index(self.step))
+        (Reverse(self.depth), self.step)
     }
-}
-
-fn index(step: usize) -> u32 {
-    u32::try_from(step).expect("steps are counted in 32 bits")
 }
 
 impl Ready {
     pub(crate) fn lane_of(&self, run: RunId, step: usize) -> Option<&Arc<Lane>> {
-        self.places.get(&run)?.get(&index(step)).map(|(lane, _)| lane)
+        self.places.get(&run)?.get(&step).map(|(lane, _)| lane)
     }
 
     pub(crate) fn put(&mut self, lane: Lane, step: &ReadyStep, since: Millis) {
@@ -111,7 +107,7 @@ impl Ready {
         });
         waiting.steps += 1;
         *waiting.since.entry(since).or_default() += 1;
-        self.places.entry(step.run).or_default().insert(index(step.step), (Arc::clone(&waiting.lane), since));
+        self.places.entry(step.run).or_default().insert(step.step, (Arc::clone(&waiting.lane), since));
         waiting.order.insert(&step.tenant);
         let levels = waiting.tenants.entry(Arc::clone(&step.tenant)).or_default();
         let level = levels.entry(Reverse(step.priority)).or_default();
@@ -124,7 +120,7 @@ impl Ready {
     /// Returns the lane in which the step waited.
     pub(crate) fn remove(&mut self, step: &ReadyStep) -> Option<Arc<Lane>> {
         let of_run = self.places.get_mut(&step.run)?;
-        let (lane, since) = of_run.remove(&index(step.step))?;
+        let (lane, since) = of_run.remove(&step.step)?;
         if of_run.is_empty() {
             self.places.remove(&step.run);
         }
@@ -240,6 +236,6 @@ impl Ready {
     pub(crate) fn steps_in(&self, lane: &Lane) -> Vec<(RunId, usize)> {
         let tenants = self.lanes.get(lane).into_iter().flat_map(|waiting| waiting.tenants.values());
         let runs = tenants.flat_map(BTreeMap::values).flat_map(|level| &level.runs);
-        runs.flat_map(|(run, steps)| steps.iter().map(|(_, step)| (*run, *step as usize))).collect()
+        runs.flat_map(|(run, steps)| steps.iter().map(|(_, step)| (*run, *step))).collect()
     }
 }

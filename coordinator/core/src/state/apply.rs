@@ -10,7 +10,9 @@ use longshore_protocol::{Attempt, ExecutionId, Incarnation, Outcome, RunId, Work
 
 use super::check::{Checked, Illegal, ensure};
 use super::compact::CompactPipeline;
+use super::rows::Rows;
 use super::shared::Follows;
+use super::steps::{Steps, is_of_row};
 use super::{AttemptKey, AttemptState, Graph, Run, Stage, State, Step, Tally, Worker, recipes};
 use crate::journal::{Entry, LogGap, Millis, RunOutcome};
 
@@ -20,7 +22,7 @@ impl State {
         let checked = match entry {
             Entry::Submitted { run, tenant, pipeline } => self.submitted(*run, tenant, pipeline, at),
             Entry::CancelAsked { run, by } => self.cancel_asked(*run, by),
-            Entry::RetryAsked { run, steps, .. } => self.retry_asked(*run, steps, at),
+            Entry::RetryAsked { run, only, steps } => self.retry_asked(*run, only, steps, at),
             Entry::StepCancelAsked { run, execution } => self.step_cancel_asked(*run, *execution),
             Entry::EventsProcessed { worker, incarnation, number } => self.heard(worker, *incarnation, *number),
             Entry::Joined { worker, incarnation, hello } => self.joined(worker, *incarnation, hello),
@@ -55,6 +57,10 @@ impl State {
             }
             Entry::Reused { run, execution, attempt, shared } => self.reused(*run, *execution, *attempt, shared, at),
             Entry::Detached { run, execution, attempt } => self.detached(*run, *execution, *attempt),
+            Entry::RowsPrepared { run, execution, data } => self.rows_prepared(*run, *execution, data),
+            Entry::RowOpened { run, execution, opened } => self.row_opened(*run, *execution, opened, at),
+            Entry::RowClosed { run, execution, row, checkpoint } => self.row_closed(*run, *execution, *row, checkpoint),
+            Entry::RowsReopened { run, execution } => self.rows_reopened(*run, *execution),
         };
         checked.map_err(|why| Illegal { entry: entry.word(), of: entry.subject(), why })
     }
@@ -84,6 +90,7 @@ impl State {
             id,
             tenant: Arc::from(tenant),
             pipeline: CompactPipeline::new(tenant, pipeline, recipes::of_steps(tenant, pipeline, &graph)),
+            rows: Rows::of(pipeline, &graph),
             graph,
             submitted_at: at,
             settled_at: None,
@@ -95,8 +102,8 @@ impl State {
             cleanup_cancelled: false,
             failed_first: None,
             executions: steps.iter().map(|step| step.execution).collect(),
-            steps,
-            hidden: Vec::new(),
+            steps: Steps { listed: steps, of_rows: BTreeMap::new() },
+            hidden: 0,
             rendered_bytes: 0,
             tally: Tally::default(),
             rebuilds_open: 0,
@@ -135,6 +142,7 @@ impl State {
 
     fn step_cancel_asked(&mut self, run: RunId, execution: ExecutionId) -> Checked {
         let (run, step) = self.of(run, execution)?;
+        ensure(!is_of_row(step), "a row is cancelled with its step")?;
         let step = &mut run.steps[step];
         ensure(step.rebuild_of.is_none(), "a rebuild is no step of the user's")?;
         ensure(step.stage != Stage::Settled, "the step is settled")?;
@@ -177,6 +185,8 @@ impl State {
             ensure(run.steps[index].stage != Stage::Settled, "the step is settled")?;
             let passed = |instance: usize| run.steps[instance].has_passed();
             ensure(run.instances_of(index).all(passed), "an instance of it has not passed")?;
+        } else if run.rows.head_of(index).is_some() {
+            run.member_may_settle(index, outcome)?;
         } else {
             may_settle(&run.steps[index], outcome)?;
         }
@@ -199,10 +209,12 @@ impl State {
             run.release_ancestors(of);
             return Ok(());
         }
-        run.tally.settled += 1;
-        run.tally.failed += u32::from(outcome.is_users_failure());
-        run.tally.infra += u32::from(outcome.is_infra());
-        run.tally.cancelled += u32::from(matches!(outcome, Outcome::Cancelled { .. }));
+        if !is_of_row(index) {
+            run.tally.settled += 1;
+            run.tally.failed += u32::from(outcome.is_users_failure());
+            run.tally.infra += u32::from(outcome.is_infra());
+            run.tally.cancelled += u32::from(matches!(outcome, Outcome::Cancelled { .. }));
+        }
         for dependent in run.unblocked_by(index) {
             run.steps[dependent].blockers -= 1;
             run.steps[dependent].ready_at = at;

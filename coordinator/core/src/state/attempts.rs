@@ -5,7 +5,7 @@ use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::{Attempt, ExecutionId, Outcome, RunId, WorkerId};
 
 use super::check::{Checked, ensure};
-use super::{AttemptKey, AttemptState, Run, Stage, State, Step};
+use super::{AttemptKey, AttemptState, Run, Stage, State, Step, is_of_row};
 use crate::journal::{End, Millis, RetryCause};
 
 impl State {
@@ -73,7 +73,8 @@ impl State {
         current.started_at = Some(at);
         current.container = Some(container.to_owned());
         let (base, owner) = (current.base.clone(), current.owner.clone());
-        if let Some(parent) = run.parent(step)
+        // P32: a row leaves no trace outside itself. Its step's parent is always committed.
+        if let Some(parent) = run.parent(step).filter(|parent| is_of_row(*parent) == is_of_row(step))
             && let Some(files) = run.steps[parent].files.as_mut()
             && files.is_base(base.as_ref())
             && owner.as_ref() == Some(&files.worker)

@@ -6,7 +6,8 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use longshore_pipeline::{
-    Concurrency, Deferred, Parent, Pipeline, PlannedInput, PlannedStep, Retry, RunGroup, SnapshotRule, SourceDir, When,
+    Concurrency, Deferred, Parent, Pipeline, PlannedInput, PlannedStep, Retry, RowLimits, RunGroup, SnapshotRule,
+    SourceDir, When,
 };
 use longshore_protocol::StepName;
 use longshore_protocol::cache::RecipeHash;
@@ -166,6 +167,22 @@ impl CompactStep {
             }
         });
         steps.collect()
+    }
+
+    /// The same under another name, for a row.
+    pub(super) fn named(&self, name: StepName) -> Self {
+        Self { name, ..self.clone() }
+    }
+
+    /// Takes what the fields of a row decide.
+    pub(super) fn set(&mut self, image: Option<&String>, limits: Option<RowLimits>) {
+        if let Some(image) = image {
+            Arc::make_mut(&mut self.common).image = Some(image.clone());
+        }
+        if let Some(RowLimits { resources, gpus, timeout_ms }) = limits {
+            let spec = &mut Arc::make_mut(&mut self.common).spec;
+            (spec.resources, spec.features.shape.gpus, spec.timeout_ms) = (resources, gpus, timeout_ms);
+        }
     }
 
     /// What a job says of the step, except for its packed sources.

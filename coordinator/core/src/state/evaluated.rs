@@ -7,7 +7,7 @@ use longshore_protocol::{BlobHash, ExecutionId, RunId};
 use serde::Serialize;
 
 use super::check::{Checked, ensure};
-use super::{Run, Stage, State, Step};
+use super::{Run, Stage, State, Step, is_of_row};
 use crate::journal::{Evaluation, Millis, PlannedInstance, Rendered, Runs, input_bytes};
 
 /// What a step's jobs have beside its part of the pipeline.
@@ -31,6 +31,7 @@ impl State {
         ensure(run.awaits_evaluation(index), "the step has nothing to evaluate")?;
         let is_matrix = matches!(what.runs, Runs::Instances(_));
         ensure(is_matrix == run.planned(index).is_placeholder(), "only a computed matrix has instances")?;
+        ensure(matches!(what.runs, Runs::Row { .. }) == is_of_row(index), "only a row is evaluated as one")?;
         let inputs: Arc<[Input]> = what.inputs.clone().into();
         let contents: Vec<_> = inputs.iter().map(|input| (&input.files.blob, &input.path, &input.target)).collect();
         let contents = hash_of(&contents);
@@ -43,10 +44,23 @@ impl State {
                 run.rendered_bytes += rendered.bytes();
                 run.steps[index].evaluated = evaluated(rendered);
             }
+            // P32: not counted in the run's bytes. The window bounds them.
+            Runs::Row { rendered, image, limits } => {
+                run.steps[index].evaluated = evaluated(rendered);
+                run.rows.planned.get_mut(&index).ok_or("a rebuild is not evaluated")?.set(image.as_ref(), *limits);
+                if image.is_some() {
+                    let cached: Vec<_> =
+                        run.steps_of_row(index).filter(|it| run.planned(*it).cached.is_some()).collect();
+                    for step in cached {
+                        run.resolve_for_key(step);
+                    }
+                }
+                return Ok(());
+            }
             Runs::Instances(instances) => {
-                let first = run.steps.len();
+                let first = run.steps.listed.len();
                 run.add_instances(index, instances, at)?;
-                for (step, PlannedInstance { rendered, .. }) in run.steps[first..].iter_mut().zip(instances) {
+                for (step, PlannedInstance { rendered, .. }) in run.steps.listed[first..].iter_mut().zip(instances) {
                     run.rendered_bytes += rendered.bytes();
                     step.evaluated = evaluated(rendered);
                 }
@@ -61,7 +75,7 @@ impl Run {
     /// Whether a step uses results of others that were not looked at yet.
     pub(crate) fn awaits_evaluation(&self, step: usize) -> bool {
         let step = self.original(step);
-        self.planned(step).uses_results()
+        (self.planned(step).uses_results() || self.rows.sets.contains_key(&step))
             && self.steps[step].evaluated.is_none()
             && !self.graph.instances.contains_key(&step)
     }
@@ -73,7 +87,7 @@ impl Run {
 
     fn add_instances(&mut self, placeholder: usize, instances: &[PlannedInstance], at: Millis) -> Checked {
         let count = u32::try_from(instances.len()).map_err(|_| "steps are counted in 32 bits")?;
-        let first = self.steps.len();
+        let first = self.steps.listed.len();
         for instance in instances {
             if !self.executions.insert(ExecutionId::of_step(self.id, &instance.name)) {
                 self.executions.truncate(first);
@@ -82,6 +96,7 @@ impl Run {
         }
         let new = first..self.executions.len();
         self.steps
+            .listed
             .extend(new.clone().map(|step| Step { ready_at: at, ..Step::new(self.executions[step], 0, 0, None) }));
         self.steps[placeholder].blockers += count;
         self.graph.add_instances(placeholder, new.clone());

@@ -5,6 +5,7 @@ use longshore_protocol::event::AttemptResult;
 use longshore_protocol::{Attempt, EngineId, ExecutionId, Fence, ImageHash, RunId, SnapshotId, WorkerId};
 
 use super::check::{Checked, ensure};
+use super::steps::{is_of_row, of_rebuild};
 use super::{Run, Stage, State, Step};
 use crate::journal::{JournaledBase, Millis};
 
@@ -118,11 +119,12 @@ impl Run {
 
     /// Every step that continues with a step's files, hidden ones included.
     pub(crate) fn children_of(&self, step: usize) -> impl Iterator<Item = usize> {
-        let dependents = self.graph.dependents[step].iter().copied();
-        dependents.chain(self.hidden.iter().copied()).filter(move |child| self.parent(*child) == Some(step))
+        let dependents = self.dependents(step).flat_map(|after| self.with_rebuilds(after));
+        let rows = (!is_of_row(step)).then(|| self.steps.of_rows.keys().copied()).into_iter().flatten();
+        dependents.chain(rows).filter(move |child| self.parent(*child) == Some(step))
     }
 
-    fn with_rebuilds(&self, step: usize) -> impl Iterator<Item = usize> {
+    pub(crate) fn with_rebuilds(&self, step: usize) -> impl Iterator<Item = usize> {
         std::iter::once(step).chain(self.steps[step].rebuilds.iter().copied())
     }
 
@@ -245,12 +247,19 @@ impl State {
         ensure(run.open_rebuild(index).is_none(), "a rebuild of it is under way")?;
         let n = u32::try_from(step.rebuilds.len() + 1).map_err(|_| "rebuilds are counted in 32 bits")?;
         ensure(rebuild == ExecutionId::of_rebuild(execution, n), "its execution must follow from the step's")?;
-        let hidden = run.steps.len();
+        let hidden = if is_of_row(index) { of_rebuild(index, n as usize) } else { Some(run.steps.listed.len()) };
+        let hidden = hidden.ok_or("a row has too many rebuilds")?;
         let lost_because = run.steps[index].lost_because.take();
-        run.steps.push(Step { lost_because, ready_at: at, ..Step::new(rebuild, 0, 0, Some(index)) });
+        let step = Step { lost_because, ready_at: at, ..Step::new(rebuild, 0, 0, Some(index)) };
+        if is_of_row(index) {
+            run.steps.of_rows.insert(hidden, step);
+            run.rows.executions.insert(rebuild, hidden);
+        } else {
+            run.steps.listed.push(step);
+            run.executions.insert(rebuild);
+            run.hidden += 1;
+        }
         run.steps[index].rebuilds.push(hidden);
-        run.hidden.push(hidden);
-        run.executions.insert(rebuild);
         run.rebuilds_open += 1;
         if let Some(parent) = run.parent(hidden) {
             run.steps[parent].children += 1;

@@ -5,6 +5,7 @@ use longshore_protocol::features::{Build, ImageContents};
 use longshore_protocol::{ImageHash, RunId};
 
 use super::check::{Checked, ensure};
+use super::compact::CompactStep;
 use super::{Run, State};
 use crate::journal::{ImageName, ResolvedImage};
 
@@ -18,9 +19,14 @@ pub(crate) struct RunImage {
 }
 
 impl Run {
+    /// A step's ancestor that starts from an image, or the step itself.
+    fn root(&self, step: usize) -> &CompactStep {
+        self.planned(self.seen_from(step, self.graph.root[self.node(step)]))
+    }
+
     /// The image that a step's files start from.
     pub(crate) fn image_name(&self, step: usize) -> ImageName {
-        let root = &self.pipeline.steps[self.graph.root[self.original(step)]];
+        let root = self.root(step);
         let reference = root.image.clone().expect("a step without a parent has an image");
         ImageName { reference, pool: root.spec.pool.clone() }
     }
@@ -36,7 +42,7 @@ impl Run {
 
     /// How the image that a step's files start from is built, if it is not pulled.
     pub(crate) fn build(&self, step: usize) -> Option<&Build> {
-        self.pipeline.steps[self.graph.root[self.original(step)]].spec.features.build.as_deref()
+        self.root(step).spec.features.build.as_deref()
     }
 
     /// What stands for a step's image in its cache key. Two builds of the same files differ, so those count instead.
@@ -99,7 +105,12 @@ impl Run {
 
 impl State {
     pub(super) fn image_resolved(&mut self, run: RunId, name: &ImageName, found: Option<&ResolvedImage>) -> Checked {
-        let image = self.run(run)?.images.get_mut(name).ok_or("the run need not resolve this image")?;
+        let run = self.run(run)?;
+        // P32: the row that needed it may have left the journal.
+        if !run.rows.sets.is_empty() {
+            run.images.entry(name.clone()).or_default();
+        }
+        let image = run.images.get_mut(name).ok_or("the run need not resolve this image")?;
         ensure(!image.resolved || (image.found.is_some() && found.is_none()), "the image is resolved")?;
         (image.resolved, image.found) = (true, found.cloned());
         Ok(())

@@ -12,7 +12,10 @@ mod images;
 mod recipes;
 mod reopen;
 mod results;
+mod row_outcomes;
+mod rows;
 mod shared;
+mod steps;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,6 +34,9 @@ use self::evaluated::Evaluated;
 pub(crate) use self::files::{StartSnapshot, StepFiles};
 pub(crate) use self::graph::Graph;
 use self::images::RunImage;
+use self::rows::Rows;
+use self::steps::Steps;
+pub(crate) use self::steps::{in_same_row, is_of_row, member_of};
 use super::journal::{End, ImageName, Millis, RunOutcome};
 
 /// Every run in memory, and every worker that ever joined.
@@ -69,17 +75,16 @@ pub(crate) struct Run {
     pub(crate) cleanup_cancelled: bool,
     /// The step whose failure cancelled the others.
     pub(crate) failed_first: Option<String>,
-    /// INVARIANT: first the pipeline's steps in its order, then instances of computed matrices and hidden steps that rebuild
-    /// files (P20), as they were added.
-    pub(crate) steps: Vec<Step>,
-    /// The hidden ones among them.
-    pub(crate) hidden: Vec<usize>,
+    pub(crate) steps: Steps,
+    pub(crate) rows: Rows,
+    /// How many of the listed steps are hidden.
+    pub(crate) hidden: usize,
     /// The length of all inputs, and of all that was rendered with values of steps.
     pub(crate) rendered_bytes: usize,
-    /// The steps' executions. INVARIANT: in the order of `steps`. Its hash has a fixed seed, so that nothing varies between
+    /// The listed steps' executions. INVARIANT: in their order. Its hash has a fixed seed, so that nothing varies between
     /// runs; crafted names could slow down look-ups of their own run only, which has at most ten thousand steps.
     pub(crate) executions: IndexSet<ExecutionId, FixedState>,
-    /// Of the steps that are not hidden.
+    /// Of the listed steps that are not hidden.
     pub(crate) tally: Tally,
     /// Hidden steps that are not settled.
     pub(crate) rebuilds_open: u32,
@@ -229,7 +234,7 @@ impl State {
 
 impl Run {
     pub(crate) fn find(&self, execution: &ExecutionId) -> Option<usize> {
-        self.executions.get_index_of(execution)
+        self.executions.get_index_of(execution).or_else(|| self.rows.executions.get(execution).copied())
     }
 
     /// The step of an entry that the state accepted.
@@ -237,14 +242,19 @@ impl Run {
         self.find(execution).expect("the state accepted the entry, so its run has the step")
     }
 
-    /// The steps that are not hidden.
+    /// The listed steps that are not hidden.
     pub(crate) fn users_steps(&self) -> impl Iterator<Item = usize> {
-        (0..self.steps.len()).filter(|step| self.steps[*step].rebuild_of.is_none())
+        (0..self.steps.listed.len()).filter(|step| self.steps[*step].rebuild_of.is_none())
     }
 
     /// Their number.
     pub(crate) fn users_count(&self) -> usize {
-        self.steps.len() - self.hidden.len()
+        self.steps.listed.len() - self.hidden
+    }
+
+    /// The steps that are not settled, hidden ones and those of rows included.
+    pub(crate) fn unsettled(&self) -> impl Iterator<Item = usize> {
+        self.steps.iter().filter(|(_, step)| step.stage != Stage::Settled).map(|(index, _)| index)
     }
 
     /// Who wants the whole run to end.
@@ -264,7 +274,8 @@ impl Run {
     /// Who wants a step to end. A step with `keep_going` ignores the failure of others, and a clean-up step the first
     /// cancel of its run. A rebuild goes on while a step waits for it.
     pub(crate) fn cancelled_by(&self, step: usize) -> Option<CancelledBy> {
-        if self.steps[step].cancelled {
+        let is_row = is_of_row(step) && self.steps[step].rebuild_of.is_none();
+        if self.steps[if is_row { member_of(step) } else { step }].cancelled {
             return Some(CancelledBy::User);
         }
         if let Some(by) = self.ended_by() {
@@ -278,7 +289,7 @@ impl Run {
             return (self.steps[of].children == 0).then(|| self.who_ended_children(of));
         }
         let failed = self.failed_first.as_ref()?;
-        (!self.pipeline.steps[step].outlives_failures).then(|| CancelledBy::Sibling(failed.clone()))
+        (!self.planned(step).outlives_failures).then(|| CancelledBy::Sibling(failed.clone()))
     }
 
     /// Why no child waits for a step's files any more.
@@ -299,17 +310,35 @@ impl Run {
 
     /// The step's part of the pipeline; of a hidden step, that of the step it rebuilds.
     pub(crate) fn planned(&self, step: usize) -> &CompactStep {
-        &self.pipeline.steps[self.original(step)]
+        let step = self.original(step);
+        self.pipeline.steps.get(step).unwrap_or_else(|| &self.rows.planned[&step])
+    }
+
+    /// A step's place in the [`Graph`]: that of the step which it rebuilds, or of which it is a row.
+    pub(crate) fn node(&self, step: usize) -> usize {
+        if is_of_row(step) { member_of(step) } else { self.original(step) }
+    }
+
+    /// A node of the graph as a step sees it: its instance in the step's row, if it has one.
+    pub(crate) fn seen_from(&self, step: usize, node: usize) -> usize {
+        let has_instance = is_of_row(step) && self.rows.head_of(node) == self.rows.head_of(member_of(step));
+        if has_instance { in_same_row(step, node) } else { node }
+    }
+
+    /// The steps that wait for a step. A row's step has only those of its row.
+    pub(crate) fn dependents(&self, step: usize) -> impl Iterator<Item = usize> {
+        let all = self.graph.dependents[self.node(step)].iter().map(move |after| self.seen_from(step, *after));
+        all.filter(move |after| is_of_row(*after) == is_of_row(step))
     }
 
     /// The user's `retry` rule. A rebuild has none: it is the fleet's own work (P20).
     pub(crate) fn users_rule(&self, step: usize) -> Option<&Retry> {
-        self.steps[step].rebuild_of.is_none().then(|| &self.pipeline.steps[step].retry)
+        self.steps[step].rebuild_of.is_none().then(|| &self.planned(step).retry)
     }
 
     /// The step whose files it continues with.
     pub(crate) fn parent(&self, step: usize) -> Option<usize> {
-        self.graph.parent[self.original(step)]
+        self.graph.parent[self.node(step)].map(|parent| self.seen_from(step, parent))
     }
 
     /// The name under which people see it: `build`, or `build~2` for the second rebuild of `build`. No step's name has a

@@ -8,11 +8,11 @@ use std::collections::BTreeSet;
 use longshore_protocol::{ExecutionId, Outcome, RunId};
 
 use super::check::{Checked, ensure};
-use super::{Charged, Run, Stage, State};
-use crate::journal::{Millis, input_bytes};
+use super::{Charged, Run, Stage, State, is_of_row};
+use crate::journal::{Millis, NotPassed, input_bytes};
 
 impl State {
-    pub(super) fn retry_asked(&mut self, run: RunId, steps: &[ExecutionId], at: Millis) -> Checked {
+    pub(super) fn retry_asked(&mut self, run: RunId, only: &[NotPassed], steps: &[ExecutionId], at: Millis) -> Checked {
         let run = self.run(run)?;
         ensure(run.outcome.is_some(), "the run is not settled")?;
         ensure(!steps.is_empty(), "no step is named")?;
@@ -20,7 +20,7 @@ impl State {
         for execution in steps {
             let index = run.find(execution).ok_or("the run has no such execution")?;
             let step = &run.steps[index];
-            ensure(step.rebuild_of.is_none(), "a rebuild is no step of the user's")?;
+            ensure(step.rebuild_of.is_none() && !is_of_row(index), "it is no step of the user's")?;
             let passed = step.has_passed();
             ensure(!passed || run.pipeline.is_extended, "the step passed")?;
             ensure(reopened.insert(index), "the step is named twice")?;
@@ -39,12 +39,15 @@ impl State {
         run.failed_first = None;
         // An image that no host had may exist by now.
         run.images.values_mut().for_each(|image| image.resolved = image.found.is_some());
-        for step in &mut run.steps {
+        for step in &mut run.steps.listed {
             step.rebuild_failed = false;
             step.rebuilds_forgiven = step.rebuilds.len();
         }
         for index in reopened {
             run.reopen(index, at);
+            if let Some(set) = run.rows.sets.get_mut(&index) {
+                set.reopen(only);
+            }
         }
         Ok(())
     }

@@ -1,10 +1,12 @@
 //! What the end of a step means to the steps that wait for it.
 
+use longshore_pipeline::RowId;
 use longshore_protocol::features::Outputs;
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::{ExecutionId, Outcome, StepName};
 
-use super::{Run, Stage};
+use super::{Run, Stage, is_of_row};
+use crate::journal::{Counted, Verdict};
 
 impl Run {
     pub(crate) fn named(&self, name: &StepName) -> Option<usize> {
@@ -17,8 +19,12 @@ impl Run {
         if self.graph.instances.contains_key(&after) {
             return true;
         }
-        let written = self.graph.placeholder.get(&after).copied().unwrap_or(after);
-        !self.planned(after).when.is_passed() || self.graph.asked.contains(&(before, written))
+        // Each row decides for itself, and the step only adds them up.
+        if self.rows.head_of(after).is_some_and(|head| head != after) {
+            return true;
+        }
+        let written = self.graph.placeholder.get(&after).copied().unwrap_or_else(|| self.node(after));
+        !self.planned(after).when.is_passed() || self.graph.asked.contains(&(self.node(before), written))
     }
 
     /// Whether a step keeps one that waits for it from running.
@@ -31,7 +37,7 @@ impl Run {
 
     /// The steps that waited for a settled one and no longer do.
     pub(crate) fn unblocked_by(&self, step: usize) -> Vec<usize> {
-        self.graph.dependents[step].iter().copied().filter(|after| !self.blocks(step, *after)).collect()
+        self.dependents(step).filter(|after| !self.blocks(step, *after)).collect()
     }
 
     /// Whether a step may continue with the files that this one fails or is cancelled with.
@@ -53,11 +59,32 @@ impl Run {
     fn first_cause(&self, step: usize) -> Option<&Outcome> {
         let mut outcome = self.steps[step].outcome.as_ref()?;
         while let Outcome::Skipped { because } = outcome
-            && let Some(before) = self.named(&because.as_str().into())
+            && let Some(before) = self.blamed(step, because)
         {
             outcome = self.steps[before].outcome.as_ref()?;
         }
         Some(outcome)
+    }
+
+    /// The step that a skipped one names.
+    fn blamed(&self, skipped: usize, name: &str) -> Option<usize> {
+        match RowId::of_name(name).filter(|_| is_of_row(skipped)) {
+            Some((member, _)) => Some(self.seen_from(skipped, self.named(&member)?)),
+            None => self.named(&name.into()),
+        }
+    }
+
+    /// What the settled step of a row adds to the counts.
+    pub(crate) fn counted(&self, step: usize) -> Counted {
+        let last = self.steps[step].attempts.last();
+        let result = last.and_then(|attempt| attempt.result());
+        let has_started = last.is_some_and(|attempt| attempt.started_at.is_some());
+        Counted {
+            verdict: self.first_cause(step).map_or(Verdict::Skipped, Verdict::of),
+            cached: result.is_some_and(|result| result.cached),
+            container: result.and_then(|result| result.container_use),
+            exec_ms: result.filter(|_| has_started).map(|result| result.phases.exec_ms),
+        }
     }
 
     /// Whether it was skipped because of a false condition: its own, or that of a step that it waits for.

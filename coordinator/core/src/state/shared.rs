@@ -9,7 +9,7 @@ use longshore_protocol::{Attempt, ExecutionId, RunId, SnapshotId};
 
 use super::check::{Checked, ensure};
 use super::evaluated::hash_of;
-use super::{AttemptState, Run, Stage, State, Step};
+use super::{AttemptState, Run, Stage, State, Step, is_of_row};
 use crate::journal::{CacheKey, End, Millis, Origin, SharedResult};
 
 /// Whom an attempt follows.
@@ -41,7 +41,13 @@ impl Run {
                 break ancestor;
             }
         };
-        let ran = match &self.steps[cached].attempts.last()?.follows {
+        let last = self.steps[cached].attempts.last()?;
+        if is_of_row(cached) {
+            // Its execution does not follow from its name.
+            let Origin { run, step, at_ms } = self.origin(self.id, cached, last);
+            return Some(CacheKey::new(&recipe.with(&hash_of(&(run, step, at_ms))), image));
+        }
+        let ran = match &last.follows {
             Some(follows) => ExecutionId::of_step(follows.origin.run, &follows.origin.step),
             None => self.steps[cached].execution,
         };
@@ -50,6 +56,9 @@ impl Run {
 
     /// Adds what was not known at submission.
     fn with_evaluation(&self, mut recipe: RecipeHash, step: usize) -> Option<RecipeHash> {
+        if let Some(row) = self.rows.row_of(step) {
+            recipe = recipe.with(&row.hash);
+        }
         if self.other_images(step).next().is_some() {
             recipe = recipe.with(&hash_of(&self.other_contents(step)?));
         }
@@ -62,9 +71,7 @@ impl Run {
     /// Whether a step with a key commits its files. The record of a test, or of a row of an evaluation, needs none.
     pub(crate) fn caches_files(&self, step: usize) -> bool {
         let planned = self.planned(step);
-        self.graph.children[self.original(step)] > 0
-            || planned.has_cache_key
-            || planned.snapshot == SnapshotRule::Always
+        self.graph.children[self.node(step)] > 0 || planned.has_cache_key || planned.snapshot == SnapshotRule::Always
     }
 
     /// The name under which a worker looks for a step's cached files by itself, because the step has no key.

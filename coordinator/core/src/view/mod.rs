@@ -3,6 +3,7 @@
 mod backlog;
 mod live;
 mod missing;
+mod row_views;
 mod rows;
 mod steps;
 mod waiting;

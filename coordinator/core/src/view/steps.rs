@@ -4,6 +4,7 @@ use longshore_protocol::capabilities::Capability;
 use longshore_protocol::event::AttemptResult;
 use longshore_protocol::{RunId, WorkerId};
 
+use super::row_views::rows_view;
 use super::{
     AttemptView, RebuildView, RunSummary, RunView, RunningStep, SnapshotView, StepPhase, StepView, WorkerView,
 };
@@ -19,10 +20,10 @@ impl Core {
         Some(RunView { summary: summary(run, state), steps })
     }
 
-    /// One step of a run, by its index. Hidden steps have no view.
+    /// One step of a run, by its index. Hidden steps have no view, and those of rows [another](Self::row_view).
     pub fn step_view(&self, run: RunId, index: usize) -> Option<StepView> {
         let run = self.state.runs.get(&run)?;
-        run.steps.get(index)?.rebuild_of.is_none().then(|| step_view(run, index))
+        run.steps.listed.get(index)?.rebuild_of.is_none().then(|| step_view(run, index))
     }
 
     /// Whether a computed matrix appended this step to its run.
@@ -33,7 +34,7 @@ impl Core {
     /// What each step of a run is doing, by its index.
     pub fn step_phases(&self, run: RunId) -> impl Iterator<Item = (usize, StepPhase)> {
         let run = self.state.runs.get(&run).into_iter();
-        run.flat_map(|run| run.users_steps().map(|index| (index, phase(&run.steps[index]))))
+        run.flat_map(|run| run.users_steps().map(|index| (index, phase(run, index))))
     }
 
     /// A run without its steps.
@@ -118,20 +119,20 @@ fn summary(id: RunId, run: &Run) -> RunSummary {
     }
 }
 
-fn step_view(run: &Run, index: usize) -> StepView {
+pub(super) fn step_view(run: &Run, index: usize) -> StepView {
     let step = &run.steps[index];
     let end = step.attempts.last().and_then(|attempt| attempt.end.as_ref());
     StepView {
         step: run.planned(index).name.clone(),
         execution: step.execution,
-        phase: phase(step),
+        phase: phase(run, index),
         outcome: step.outcome.clone(),
         cancelling: step.cancelled && step.outcome.is_none(),
         cached: matches!(end, Some(End::Finished(AttemptResult { cached: true, .. }))),
         outputs: run.outputs(index).cloned().map(Box::new),
         attempts: attempt_views(step),
         rebuilds: step.rebuilds.iter().map(|rebuild| rebuild_view(run, *rebuild)).collect(),
-        rows: None,
+        rows: rows_view(run, index).map(Box::new),
     }
 }
 
@@ -141,7 +142,7 @@ fn rebuild_view(run: &Run, index: usize) -> RebuildView {
         name: run.log_name(index),
         execution: step.execution,
         because: step.lost_because.clone(),
-        phase: phase(step),
+        phase: phase(run, index),
         outcome: step.outcome.clone(),
         attempts: attempt_views(step),
     }
@@ -151,9 +152,13 @@ fn attempt_views(step: &Step) -> Vec<AttemptView> {
     (1..).zip(&step.attempts).map(|(number, attempt)| attempt_view(number, attempt)).collect()
 }
 
-fn phase(step: &Step) -> StepPhase {
+fn phase(run: &Run, index: usize) -> StepPhase {
+    let step = &run.steps[index];
+    let has_begun_rows =
+        || run.rows.head_of(index).is_some_and(|head| run.rows.sets[&head].checkpoint.began_at.is_some());
     match (step.stage, step.attempts.last()) {
         (Stage::Settled, _) => StepPhase::Settled,
+        _ if has_begun_rows() => StepPhase::Running,
         (Stage::Attempting, Some(AttemptState { started_at: Some(_), .. } | AttemptState { follows: Some(_), .. })) => {
             StepPhase::Running
         }

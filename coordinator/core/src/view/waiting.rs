@@ -6,7 +6,7 @@ use longshore_protocol::{PoolName, RunId, StepName, WorkerId};
 use crate::decide::{Core, group_member};
 use crate::journal::{ImageName, JobQueue, Millis};
 use crate::schedule::Lane;
-use crate::state::Stage;
+use crate::state::{Stage, is_of_row};
 
 /// The next thing that a step waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,8 +94,11 @@ impl Core {
             Stage::Waiting { not_before } => not_before,
         };
         if step.blockers > 0 {
-            let blocks = |before: &usize| run.blocks(*before, index) && run.graph.dependents[*before].contains(&index);
-            let blockers = run.users_steps().filter(blocks).map(|before| run.planned(before).name.clone());
+            let blocks =
+                |before: &usize| run.blocks(*before, index) && run.dependents(*before).any(|after| after == index);
+            let others: Vec<_> =
+                if is_of_row(index) { run.steps_of_row(index).collect() } else { run.users_steps().collect() };
+            let blockers = others.into_iter().filter(blocks).map(|before| run.planned(before).name.clone());
             return Some(WaitsFor::Steps(blockers.collect()));
         }
         if let Some(older) = self.run_before(id) {

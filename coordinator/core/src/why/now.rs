@@ -13,6 +13,9 @@ pub(super) fn now(timeline: &Timeline<'_>, present: Option<&LiveStep>) -> Vec<St
     let mut now = match timeline.phase() {
         StepPhase::Settled => return Vec::new(),
         StepPhase::Waiting => return waiting(timeline, present).into_iter().collect(),
+        StepPhase::Running if timeline.has_rows => {
+            return vec!["its rows are running; `why` explains each of them".to_owned()];
+        }
         StepPhase::Queued => queued(timeline, present),
         StepPhase::Preparing | StepPhase::Running => at_worker(timeline, present),
     };

@@ -51,7 +51,10 @@ impl<'a> RunProgress<'a> {
         let (execution, phase) = match entry {
             Entry::Dispatched { execution, .. } => (execution, StepPhase::Queued),
             Entry::Accepted { execution, .. } => (execution, StepPhase::Preparing),
-            Entry::Started { execution, .. } | Entry::Followed { execution, .. } => (execution, StepPhase::Running),
+            Entry::Started { execution, .. }
+            | Entry::Followed { execution, .. }
+            | Entry::RowOpened { execution, .. }
+            | Entry::RowClosed { execution, .. } => (execution, StepPhase::Running),
             Entry::Ended { execution, .. } | Entry::Reused { execution, .. } => (execution, StepPhase::Waiting),
             Entry::Settled { execution, outcome, .. } => {
                 self.steps.insert(*execution, Progress { phase: StepPhase::Settled, outcome: Some(outcome) });

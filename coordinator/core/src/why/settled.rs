@@ -52,6 +52,7 @@ impl Timeline<'_> {
                 format!("it was cancelled because {failed} failed (neither of them has keep_going)")
             }
             Outcome::Passed | Outcome::Cancelled { .. } => format!("it {ended}"),
+            _ if self.has_rows => format!("it {ended}"),
             outcome if outcome.cause() == Some(InfraCause::Poison) => format!("it {ended}; it is not retried any more"),
             outcome if outcome.is_infra() => match self.retries.fleet {
                 0 => format!("it {ended}"),

@@ -75,7 +75,11 @@ impl<'a> Timeline<'a> {
                 | Entry::ImageResolved { .. }
                 | Entry::Followed { .. }
                 | Entry::Reused { .. }
-                | Entry::Detached { .. },
+                | Entry::Detached { .. }
+                | Entry::RowsPrepared { .. }
+                | Entry::RowOpened { .. }
+                | Entry::RowClosed { .. }
+                | Entry::RowsReopened { .. },
                 _,
             ) => {}
         }

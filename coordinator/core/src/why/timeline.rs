@@ -1,6 +1,6 @@
 //! The timeline of one step, read from its run's journal.
 
-use longshore_pipeline::{Parent, Pipeline, PlannedStep};
+use longshore_pipeline::{Parent, Pipeline, PlannedStep, RowId};
 use longshore_protocol::event::AttemptResult;
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::{Attempt, ExecutionId, Outcome, PoolName, RunId, StepName, WorkerId};
@@ -9,7 +9,7 @@ use super::progress::{Progress, RunProgress};
 use super::words::{self, list, time};
 use super::{About, TimelineEntry, cache, ended};
 use crate::journal::{
-    CacheLook, End, Entry, Evaluation, JobQueue, JournaledBase, Millis, NotPassed, Origin, RetryCause, Runs,
+    CacheLook, End, Entry, Evaluation, JobQueue, JournaledBase, Millis, NotPassed, OpenedRow, Origin, RetryCause, Runs,
 };
 use crate::view::Missing;
 use crate::view::StepPhase;
@@ -35,6 +35,8 @@ pub(super) struct Timeline<'a> {
     /// The equal step that its current attempt follows.
     pub(super) follows: Option<&'a Origin>,
     no_cache: bool,
+    /// It stands for rows.
+    pub(super) has_rows: bool,
 }
 
 /// An attempt that has not ended.
@@ -69,28 +71,45 @@ impl<'a> Timeline<'a> {
             let Entry::Evaluated { execution, evaluation, .. } = entry else { return None };
             evaluation.instances().iter().any(|instance| instance.name == *name).then_some(*execution)
         });
+        let row = entries.iter().rev().find_map(|(_, entry)| {
+            let Entry::RowOpened { opened, .. } = entry else { return None };
+            opened.steps.iter().any(|step| step.name == *name).then_some(&**opened)
+        });
+        let written =
+            row.and_then(|_| RowId::of_name(name.as_str())).map_or_else(|| name.clone(), |(member, _)| member);
         let step = pipeline.steps.iter().find(|step| match placeholder {
             Some(execution) => ExecutionId::of_step(run, &step.name) == execution,
-            None => step.name == *name,
+            None => step.name == written,
         })?;
-        let mut timeline = Self::begin(run, pipeline, step, name, *at);
+        let mut timeline = Self::begin(run, pipeline, (step, row), name, *at);
         entries[1..].iter().for_each(|(at, entry)| timeline.follow(*at, entry));
         Some(timeline)
     }
 
-    fn begin(run: RunId, pipeline: &Pipeline, step: &'a PlannedStep, name: &StepName, at: Millis) -> Self {
+    fn begin(
+        run: RunId,
+        pipeline: &Pipeline,
+        (step, row): (&'a PlannedStep, Option<&'a OpenedRow>),
+        name: &StepName,
+        at: Millis,
+    ) -> Self {
+        // The step that a name in the pipeline means: the one of the same row, if there is one.
+        let meant = |name: &'a StepName| {
+            let of_row = row.and_then(|row| row.steps.iter().find(|step| step.name == row.id().name(name)));
+            of_row.map_or_else(|| (ExecutionId::of_step(run, name), name), |step| (step.execution, &step.name))
+        };
         let parent = match &step.parent {
-            Parent::Step(parent) => Some(ExecutionId::of_step(run, parent)),
+            Parent::Step(parent) => Some(meant(parent).0),
             Parent::Image(_) => None,
         };
         let mut timeline = Self {
             run,
             entries: Vec::new(),
-            execution: ExecutionId::of_step(run, name),
+            execution: if row.is_some() { meant(&step.name).0 } else { ExecutionId::of_step(run, name) },
             step,
             name: name.clone(),
             parent,
-            progress: RunProgress::new(step.waits_for().map(|name| (ExecutionId::of_step(run, name), name))),
+            progress: RunProgress::new(step.waits_for().map(meant)),
             attempt: None,
             backoff_until: None,
             retries: Retries::default(),
@@ -98,6 +117,7 @@ impl<'a> Timeline<'a> {
             run_cancelled: false,
             follows: None,
             no_cache: pipeline.no_cache,
+            has_rows: row.is_none() && has_rows(pipeline, step),
         };
         let needed = list(step.waits_for());
         let needed = if needed.is_empty() { "no other step".to_owned() } else { needed };
@@ -187,6 +207,13 @@ impl<'a> Timeline<'a> {
             Entry::StepCancelAsked { execution, .. } if *execution == own => {
                 self.cancelled = true;
                 self.add(at, About::Cancelled, "the user cancelled this step".to_owned());
+            }
+            Entry::RowsPrepared { execution, data, .. } if *execution == own => {
+                self.add(at, About::Waits, format!("its rows were read: there are {}", data.count));
+            }
+            Entry::RowOpened { opened, .. } if opened.steps.iter().any(|step| step.execution == own) => {
+                let again = if opened.steps[0].earlier.is_some() { " again, because the user retried it" } else { "" };
+                self.add(at, About::Waits, format!("the row with the key {:?} had its turn{again}", opened.row.key));
             }
             Entry::Evaluated { execution, evaluation, .. } => self.evaluated(at, *execution, evaluation),
             Entry::Dispatched { execution, attempt, queue, base, cache, .. } if *execution == own => {
@@ -372,4 +399,19 @@ impl<'a> Timeline<'a> {
             text: format!("{by}{wait}"),
         });
     }
+}
+
+/// Whether a step or one of its ancestors has `for_each`.
+fn has_rows(pipeline: &Pipeline, step: &PlannedStep) -> bool {
+    let mut wanted = &step.name;
+    // A parent stands before its children.
+    for step in pipeline.steps.iter().rev() {
+        match &step.parent {
+            _ if step.name != *wanted => {}
+            _ if step.for_each.is_some() => return true,
+            Parent::Step(parent) => wanted = parent,
+            Parent::Image(_) => break,
+        }
+    }
+    false
 }

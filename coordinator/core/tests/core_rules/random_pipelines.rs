@@ -1,5 +1,5 @@
-//! Random pipelines with conditions, values and computed matrices, under failures, lost files, cancels, retries and new
-//! leaders. Whatever happens, a run settles, the journal replays, and no snapshot stays.
+//! Random pipelines with conditions, values, computed matrices and rows, under failures, lost files, cancels, retries
+//! and new leaders. Whatever happens, a run settles, the journal replays, and no snapshot stays.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -54,6 +54,26 @@ fn file(dice: &mut Dice) -> String {
         writeln!(file, "- {{name: s{step}, outputs: [out], {}}}", keys.join(", ")).unwrap();
     }
     file
+}
+
+/// Steps to append: one with rows, some that continue them, and one that waits for them.
+fn rows(dice: &mut Dice) -> String {
+    let when = ["keep_going: true", "when: always", "cache: true", "retry: 1", "priority: 0"];
+    let (count, repeat, parallel) = (1 + dice.below(4), 1 + dice.below(2), 1 + dice.below(4));
+    let mut file = format!(
+        "- {{name: r0, from: s0, outputs: [out], for_each: {{range: {count}, repeat: {repeat}, parallel: {parallel}}}, {}}}\n",
+        when[dice.below(5)]
+    );
+    let members = 1 + dice.below(3);
+    for step in 1..members {
+        let (from, input, when) = (dice.below(step), dice.below(step), when[dice.below(5)]);
+        writeln!(
+            file,
+            "- {{name: r{step}, from: r{from}, outputs: [out], inputs: [{{from: r{input}, target: /in}}], {when}}}"
+        )
+        .unwrap();
+    }
+    file + &format!("- {{name: last, needs: [r{}], {}}}\n", dice.below(members), when[dice.below(5)])
 }
 
 /// The core, and what its one worker has.
@@ -118,8 +138,14 @@ impl World {
             }
         }
         let steps = self.core.run_view(run).unwrap().steps;
-        let attempts =
-            steps.iter().flat_map(|step| step.rebuilds.iter().flat_map(|it| &it.attempts).chain(&step.attempts));
+        let of_rows = self.core.rows.results.values();
+        assert!(of_rows.clone().all(|row| row.verdict.is_some()), "a row is open: {file}");
+        let counted: u64 = steps.iter().filter_map(|step| Some(step.rows.as_ref()?.counts.results())).sum();
+        assert_eq!(counted, of_rows.len() as u64, "{file}");
+        let attempts = steps
+            .iter()
+            .chain(of_rows.map(|row| &row.view))
+            .flat_map(|step| step.rebuilds.iter().flat_map(|it| &it.attempts).chain(&step.attempts));
         for snapshot in attempts.filter_map(|attempt| attempt.snapshot.as_ref()) {
             assert!(snapshot.is_cached() || self.removed.contains(snapshot), "{snapshot} stays: {file}{steps:#?}");
         }
@@ -130,10 +156,15 @@ impl World {
 fn every_run_settles_and_leaves_no_snapshot() {
     for seed in 0..std::env::var("RANDOM_PIPELINES").map_or(SEEDS, |count| count.parse().unwrap()) {
         let mut dice = Dice(seed);
-        let file = file(&mut dice);
+        let mut file = file(&mut dice);
+        let mut core = TestCore::with_current_worker();
+        if seed % 4 == 3 {
+            file += &rows(&mut dice);
+            core = TestCore::new();
+            core.join_newest("a", 50);
+        }
         println!("seed {seed}\n{file}");
-        let mut world =
-            World { core: TestCore::with_current_worker(), dice, jobs: Vec::new(), removed: BTreeSet::new() };
+        let mut world = World { core, dice, jobs: Vec::new(), removed: BTreeSet::new() };
         let (run, submitted) = world.core.submit_file(&file);
         world.follow(&submitted);
         world.settle(run, &file);

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use longshore_core::NotRetried;
-use longshore_core::journal::{CacheChange, CacheKey, Entry, SecretsWanted};
+use longshore_core::journal::{CacheChange, CacheKey, Entry, RowsWanted, SecretsWanted};
 use longshore_protocol::broker::Delivery;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{Attempt, ExecutionId, RunId};
 use tokio::sync::oneshot;
 
+use crate::driver::open_rows::ClosedRow;
 use crate::driver::request::SubmitReply;
 use crate::store::batch::Batch;
 
@@ -19,6 +20,10 @@ pub(super) struct Changes {
     pub(super) cache: Vec<(CacheKey, CacheChange)>,
     /// Secrets that are not in the outbox yet.
     pub(super) secrets: Vec<SecretsWanted>,
+    /// Rows to read once the batch is saved.
+    pub(super) rows_wanted: Vec<RowsWanted>,
+    /// Rows that closed, by their first steps.
+    pub(super) closed_rows: BTreeMap<ExecutionId, ClosedRow>,
     /// Runs whose summary changed.
     pub(super) runs: BTreeSet<RunId>,
     /// Steps whose view changed, by index.
@@ -87,6 +92,8 @@ impl Changes {
     pub(super) fn is_empty(&self) -> bool {
         let Batch {
             entries,
+            archived: _, // only with entries
+            results: _,  // likewise
             runs,
             steps,
             outbox,

@@ -3,7 +3,7 @@
 //! * [`commands`], [`submit`], [`messages`], [`output`] and [`reports`] turn inputs into inputs of the core;
 //! * [`cache`] answers what the core wants to know of cache records, [`secrets`] sends what it grants;
 //! * [`changes`] collects what the core decides: journal entries, changed views, messages to publish;
-//! * [`webhooks`] adds the deliveries for what was settled;
+//! * [`rows`] adds the results of rows, [`webhooks`] the deliveries for what was settled;
 //! * [`save`] writes them in one transaction, then publishes, replies and acks.
 
 mod cache;
@@ -13,12 +13,13 @@ mod gauges;
 mod messages;
 mod output;
 mod reports;
+mod rows;
 mod save;
 mod secrets;
 mod submit;
 mod webhooks;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use changes::Changes;
@@ -34,6 +35,7 @@ use super::inputs::Arrival;
 use super::job_queues::broker_queue;
 use super::lease_clock::ReturnedTicks;
 use super::log_copies::LogCopies;
+use super::open_rows::OpenRows;
 use super::open_steps::OpenSteps;
 use super::pool_gauges::PoolGauges;
 use super::recover::{Outbox, Recovered};
@@ -62,6 +64,9 @@ pub(super) struct Writer {
     early: BTreeSet<(RunId, ExecutionId, Attempt)>,
     ticks: ReturnedTicks,
     open_steps: OpenSteps,
+    rows: OpenRows,
+    /// Of the steps of open rows: how their last log ends.
+    last_lines: BTreeMap<ExecutionId, Option<String>>,
     pool_gauges: PoolGauges,
     usage: TenantUsage,
     last_save: Instant,
@@ -72,7 +77,7 @@ pub(super) struct Writer {
 
 impl Writer {
     pub(super) fn new(shared: Shared, epoch: Epoch, recovered: Recovered, tasks: TaskHandles) -> Self {
-        let Recovered { core, newest, counters, outbox, logs, open_steps, usage, webhooks } = recovered;
+        let Recovered { core, newest, counters, outbox, logs, open_steps, rows, usage, webhooks } = recovered;
         tasks.webhooks.send_replace(webhooks);
         Self {
             shared,
@@ -87,6 +92,8 @@ impl Writer {
             early: BTreeSet::new(),
             ticks: ReturnedTicks::new(),
             open_steps,
+            rows,
+            last_lines: BTreeMap::new(),
             pool_gauges: PoolGauges::default(),
             usage,
             last_save: Instant::now(),
@@ -162,7 +169,7 @@ impl Writer {
 
     /// Passes an input to the core and collects what it decides.
     fn apply(&mut self, input: &Input, changes: &mut Changes) {
-        let Decision { entries, effects, secrets, cache, runs, touched, fenced, repeats } =
+        let Decision { entries, effects, secrets, rows_wanted, cache, runs, touched, fenced, repeats } =
             self.core.apply(input, self.now);
         for kind in fenced {
             count_fenced(kind.word());
@@ -179,6 +186,7 @@ impl Writer {
         }
         changes.cache.extend(cache);
         changes.secrets.extend(secrets);
+        changes.rows_wanted.extend(rows_wanted);
         changes.runs.extend(runs);
         changes.steps.extend(touched);
         // P12: output that came before its claim is requested again, now that the attempt has an owner.
@@ -191,6 +199,7 @@ impl Writer {
 
     /// Appends an entry to the journal. Returns the claimed attempt if its output came too early.
     fn append(&mut self, entry: Entry, changes: &mut Changes) -> Option<AttemptId> {
+        self.note_row(self.counters.seq + 1, &entry, changes);
         let mut claimed = None;
         match &entry {
             Entry::LogClosed { run, execution, attempt, gap } => {
@@ -230,6 +239,10 @@ impl Writer {
             | Entry::ImageResolved { .. }
             | Entry::Reused { .. }
             | Entry::Detached { .. }
+            | Entry::RowsPrepared { .. }
+            | Entry::RowOpened { .. }
+            | Entry::RowClosed { .. }
+            | Entry::RowsReopened { .. }
             | Entry::RebuildStarted { .. } => {}
         }
         self.usage.note(&entry);

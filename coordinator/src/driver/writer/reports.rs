@@ -26,6 +26,7 @@ impl Writer {
                 }
             }
             TaskResult::Copied(piece) => self.copied(piece, changes),
+            TaskResult::Rows { by, answer } => self.apply(&Input::Rows { by, answer }, changes),
             TaskResult::Sealed { claim, chunks } => self.sealed(&claim, chunks, changes),
             TaskResult::Documents { changes: documents, reply } => {
                 changes.batch.documents.extend(documents);

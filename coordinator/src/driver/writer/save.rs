@@ -14,7 +14,7 @@ use super::{Changes, Writer};
 use crate::driver::inputs::TaskResult;
 use crate::metrics::{attempt_started, attempt_waited, entry_saved};
 use crate::store::StoreError;
-use crate::store::batch::{EntryRow, RunRow, StepRow};
+use crate::store::batch::{Batch, EntryRow, RunRow, StepRow};
 
 impl Writer {
     /// Saves a batch in one transaction. `inputs` is how many it has.
@@ -47,6 +47,7 @@ impl Writer {
                 changes.batch.steps.push(StepRow { change: self.counters.change, run: *run, index: *index, view });
             }
         }
+        self.add_results(changes);
         let done_by_steps = changes.steps.iter().map(|(run, _)| *run).filter(|run| self.core.is_done(*run));
         let runs: BTreeSet<RunId> = changes.runs.iter().copied().chain(done_by_steps).collect();
         for run in runs {
@@ -72,8 +73,9 @@ impl Writer {
         }
         metrics::counter!("longshore_log_chunks_total").increment(changes.batch.chunks.len() as u64);
         for row in &changes.batch.entries {
-            self.count_entry(row, &changes.batch.steps);
+            self.count_entry(row, &changes.batch);
         }
+        self.move_rows_on(&mut changes);
         for run in &changes.done {
             self.forget(*run);
         }
@@ -104,7 +106,7 @@ impl Writer {
             }
         }
         let batch = &changes.batch;
-        let steps = batch.steps.iter().map(|row| row.run);
+        let steps = batch.steps.iter().map(|row| row.run).chain(batch.results.iter().map(|row| row.run));
         let runs = batch.runs.iter().map(|row| row.summary.run);
         let log_rows = batch.log_rows.iter().map(|row| row.claim.run);
         let log_ends = batch.log_ends.iter().map(|end| end.claim.run);
@@ -113,14 +115,14 @@ impl Writer {
         self.shared.feed.saved(changed);
     }
 
-    fn count_entry(&self, row: &EntryRow, steps: &[StepRow]) {
+    fn count_entry(&self, row: &EntryRow, batch: &Batch) {
         entry_saved(&row.entry);
         if let Some(waited) = self.core.waited(&row.entry, row.at_ms) {
             attempt_waited(&waited);
         }
         if let Entry::Started { execution, attempt, .. } = &row.entry {
-            let views = steps.iter().filter(|step| step.view.execution == *execution);
-            let attempts = views.flat_map(|step| &step.view.attempts);
+            let views = batch.steps.iter().map(|step| &step.view).chain(batch.results.iter().map(|row| &row.view.view));
+            let attempts = views.filter(|view| view.execution == *execution).flat_map(|view| &view.attempts);
             attempts.filter(|view| view.attempt == *attempt).for_each(attempt_started);
         }
     }

@@ -7,11 +7,11 @@ use super::super::Db;
 use super::Connection;
 use crate::store::StoreError;
 
-/// Rows in one statement. SQLite allows 32,766 bound values in one, Postgres 65,535. The widest row has 9.
+/// Rows in one statement. SQLite allows 32,766 bound values in one, Postgres 65,535. The widest row has 10.
 pub(super) const ROWS: usize = 500;
 
-/// Statements with at most so many rows, as for a single event, are kept prepared. Eleven kinds with up to eight rows
-/// each are fewer than the hundred that a connection keeps.
+/// Statements with at most so many rows, as for a single event, are kept prepared. Those of the kinds that a fleet uses all
+/// the time are fewer than the hundred that a connection keeps.
 pub(super) const ROWS_PREPARED: usize = 8;
 
 /// Inserts many rows with one statement. A statement for each row means a round trip to the database's thread for each,

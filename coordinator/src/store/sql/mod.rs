@@ -14,6 +14,7 @@ mod insert;
 mod log_rows;
 mod recover;
 mod results;
+mod result_rows;
 mod retention;
 mod runs;
 mod secrets;
@@ -24,6 +25,7 @@ use std::time::Duration;
 
 use longshore_core::journal::{CacheKey, CacheRecord, Entry, Millis};
 use longshore_core::view::{RowView, RunSummary, StepView};
+use longshore_pipeline::RowId;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::secret::Sealed;
 use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, StepName};
@@ -35,6 +37,7 @@ use crate::store::documents::{DocumentRange, Kind};
 use crate::store::log_rows::{RowPlace, Selection, StoredRow};
 use crate::store::recover::{Counters, JournalRow, OpenLog};
 use crate::store::results::ResultQuery;
+use crate::store::row_journal::{RowJournal, StoredResult};
 use crate::store::runs::{Changed, RunFilter, RunState, Submitted};
 use crate::store::{Answer, Store, StoreError};
 
@@ -88,7 +91,7 @@ impl Store for SqlStore {
         within(WRITE_MAX, self.is_known(run))
     }
 
-    fn entries_to_replay(&self) -> Answer<'_, Vec<(Millis, Entry)>> {
+    fn entries_to_replay(&self) -> Answer<'_, Vec<JournalRow>> {
         within(READ_MAX, self.entries_to_replay())
     }
 
@@ -202,6 +205,20 @@ impl Store for SqlStore {
 
     fn documents<'a>(&'a self, range: DocumentRange<'a>) -> Answer<'a, Vec<String>> {
         within(READ_MAX, self.documents(range))
+    }
+
+    fn result<'a>(&'a self, run: RunId, step: &'a StepName, id: RowId) -> Answer<'a, Option<StoredResult>> {
+        within(READ_MAX, self.result(run, step, id))
+    }
+
+    fn rows_keeping<'a>(
+        &'a self,
+        run: RunId,
+        head: &'a StepName,
+        after: RowId,
+        limit: u32,
+    ) -> Answer<'a, Vec<(RowId, RowJournal)>> {
+        within(READ_MAX, self.rows_keeping(run, head, after, limit))
     }
 
     fn is_log_open<'a>(&'a self, claim: &'a AttemptId) -> Answer<'a, bool> {

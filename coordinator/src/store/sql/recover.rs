@@ -15,10 +15,10 @@ use crate::store::runs::RunState;
 use crate::store::{StoreError, count, from_json, from_text, sql};
 
 impl SqlStore {
-    pub(super) async fn entries_to_replay(&self) -> Result<Vec<(Millis, Entry)>, StoreError> {
+    pub(super) async fn entries_to_replay(&self) -> Result<Vec<JournalRow>, StoreError> {
         // A UNION, whose parts each use an index. With OR, Postgres would scan the whole journal.
-        let rows: Vec<(i64, String)> = sqlx::query_as(
-            "SELECT at_ms, entry FROM \
+        let rows: Vec<(i64, i64, String)> = sqlx::query_as(
+            "SELECT seq, at_ms, entry FROM \
              (SELECT seq, at_ms, entry FROM journal j WHERE run IS NULL AND (worker IS NULL OR NOT EXISTS \
                (SELECT 1 FROM journal newer WHERE newer.worker = j.worker AND newer.seq > j.seq)) \
               UNION ALL \
@@ -27,7 +27,7 @@ impl SqlStore {
         )
         .fetch_all(&self.readers)
         .await?;
-        rows.iter().map(|(at_ms, entry)| Ok((count(*at_ms), from_json("a journal entry", entry)?))).collect()
+        rows.into_iter().map(journal_row).collect()
     }
 
     pub(super) async fn entries_to_recall(&self, run: RunId) -> Result<Vec<(Millis, Entry)>, StoreError> {

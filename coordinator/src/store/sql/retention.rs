@@ -6,11 +6,18 @@ use super::{Connection, SqlStore};
 use crate::store::batch::Batch;
 use crate::store::{StoreError, count, from_text};
 
-/// Rows of logs that one transaction deletes: far less than a second, so that the epoch does not lapse (P21).
-const LOG_ROWS_MAX: u32 = 10_000;
+/// Rows of one table that a transaction deletes: far less than a second, so that the epoch does not lapse (P21).
+const PAGE_ROWS: u32 = 10_000;
 
-const DELETE_LOG_ROWS: &str =
-    "DELETE FROM log_rows WHERE change IN (SELECT change FROM log_rows WHERE run = $1 LIMIT $2)";
+/// The tables in which a run may have millions. Cache records go first: none may outlive its log.
+const DELETE_PAGE: [&str; 4] = [
+    "DELETE FROM cache WHERE key IN (SELECT key FROM cache WHERE run = $1 LIMIT $2)",
+    "DELETE FROM log_rows WHERE change IN (SELECT change FROM log_rows WHERE run = $1 LIMIT $2)",
+    "DELETE FROM results WHERE (run, step, number, repeat) IN \
+     (SELECT run, step, number, repeat FROM results WHERE run = $1 LIMIT $2)",
+    "DELETE FROM logs WHERE (execution, attempt) IN (SELECT execution, attempt FROM logs l WHERE run = $1 \
+     AND NOT EXISTS (SELECT 1 FROM log_chunks c WHERE c.execution = l.execution) LIMIT $2)",
+];
 const DELETE_REST: [&str; 7] = [
     "DELETE FROM log_chunks WHERE execution IN (SELECT execution FROM logs WHERE run = $1)",
     "DELETE FROM logs WHERE run = $1",
@@ -27,11 +34,12 @@ pub(super) async fn write(batch: &Batch, to: &mut Connection) -> Result<(), Stor
     for (run, pinned) in &batch.pins {
         sqlx::query(if *pinned { PIN } else { UNPIN }).bind(run.to_string()).execute(&mut *to).await?;
     }
-    for run in &batch.deleted {
-        sqlx::query("DELETE FROM cache WHERE run = $1").bind(run.to_string()).execute(&mut *to).await?;
-        let page = sqlx::query(DELETE_LOG_ROWS).bind(run.to_string()).bind(i64::from(LOG_ROWS_MAX));
-        if page.execute(&mut *to).await?.rows_affected() == u64::from(LOG_ROWS_MAX) {
-            continue;
+    'runs: for run in &batch.deleted {
+        for statement in DELETE_PAGE {
+            let page = sqlx::query(statement).bind(run.to_string()).bind(i64::from(PAGE_ROWS));
+            if page.execute(&mut *to).await?.rows_affected() == u64::from(PAGE_ROWS) {
+                continue 'runs;
+            }
         }
         for statement in DELETE_REST {
             sqlx::query(statement).bind(run.to_string()).execute(&mut *to).await?;
@@ -57,6 +65,7 @@ impl SqlStore {
             "SELECT CAST(COALESCE(SUM(bytes + 200), 0) AS BIGINT) FROM \
              (SELECT LENGTH(entry) AS bytes FROM journal WHERE run = $1 \
               UNION ALL SELECT LENGTH(view) FROM steps WHERE run = $1 \
+              UNION ALL SELECT LENGTH(view) + COALESCE(LENGTH(journal), 0) FROM results WHERE run = $1 \
               UNION ALL SELECT COALESCE(LENGTH(data), 0) FROM log_rows WHERE run = $1 \
               UNION ALL SELECT bytes FROM log_chunks WHERE execution IN (SELECT execution FROM logs WHERE run = $1)) \
              AS sizes",

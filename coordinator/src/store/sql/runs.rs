@@ -2,6 +2,7 @@
 
 use longshore_core::journal::Entry;
 use longshore_core::view::{RunSummary, RunView, StepView};
+use longshore_pipeline::RowId;
 use longshore_protocol::{RunId, StepName};
 use sqlx::QueryBuilder;
 
@@ -98,6 +99,9 @@ impl SqlStore {
     pub(super) async fn step(&self, run: RunId, step: &StepName) -> Result<Option<StepView>, StoreError> {
         if step.as_str().contains('\0') {
             return Ok(None); // Postgres rejects such a text
+        }
+        if let Some((member, id)) = RowId::of_name(step.as_str()) {
+            return Ok(self.result(run, &member, id).await?.map(|stored| stored.view.view));
         }
         let row: Option<(String,)> = sqlx::query_as("SELECT view FROM steps WHERE run = $1 AND step = $2")
             .bind(run.to_string())

@@ -40,11 +40,14 @@ async fn transaction(batch: &Batch, epoch: Epoch, connection: &mut Connection) -
 }
 
 async fn write(batch: &Batch, epoch: Epoch, to: &mut Connection) -> Result<(), StoreError> {
+    let first = batch.entries.first().map_or(u64::MAX, |row| row.seq);
+    let archived: Vec<i64> = batch.archived.range(..first).copied().map(sql).collect();
+    delete(to, "DELETE FROM journal WHERE seq IN (", &archived).await?;
     insert(
         to,
         "INSERT INTO journal (seq, run, worker, at_ms, entry, epoch) ",
         "",
-        &batch.entries,
+        &batch.entries.iter().filter(|row| !batch.archived.contains(&row.seq)).collect::<Vec<_>>(),
         |mut values, row| {
             let heard_of = match &row.entry {
                 Entry::EventsProcessed { worker, .. } => Some(worker.to_string()),
@@ -58,6 +61,7 @@ async fn write(batch: &Batch, epoch: Epoch, to: &mut Connection) -> Result<(), S
     .await?;
     delete_older_heard(batch, to).await?;
     write_views(batch, to).await?;
+    super::result_rows::write(batch, to).await?;
     write_outbox(batch, to).await?;
     write_logs(batch, to).await?;
     write_cache(batch, to).await?;
@@ -129,8 +133,13 @@ async fn write_outbox(batch: &Batch, to: &mut Connection) -> Result<(), StoreErr
         values.push_bind(row.to.routing_key.clone()).push_bind(row.body.clone());
     })
     .await?;
-    for ids in batch.outbox_done.chunks(ROWS) {
-        let mut query = QueryBuilder::<Db>::new("DELETE FROM outbox WHERE id IN (");
+    delete(to, "DELETE FROM outbox WHERE id IN (", &batch.outbox_done).await
+}
+
+/// Runs a statement that ends with an open list, for all these ids.
+async fn delete(to: &mut Connection, statement: &'static str, ids: &[i64]) -> Result<(), StoreError> {
+    for ids in ids.chunks(ROWS) {
+        let mut query = QueryBuilder::<Db>::new(statement);
         let mut list = query.separated(", ");
         for id in ids {
             list.push_bind(*id);

@@ -3,6 +3,7 @@
 mod files;
 mod journal;
 mod logs;
+mod rows;
 mod sharing;
 mod steps;
 
@@ -34,9 +35,13 @@ pub fn check(plan: &Plan, tables: &Tables, world: &World) {
         lineage: Lineage::new(tables, world),
         sharing: Sharing::default(),
     };
-    checker.check_journal();
-    checker.check_shown();
-    checker.check_logs();
+    if let [run @ RunPlan { rows: Some(rows), .. }] = &plan.runs[..] {
+        checker.check_rows(run, rows);
+    } else {
+        checker.check_journal();
+        checker.check_shown();
+        checker.check_logs();
+    }
     checker.check_replay();
 }
 

@@ -118,7 +118,7 @@ pub enum Fault {
 }
 
 /// Every kind of fault, noise included, then what the fleet must have done at least once for the checks to mean anything.
-pub const KINDS: [&str; 47] = [
+pub const KINDS: [&str; 49] = [
     "message lost before its confirm",
     "confirm lost",
     "message repeated",
@@ -166,6 +166,8 @@ pub const KINDS: [&str; 47] = [
     "equal step followed",
     "attempt detached",
     "eviction allowed",
+    "row opened",
+    "row retried",
 ];
 
 impl Noise {

@@ -6,6 +6,7 @@
 mod fault;
 mod pipeline;
 mod random;
+mod rows;
 mod storage;
 
 use std::fmt;
@@ -14,6 +15,7 @@ use longshore_protocol::{ExecutionId, RunId, StepName};
 
 pub use fault::{Fault, KINDS, Noise};
 pub use pipeline::{ExpectedOutput, Files};
+pub use rows::{ROW_EXIT, RowsPlan};
 pub use storage::StorageFault;
 
 /// Ticks of silence that end a lease. Few enough that leases end within a schedule, and more than a restart of the
@@ -79,6 +81,8 @@ pub struct RunPlan {
     pub cancelled_ms: Option<u64>,
     pub timeout_s: Option<u64>,
     pub steps: Vec<StepPlan>,
+    /// INVARIANT: then it has no other steps, and is the only run.
+    pub rows: Option<RowsPlan>,
 }
 
 /// A step. Its output and exit code are known in advance.
@@ -145,6 +149,9 @@ impl fmt::Display for Plan {
                 if run.no_cache { ", no cache" } else { "" },
                 if run.retried { ", retried" } else { "" }
             )?;
+            if let Some(rows) = &run.rows {
+                write!(f, "\n  {rows:?}")?;
+            }
             for step in &run.steps {
                 write!(f, "\n  {step:?}")?;
             }

@@ -42,7 +42,8 @@ impl Files {
 impl RunPlan {
     /// The pipeline file.
     pub fn file(&self, image: Image) -> String {
-        let steps = self.steps.iter().map(|step| step.json(self, image)).collect::<Vec<_>>();
+        let of_rows = self.rows.iter().flat_map(|rows| rows.steps(image));
+        let steps = self.steps.iter().map(|step| step.json(self, image)).chain(of_rows).collect::<Vec<_>>();
         let mut file = serde_json::json!({ "name": "sim", "steps": steps });
         if let Some(timeout_s) = self.timeout_s {
             file["timeout"] = format!("{timeout_s}s").into();

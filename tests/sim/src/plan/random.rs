@@ -3,11 +3,14 @@
 use longshore_protocol::RunId;
 use uuid::Uuid;
 
-use super::{Cache, Fault, Image, Noise, Plan, RunPlan, StepPlan, StorageFault, TENANTS};
+use super::{Cache, Fault, Image, Noise, Plan, RowsPlan, RunPlan, StepPlan, StorageFault, TENANTS};
 use crate::rng::Rng;
 
 /// The last fault starts before this: early enough that a lease can end.
 const LAST_FAULT_MS: u64 = 18_000;
+
+/// One schedule in so many has rows. It takes about as long as three others.
+const ROWS_EVERY: u64 = 16;
 
 impl Plan {
     /// The plan of a seed.
@@ -22,7 +25,8 @@ impl Plan {
             1..=4 => Image::OnEachHost,
             _ => Image::InRegistry,
         };
-        let runs = random_runs(&mut rng, fans_out);
+        let has_rows = seed % ROWS_EVERY == ROWS_EVERY - 1;
+        let runs = if has_rows { vec![RunPlan::with_rows(&mut rng)] } else { random_runs(&mut rng, fans_out) };
         // One schedule in eight has no faults, and one in eight a mild one. Then no step may fail because of the fleet.
         let (noise, general, storage) = match rng.below(8) {
             0 => (Noise::default(), 0, 0),
@@ -95,7 +99,25 @@ impl RunPlan {
         let cancelled_ms = rng.permille(120).then(|| submitted_ms + rng.between(1, 20_000));
         let timeout_s = rng.permille(80).then(|| rng.between(3, 20));
         let retried = rng.permille(80);
-        Self { id, tenant: TENANTS[0], no_cache: false, retried, submitted_ms, cancelled_ms, timeout_s, steps }
+        Self {
+            id,
+            tenant: TENANTS[0],
+            no_cache: false,
+            retried,
+            submitted_ms,
+            cancelled_ms,
+            timeout_s,
+            steps,
+            rows: None,
+        }
+    }
+
+    fn with_rows(rng: &mut Rng) -> Self {
+        Self {
+            rows: Some(RowsPlan::random(rng)),
+            retried: rng.permille(400),
+            ..Self::random(rng, Vec::new(), (0, 2_000))
+        }
     }
 
     /// One of several runs of these steps, at once or later. They differ in what is no part of a cache key.

@@ -22,6 +22,8 @@ use longshore_coordinator::store::runs::{Changed, RunFilter, RunState, Submitted
 use longshore_coordinator::store::{Answer, Store, StoreError};
 use longshore_core::journal::{CacheKey, CacheRecord, Entry, Millis};
 use longshore_core::view::{RowView, RunSummary, StepView};
+use longshore_coordinator::store::row_journal::{RowJournal, StoredResult};
+use longshore_pipeline::RowId;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::process::simulated::Process;
 use longshore_protocol::secret::Sealed;
@@ -182,8 +184,8 @@ impl Store for SimStore {
         self.read(move |tables| Ok(tables.runs.contains_key(&run)))
     }
 
-    fn entries_to_replay(&self) -> Answer<'_, Vec<(Millis, Entry)>> {
-        self.read(Tables::entries_to_replay)
+    fn entries_to_replay(&self) -> Answer<'_, Vec<JournalRow>> {
+        self.read(|tables| Ok(tables.entries_to_replay()))
     }
 
     fn entries_to_recall(&self, run: RunId) -> Answer<'_, Vec<(Millis, Entry)>> {
@@ -283,6 +285,26 @@ impl Store for SimStore {
 
     fn pushed_records(&self) -> Answer<'_, Vec<CacheRecord>> {
         self.read(move |tables| Ok(tables.cache.values().filter(|record| record.pushed.is_some()).cloned().collect()))
+    }
+
+    fn result<'a>(&'a self, run: RunId, step: &'a StepName, id: RowId) -> Answer<'a, Option<StoredResult>> {
+        self.read(move |tables| Ok(tables.results.get(&(run, step.clone(), id)).map(|(stored, _)| stored.clone())))
+    }
+
+    fn rows_keeping<'a>(
+        &'a self,
+        run: RunId,
+        head: &'a StepName,
+        after: RowId,
+        limit: u32,
+    ) -> Answer<'a, Vec<(RowId, RowJournal)>> {
+        self.read(move |tables| {
+            let rows = tables.results_after(run, head, after).filter(|(_, keeps)| *keeps);
+            Ok(rows
+                .filter_map(|(stored, _)| Some((stored.view.id, stored.journal.clone()?)))
+                .take(limit as usize)
+                .collect())
+        })
     }
 
     fn is_log_open<'a>(&'a self, claim: &'a AttemptId) -> Answer<'a, bool> {

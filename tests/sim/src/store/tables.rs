@@ -1,6 +1,7 @@
 //! The database's tables as maps, and its queries.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Included};
 use std::ops::Range;
 
 use longshore_coordinator::store::StoreError;
@@ -9,6 +10,7 @@ use longshore_coordinator::store::documents::{Document, Kind};
 use longshore_coordinator::store::log_rows::{RowPlace, Selection, StoredContent, StoredRow};
 use longshore_coordinator::store::packed::unpack;
 use longshore_coordinator::store::recover::{Counters, JournalRow, OpenLog};
+use longshore_coordinator::store::row_journal::StoredResult;
 use longshore_coordinator::store::runs::{Changed, Cursor, RunFilter, RunPhase, RunState};
 use longshore_core::journal::{CacheKey, CacheRecord, Entry, LogGap, Millis};
 use longshore_core::view::{RowView, RunSummary, RunView, StepView};
@@ -70,7 +72,10 @@ pub struct Tables {
     heard: BTreeMap<WorkerId, u64>,
     pub runs: BTreeMap<RunId, RunRow>,
     steps: BTreeMap<(RunId, usize), (u64, StepView)>,
-    pub results: BTreeMap<(RunId, StepName, RowId), (RowView, Option<Vec<u8>>)>,
+    /// Each with whether it keeps blobs or snapshots.
+    pub results: BTreeMap<(RunId, StepName, RowId), (StoredResult, bool)>,
+    /// For the checker: the entries that have left the journal with their rows.
+    pub archived: BTreeMap<u64, Saved>,
     pub outbox: BTreeMap<i64, OutboxRow>,
     logs: BTreeMap<LogKey, LogRow>,
     rows: BTreeMap<u64, LinesRow>,
@@ -136,6 +141,11 @@ impl Tables {
             }
             self.journal.insert(row.seq, Saved { at_ms: row.at_ms, entry: row.entry.clone(), by, epoch });
         }
+        self.archived.extend(batch.archived.iter().filter_map(|seq| self.journal.remove_entry(seq)));
+        for row in &batch.results {
+            let stored = StoredResult { view: row.view.clone(), journal: row.journal.clone() };
+            self.results.insert((row.run, row.view.of.clone(), row.view.id), (stored, row.keeps));
+        }
         for row in &batch.runs {
             let before = self.runs.get(&row.summary.run);
             let pipeline_hash = before.map_or(&row.pipeline_hash, |before| &before.pipeline_hash).clone();
@@ -182,6 +192,7 @@ impl Tables {
         self.journal.retain(|_, row| row.entry.run() != Some(run));
         self.runs.remove(&run);
         self.steps.retain(|(of, _), _| *of != run);
+        self.results.retain(|(of, ..), _| *of != run);
         self.logs.retain(|_, log| log.run != run);
         self.rows.retain(|_, row| row.run != run);
         self.chunks.retain(|log, _| self.logs.contains_key(log));
@@ -233,10 +244,22 @@ impl Tables {
         }
     }
 
-    pub fn entries_to_replay(&self) -> Result<Vec<(Millis, Entry)>, StoreError> {
+    pub fn entries_to_replay(&self) -> Vec<JournalRow> {
         let open = |run: RunId| self.runs.get(&run).is_some_and(|run| !run.done);
-        let rows = self.journal.values().filter(|row| row.entry.run().is_none_or(open));
-        Ok(rows.map(|row| (row.at_ms, row.entry.clone())).collect())
+        self.journal_where(|entry| entry.run().is_none_or(open))
+    }
+
+    /// The results of a step, in order.
+    pub fn results_after(
+        &self,
+        run: RunId,
+        step: &StepName,
+        after: RowId,
+    ) -> impl Iterator<Item = &(StoredResult, bool)> {
+        let last = RowId { number: u64::MAX, repeat: u32::MAX };
+        self.results
+            .range((Excluded((run, step.clone(), after)), Included((run, step.clone(), last))))
+            .map(|(_, row)| row)
     }
 
     pub fn recalled(&self, run: RunId) -> Vec<JournalRow> {
@@ -319,6 +342,9 @@ impl Tables {
     }
 
     pub fn step(&self, run: RunId, step: &StepName) -> Option<StepView> {
+        if let Some((member, id)) = RowId::of_name(step.as_str()) {
+            return self.results.get(&(run, member, id)).map(|(stored, _)| stored.view.view.clone());
+        }
         self.steps_of(run).map(|(_, _, view)| view).find(|view| view.step == *step).cloned()
     }
 

@@ -3,6 +3,7 @@
 mod decisions;
 mod messages;
 mod results;
+mod rows;
 mod sharing;
 mod simulated_fleet;
 mod steps;

@@ -10,6 +10,7 @@ use longshore_pipeline::{Pipeline, PlannedStep};
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::{Epoch, Outcome, RunId};
 
+use super::rows::{RowStore, shorten};
 use super::steps::pipeline;
 use super::workers::Sender;
 
@@ -28,6 +29,7 @@ pub(crate) struct TestCore {
     checks_replay: bool,
     /// What the store would hold.
     pub(crate) records: BTreeMap<CacheKey, CacheRecord>,
+    pub(crate) rows: RowStore,
 }
 
 impl Deref for TestCore {
@@ -55,16 +57,24 @@ impl TestCore {
 
     fn with_journal(journal: Vec<(Entry, Millis)>, checks_replay: bool) -> Self {
         let core = Core::new(CoreConfig::default());
-        let mut core =
-            Self { core, now: 1_000, journal, senders: BTreeMap::new(), checks_replay, records: BTreeMap::new() };
+        let mut core = Self {
+            core,
+            now: 1_000,
+            journal,
+            senders: BTreeMap::new(),
+            checks_replay,
+            records: BTreeMap::new(),
+            rows: RowStore::default(),
+        };
         core.restart();
         core
     }
 
-    /// Answers lookups of cache records too, as the driver does.
+    /// Answers lookups of cache records and reads rows too, as the driver does.
     pub(crate) fn input(&mut self, input: &Input) -> Decision {
         let mut decision = self.core.apply(input, self.now);
         self.journal.extend(decision.entries.iter().map(|entry| (entry.clone(), self.now)));
+        self.save_rows(&decision);
         if self.checks_replay {
             assert_eq!(self.replayed().state(), self.core.state());
         }
@@ -77,7 +87,26 @@ impl TestCore {
             decision.entries.extend(more.entries);
             decision.effects.extend(more.effects);
         }
+        for wanted in std::mem::take(&mut decision.rows_wanted) {
+            let answer = self.rows.answer(wanted.by.run, &wanted.question);
+            let more = self.input(&Input::Rows { by: wanted.by, answer });
+            decision.entries.extend(more.entries);
+            decision.effects.extend(more.effects);
+        }
         decision
+    }
+
+    fn save_rows(&mut self, decision: &Decision) {
+        for (run, view) in decision.touched.iter().filter_map(|(run, at)| Some((*run, self.core.row_view(*run, *at)?)))
+        {
+            self.rows.results.insert((run, view.of.clone(), view.id), view);
+        }
+        for entry in &decision.entries {
+            if let Entry::RowClosed { run, .. } = entry {
+                self.core.forget_closed_rows(*run);
+                shorten(&mut self.journal);
+            }
+        }
     }
 
     /// Another core with the same journal.

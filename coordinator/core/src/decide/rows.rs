@@ -1,0 +1,245 @@
+//! Rows pass through the core in a window (P32): the driver reads the next few, each opens as one step for each member, and
+//! closes when those are settled and their logs stored. A member settles when no row is left.
+
+use longshore_pipeline::{ROWS_MAX, RowId, RowSource};
+use longshore_protocol::event::AttemptResult;
+use longshore_protocol::features::ROW_BYTES_MAX;
+use longshore_protocol::{ExecutionId, Outcome, RunId};
+
+use super::{Core, Decision};
+use crate::journal::{
+    Earlier, End, Entry, Millis, OpenedRow, RowCursor, RowStep, RowsAnswer, RowsAsker, RowsQuestion, RowsWanted,
+    StoredRow,
+};
+use crate::state::{Run, Stage, member_of};
+
+/// A run may have so many rows open for each slot of a step's pool: one that runs, one on the queue, one whose log is on its
+/// way, and one that hides the time of the next read.
+const OPEN_PER_SLOT: usize = 4;
+
+/// And so many more, so that a pool without workers has a backlog to grow by.
+const OPEN_BESIDE_SLOTS: usize = 64;
+
+/// Each step may have so many open, whatever the others of its run have. Fewer are not worth a read either.
+const OPEN_MIN: usize = 8;
+
+/// Above this size of a run's open rows, each of its steps opens one at a time.
+const OPEN_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+/// Rows that open in one transaction.
+const PAGE_ROWS: usize = 256;
+
+impl Core {
+    /// An unsettled step that stands for rows has changed, or one of its rows has.
+    pub(super) fn decide_member(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
+        let run = &self.state.runs[&id];
+        let (step, cancelled_by) = (&run.steps[index], run.cancelled_by(index));
+        let Some(set) = run.rows.sets.get(&index) else {
+            // Whatever happens to the run, it ends after its head.
+            if step.blockers == 0 {
+                self.settle(id, index, run.outcome_of_rows(index), now, out);
+            }
+            return;
+        };
+        let not_before = match step.stage {
+            Stage::Waiting { not_before } => not_before,
+            Stage::Ended => return self.retry_or_settle(id, index, cancelled_by, now, out),
+            Stage::Attempting | Stage::Settled => return,
+        };
+        if cancelled_by.is_none() {
+            if step.blockers > 0 || now < not_before || self.run_before(id).is_some() {
+                return;
+            }
+            if run.awaits_evaluation(index) {
+                return self.evaluate(id, index, now, out);
+            }
+            if !set.is_exhausted() {
+                return self.ask_for_rows(id, index, now, out);
+            }
+        }
+        if set.open == 0 {
+            self.settle(id, index, run.outcome_of_rows(index), now, out);
+        }
+    }
+
+    fn ask_for_rows(&mut self, id: RunId, head: usize, now: Millis, out: &mut Decision) {
+        let run = &self.state.runs[&id];
+        let (limit, by) = (self.room(run, head, OPEN_MIN).min(PAGE_ROWS), asker(run, head));
+        if limit == 0 || self.reading_rows.contains(&(id, by.head)) {
+            return;
+        }
+        match question(run, head, limit) {
+            Ok(question) => {
+                self.reading_rows.insert((id, by.head));
+                out.rows_wanted.push(RowsWanted { by, question });
+            }
+            Err(reason) => self.fail_rows(id, head, Outcome::Error { reason }, now, out),
+        }
+    }
+
+    /// How many rows of a head may open now. A share of the run's window below `worth` does not count.
+    fn room(&self, run: &Run, head: usize, worth: usize) -> usize {
+        let set = &run.rows.sets[&head];
+        let open = usize::try_from(set.open).unwrap_or(usize::MAX);
+        if run.rows.open_bytes > OPEN_BYTES_MAX {
+            return usize::from(open == 0);
+        }
+        let slots = |member: &usize| self.slots.of_pool(&run.planned(*member).spec.pool).slots;
+        let window = set.members.iter().map(slots).max().unwrap_or(0) * OPEN_PER_SLOT + OPEN_BESIDE_SLOTS;
+        let shared = Some(window.saturating_sub(run.rows.open())).filter(|room| *room >= worth).unwrap_or(0);
+        let allowed = set.for_each.parallel.map_or(usize::MAX, |parallel| (parallel as usize).saturating_sub(open));
+        shared.max(OPEN_MIN.saturating_sub(open)).min(allowed)
+    }
+
+    pub(super) fn on_rows(&mut self, by: RowsAsker, answer: &RowsAnswer, now: Millis, out: &mut Decision) {
+        let was_asked = self.reading_rows.remove(&(by.run, by.head));
+        let Some((run, head)) = self.state.runs.get(&by.run).and_then(|run| Some((run, run.find(&by.head)?))) else {
+            return;
+        };
+        self.changed.insert((by.run, head));
+        let step = &run.steps[head];
+        let is_ready = matches!(step.stage, Stage::Waiting { .. }) && step.evaluated.is_some();
+        if !was_asked || by != asker(run, head) || !is_ready || run.cancelled_by(head).is_some() {
+            return;
+        }
+        let (id, execution) = (by.run, by.head);
+        match answer {
+            RowsAnswer::Prepared(data) => {
+                self.append(Entry::RowsPrepared { run: id, execution, data: data.clone() }, now, out);
+            }
+            RowsAnswer::Next(rows) if rows.is_empty() || !rows.iter().all(is_valid) => {
+                let reason = "its stored rows are damaged, or fewer than the pipeline says".to_owned();
+                self.fail_rows(id, head, Outcome::Error { reason }, now, out);
+            }
+            RowsAnswer::Next(rows) => self.open_next(id, head, rows, now, out),
+            RowsAnswer::Retried(rows) if rows.is_empty() => {
+                self.append(Entry::RowsReopened { run: id, execution }, now, out);
+            }
+            RowsAnswer::Retried(rows) => self.open_retried(id, head, rows, now, out),
+            RowsAnswer::Failed(outcome) => self.fail_rows(id, head, outcome.clone(), now, out),
+        }
+    }
+
+    /// The rows cannot be read. Those that are open end first; the last of them asks again.
+    fn fail_rows(&mut self, id: RunId, head: usize, outcome: Outcome, now: Millis, out: &mut Decision) {
+        let run = &self.state.runs[&id];
+        if run.rows.sets[&head].open > 0 {
+            self.changed.remove(&(id, head));
+            return;
+        }
+        let (execution, attempt) = (run.steps[head].execution, run.steps[head].last().next());
+        let end = End::Finished(AttemptResult::bare(outcome));
+        self.append(Entry::Ended { run: id, execution, attempt, end }, now, out);
+    }
+
+    /// Opens rows for the first time, all repeats of one before the next.
+    fn open_next(&mut self, id: RunId, head: usize, rows: &[StoredRow], now: Millis, out: &mut Decision) {
+        for _ in 0..PAGE_ROWS {
+            let run = &self.state.runs[&id];
+            let set = &run.rows.sets[&head];
+            let (cursor, repeats) = (set.checkpoint.cursor, set.for_each.repeat);
+            let Ok(next) = rows.binary_search_by_key(&cursor.offset, |row| row.offset) else { return };
+            if set.is_exhausted() || self.room(run, head, 1) == 0 {
+                return;
+            }
+            let repeat = 1 + u32::try_from(cursor.begun % u64::from(repeats)).expect("less than a number of 32 bits");
+            let offset = if repeat == repeats { rows[next].end } else { cursor.offset };
+            let cursor = RowCursor { begun: cursor.begun + 1, offset, ..cursor };
+            self.append(opening(run, head, (&rows[next], repeat), &[], cursor), now, out);
+        }
+    }
+
+    fn open_retried(
+        &mut self,
+        id: RunId,
+        head: usize,
+        rows: &[(StoredRow, u32, Vec<Earlier>)],
+        now: Millis,
+        out: &mut Decision,
+    ) {
+        for (row, repeat, earlier) in rows {
+            let run = &self.state.runs[&id];
+            if self.room(run, head, 1) == 0 {
+                return;
+            }
+            let (cursor, retried) =
+                (run.rows.sets[&head].checkpoint.cursor, RowId { number: row.number, repeat: *repeat });
+            let retries_left = cursor.retries_left.saturating_sub(1);
+            let cursor = RowCursor { retried: Some(retried), retries_left, ..cursor };
+            self.append(opening(run, head, (row, *repeat), earlier, cursor), now, out);
+        }
+    }
+
+    /// Closes the row of a step, if nothing of it is left to do.
+    pub(super) fn close_row(&mut self, id: RunId, step: usize, now: Millis, out: &mut Decision) {
+        let run = &self.state.runs[&id];
+        let Some(row) = run.rows.row_of(step).filter(|_| run.may_close(step)) else { return };
+        let set = run.rows.set_of(step).expect("a row has a set");
+        let mut checkpoint = Box::new(set.checkpoint.clone());
+        checkpoint.closed += 1;
+        for ((counts, step), earlier) in checkpoint.counts.iter_mut().zip(run.steps_of_row(step)).zip(&row.earlier) {
+            if let Some(earlier) = earlier {
+                counts.count(earlier.counted, -1);
+            }
+            counts.count(run.counted(step), 1);
+        }
+        let first = run.rows.row_index(step);
+        let (execution, row) = (run.steps[member_of(first)].execution, run.steps[first].execution);
+        self.append(Entry::RowClosed { run: id, execution, row, checkpoint }, now, out);
+    }
+
+    /// Removes a run's closed rows from memory. The caller has saved their results, and answers from those.
+    pub fn forget_closed_rows(&mut self, id: RunId) {
+        let Some(run) = self.state.runs.get_mut(&id) else { return };
+        let mut forgotten = run.forget_closed_rows();
+        forgotten.sort_unstable();
+        self.fleet.transfers.forget_where(id, |step| step.is_some_and(|step| forgotten.binary_search(&step).is_ok()));
+        for step in forgotten {
+            self.stranded.remove(&(id, step));
+        }
+    }
+}
+
+fn asker(run: &Run, head: usize) -> RowsAsker {
+    RowsAsker { run: run.id, retries: run.retries, head: run.steps[head].execution }
+}
+
+/// The error is for the step's author.
+fn question(run: &Run, head: usize, limit: usize) -> Result<RowsQuestion, String> {
+    let set = &run.rows.sets[&head];
+    let Some(data) = &set.for_each.data else {
+        let outputs = match &set.for_each.source {
+            RowSource::Range { .. } => None,
+            RowSource::Output { step, .. } => {
+                let files = run.named(step).and_then(|step| run.outputs(step)?.files.clone());
+                Some(files.ok_or_else(|| format!("its rows are missing: {step} handed out no files"))?)
+            }
+            RowSource::File { path } => return Err(format!("{path} was never uploaded")),
+        };
+        return Ok(RowsQuestion::Prepare { for_each: Box::new(set.for_each.clone()), outputs });
+    };
+    let (blob, cursor) = (data.in_running_order().0.clone(), set.checkpoint.cursor);
+    Ok(match cursor.retried {
+        Some(after) => {
+            let members = set.members.iter().map(|member| run.planned(*member).name.clone()).collect();
+            RowsQuestion::Retried { blob, members, verdicts: set.retried.clone(), after, limit }
+        }
+        None => RowsQuestion::Next { blob, offset: cursor.offset, limit: limit.div_ceil(set.for_each.repeat as usize) },
+    })
+}
+
+/// A client may have made the blob by hand.
+fn is_valid(StoredRow { number, key, json, .. }: &StoredRow) -> bool {
+    (1..=ROWS_MAX).contains(number) && json.len() <= ROW_BYTES_MAX && !key.contains(char::is_control)
+}
+
+fn opening(run: &Run, head: usize, (row, repeat): (&StoredRow, u32), earlier: &[Earlier], cursor: RowCursor) -> Entry {
+    let (id, cursor) = (RowId { number: row.number, repeat }, RowCursor { opened: cursor.opened + 1, ..cursor });
+    let steps = run.rows.sets[&head].members.iter().enumerate().map(|(place, member)| {
+        let name = &run.planned(*member).name;
+        let execution = ExecutionId::of_row(run.steps[*member].execution, cursor.opened);
+        RowStep { name: id.name(name), execution, earlier: earlier.get(place).copied() }
+    });
+    let opened = Box::new(OpenedRow { row: row.clone(), repeat, steps: steps.collect(), cursor });
+    Entry::RowOpened { run: run.id, execution: run.steps[head].execution, opened }
+}

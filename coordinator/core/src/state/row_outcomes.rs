@@ -1,0 +1,69 @@
+//! How a step with rows ends, and which of its rows the user's retry covers.
+
+use longshore_pipeline::RowId;
+use longshore_protocol::outcome::CancelledBy;
+use longshore_protocol::{InfraStage, Outcome};
+
+use super::Run;
+use super::check::{Checked, ensure};
+use super::rows::RowSet;
+use crate::journal::{NotPassed, RowCounts, Verdict};
+
+/// `33.3 % of 1000` must not miss 333 by a rounding error.
+const TOLERANCE: f64 = 1e-6;
+
+impl Run {
+    /// The outcome of a member none of whose rows is open, or will open.
+    pub(crate) fn outcome_of_rows(&self, member: usize) -> Outcome {
+        let set = self.rows.set_of(member).expect("only a member has rows");
+        let counts = &set.checkpoint.counts[set.place(member)];
+        let cancelled_by = || [member].iter().chain(&set.members).find_map(|member| self.cancelled_by(*member));
+        if !set.is_exhausted() {
+            let skipped = || Outcome::Skipped { because: self.planned(set.members[0]).name.to_string() };
+            return cancelled_by().map_or_else(skipped, |by| Outcome::Cancelled { by });
+        }
+        if counts.of(Verdict::Cancelled) > 0 {
+            return Outcome::Cancelled { by: cancelled_by().unwrap_or(CancelledBy::User) };
+        }
+        judge(counts, set.for_each.min_passed_percent)
+    }
+
+    pub(super) fn member_may_settle(&self, member: usize, outcome: &Outcome) -> Checked {
+        ensure(self.steps[member].outcome.is_none(), "the step is settled")?;
+        ensure(self.rows.set_of(member).is_some_and(|set| set.open == 0), "a row of it is open")?;
+        ensure(!outcome.is_passed() || self.outcome_of_rows(member).is_passed(), "its rows ended otherwise")
+    }
+}
+
+fn judge(counts: &RowCounts, min_percent: f64) -> Outcome {
+    let (passed, scored) = (counts.of(Verdict::Passed), counts.scored());
+    let (infra, unscored) = (counts.of(Verdict::Infra), counts.of(Verdict::Unscored));
+    if infra + unscored > 0 {
+        let reason = format!("{infra} infra and {unscored} unscored among {} rows", counts.results());
+        Outcome::infra(InfraStage::Exec, reason)
+    } else if passed as f64 * 100.0 + TOLERANCE >= scored as f64 * min_percent {
+        Outcome::Passed
+    } else {
+        Outcome::Error { reason: format!("{passed} of {scored} rows passed, and `min_passed` is {min_percent}%") }
+    }
+}
+
+impl RowSet {
+    /// At least so many rows have one of these verdicts in a member.
+    pub(crate) fn count(&self, verdicts: &[Verdict]) -> u64 {
+        let of_member = |counts: &RowCounts| verdicts.iter().map(|verdict| counts.of(*verdict)).sum();
+        self.checkpoint.counts.iter().map(of_member).max().unwrap_or(0)
+    }
+
+    /// The user retries it. Cancelled rows always run again, like those that never opened: it cannot pass without them.
+    pub(super) fn reopen(&mut self, only: &[NotPassed]) {
+        self.retried = NotPassed::verdicts(only);
+        if !self.retried.contains(&Verdict::Cancelled) {
+            self.retried.push(Verdict::Cancelled);
+        }
+        let covered = self.count(&self.retried);
+        let checkpoint = &mut self.checkpoint;
+        (checkpoint.cursor.retried, checkpoint.cursor.retries_left) = ((covered > 0).then(RowId::default), covered);
+        (checkpoint.began_at, checkpoint.closed) = (None, 0);
+    }
+}

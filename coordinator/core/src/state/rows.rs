@@ -1,0 +1,267 @@
+//! The steps that stand for rows, and the rows that are open (P32).
+//!
+//! INVARIANT: a closed row has changed nothing in the state but its step's [`Checkpoint`]. So the entries of closed rows can
+//! leave the journal, and no check here may depend on them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use longshore_pipeline::{ForEach, Pipeline, RowData, RowId};
+use longshore_protocol::features::Row;
+use longshore_protocol::{BlobHash, ExecutionId, RunId};
+use serde_json::Value;
+
+use super::check::{Checked, ensure};
+use super::compact::CompactStep;
+use super::evaluated::hash_of;
+use super::steps::{in_same_row, is_of_row, member_of, of_opening};
+use super::{Graph, Run, Stage, State, Step};
+use crate::journal::{Checkpoint, Earlier, Millis, OpenedRow, RowCounts, RowStep, Verdict};
+
+/// Fields that a result keeps of its row, and the longest text among them: enough to group by, and no copy of the data.
+const FIELDS_MAX: usize = 32;
+const FIELD_BYTES_MAX: usize = 200;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Rows {
+    /// By their heads.
+    pub(crate) sets: BTreeMap<usize, RowSet>,
+    /// The head of each member.
+    heads: BTreeMap<usize, usize>,
+    /// The rows in memory, by the index of their head's instance.
+    rows: BTreeMap<usize, OpenRow>,
+    /// Those of them that are closed, until they are [forgotten](Run::forget_closed_rows).
+    closed: Vec<usize>,
+    /// Their steps, without rebuilds.
+    pub(super) planned: BTreeMap<usize, CompactStep>,
+    /// Their steps and rebuilds.
+    pub(super) executions: BTreeMap<ExecutionId, usize>,
+    /// The size of the open rows' JSON.
+    pub(crate) open_bytes: usize,
+}
+
+/// A step with `for_each`, and the steps that continue its rows.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct RowSet {
+    pub(crate) for_each: ForEach,
+    /// Ascending, so the head is first.
+    pub(crate) members: Vec<usize>,
+    pub(crate) checkpoint: Checkpoint,
+    pub(crate) open: u64,
+    /// The rows that the user's last retry covers.
+    pub(crate) retried: Vec<Verdict>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct OpenRow {
+    pub(crate) id: RowId,
+    pub(crate) row: Row,
+    pub(crate) offset: u64,
+    pub(crate) fields: BTreeMap<String, Value>,
+    /// Stands for it in cache keys: its content and its repeat, not its place.
+    pub(crate) hash: BlobHash,
+    /// For each member.
+    pub(crate) earlier: Vec<Option<Earlier>>,
+    pub(crate) is_closed: bool,
+}
+
+impl Rows {
+    pub(super) fn of(pipeline: &Pipeline, graph: &Graph) -> Self {
+        let mut rows = Self::default();
+        for (index, step) in pipeline.steps.iter().enumerate() {
+            let inherited = graph.parent[index].and_then(|parent| rows.head_of(parent));
+            let Some(head) = inherited.or(step.for_each.is_some().then_some(index)) else { continue };
+            let set = rows.sets.entry(head).or_insert_with(|| RowSet {
+                for_each: *step.for_each.clone().expect("a head comes first, and has its rows"),
+                members: Vec::new(),
+                checkpoint: Checkpoint::default(),
+                open: 0,
+                retried: Vec::new(),
+            });
+            set.members.push(index);
+            set.checkpoint.counts.push(RowCounts::default());
+            rows.heads.insert(index, head);
+        }
+        rows
+    }
+
+    /// The head of a listed step that stands for rows.
+    pub(crate) fn head_of(&self, member: usize) -> Option<usize> {
+        self.heads.get(&member).copied()
+    }
+
+    /// The set of a member, or of a row's step.
+    pub(crate) fn set_of(&self, step: usize) -> Option<&RowSet> {
+        Some(&self.sets[&self.head_of(if is_of_row(step) { member_of(step) } else { step })?])
+    }
+
+    /// The index by which the row of a step is known.
+    pub(crate) fn row_index(&self, step: usize) -> usize {
+        in_same_row(step, self.heads[&member_of(step)])
+    }
+
+    /// The row of a step; `None` for a listed one.
+    pub(crate) fn row_of(&self, step: usize) -> Option<&OpenRow> {
+        is_of_row(step).then(|| &self.rows[&self.row_index(step)])
+    }
+
+    /// How many rows of all steps are open.
+    pub(crate) fn open(&self) -> usize {
+        self.rows.len() - self.closed.len()
+    }
+}
+
+impl RowSet {
+    /// Rows times repeats, once the rows are known.
+    pub(crate) fn total(&self) -> Option<u64> {
+        Some(self.for_each.data.as_ref()?.count.saturating_mul(self.for_each.repeat.into()))
+    }
+
+    /// At least so many rows are still to open.
+    pub(crate) fn unopened(&self) -> u64 {
+        let cursor = &self.checkpoint.cursor;
+        self.total().unwrap_or(0).saturating_sub(cursor.begun) + cursor.retries_left
+    }
+
+    /// Whether no further row will open.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.total().is_some() && self.unopened() == 0 && self.checkpoint.cursor.retried.is_none()
+    }
+
+    /// A member's place among the members.
+    pub(crate) fn place(&self, member: usize) -> usize {
+        self.members.binary_search(&member).expect("a set is asked for its own members")
+    }
+}
+
+impl State {
+    /// The set of a head that is ready for its rows.
+    fn ready_set(&mut self, run: RunId, head: ExecutionId) -> Result<&mut RowSet, &'static str> {
+        let (run, head) = self.of(run, head)?;
+        let step = &run.steps[head];
+        ensure(matches!(step.stage, Stage::Waiting { .. }) && step.evaluated.is_some(), "the step is not ready")?;
+        run.rows.sets.get_mut(&head).ok_or("the step has no rows")
+    }
+
+    pub(super) fn rows_prepared(&mut self, run: RunId, head: ExecutionId, data: &RowData) -> Checked {
+        let set = self.ready_set(run, head)?;
+        ensure(set.for_each.data.is_none(), "its rows are known")?;
+        set.for_each.data = Some(data.clone());
+        Ok(())
+    }
+
+    pub(super) fn rows_reopened(&mut self, run: RunId, head: ExecutionId) -> Checked {
+        let cursor = &mut self.ready_set(run, head)?.checkpoint.cursor;
+        (cursor.retried, cursor.retries_left) = (None, 0);
+        Ok(())
+    }
+
+    pub(super) fn row_opened(&mut self, id: RunId, head: ExecutionId, opened: &OpenedRow, at: Millis) -> Checked {
+        let set = self.ready_set(id, head)?;
+        ensure(set.for_each.data.is_some(), "its rows are not known")?;
+        ensure(set.members.len() == opened.steps.len(), "a row has one step for each member")?;
+        let members = set.members.clone();
+        let (run, head) = self.of(id, head)?;
+        let first = of_opening(opened.cursor.opened, head);
+        let is_new = |step: &RowStep| run.find(&step.execution).is_none();
+        ensure(!run.rows.rows.contains_key(&first) && opened.steps.iter().all(is_new), "the row was opened before")?;
+        for (&member, RowStep { name, execution, .. }) in members.iter().zip(&opened.steps) {
+            let index = in_same_row(first, member);
+            let waits = |before: &&usize| run.graph.dependents[**before].contains(&member);
+            let blockers = members.iter().filter(waits).map(|_| 1).sum();
+            let step = Step { ready_at: at, ..Step::new(*execution, blockers, run.graph.children[member], None) };
+            run.steps.of_rows.insert(index, step);
+            run.rows.planned.insert(index, run.pipeline.steps[member].named(name.clone()));
+            run.rows.executions.insert(*execution, index);
+        }
+        if let Some(parent) = run.graph.parent[head] {
+            run.steps[parent].children += 1;
+            run.steps[parent].files_needed_by += 1;
+        }
+        run.rows.rows.insert(first, OpenRow::new(opened));
+        run.rows.open_bytes += opened.row.json.len();
+        let set = run.rows.sets.get_mut(&head).expect("it was found above");
+        set.open += 1;
+        set.checkpoint.cursor = opened.cursor;
+        set.checkpoint.began_at.get_or_insert(at);
+        Ok(())
+    }
+
+    /// The row is unknown if its own entries have left the journal.
+    pub(super) fn row_closed(
+        &mut self,
+        run: RunId,
+        head: ExecutionId,
+        row: ExecutionId,
+        checkpoint: &Checkpoint,
+    ) -> Checked {
+        ensure(self.ready_set(run, head)?.members.len() == checkpoint.counts.len(), "each member has its counts")?;
+        let (run, head) = self.of(run, head)?;
+        let known = run.find(&row);
+        if let Some(index) = known {
+            ensure(run.rows.rows.contains_key(&index) && run.may_close(index), "the row is not done")?;
+            let row = run.rows.rows.get_mut(&index).expect("it was found above");
+            row.is_closed = true;
+            run.rows.open_bytes -= row.row.json.len();
+            run.rows.closed.push(index);
+        }
+        let set = run.rows.sets.get_mut(&head).expect("it was found above");
+        set.open -= u64::from(known.is_some());
+        set.checkpoint = checkpoint.clone();
+        Ok(())
+    }
+}
+
+impl Run {
+    /// The instances of all members in a step's row.
+    pub(crate) fn steps_of_row(&self, step: usize) -> impl Iterator<Item = usize> {
+        let members = self.rows.set_of(step).into_iter().flat_map(|set| &set.members);
+        members.map(move |member| in_same_row(step, *member))
+    }
+
+    /// Whether a step's row is open, although all its steps are settled and all its logs closed.
+    pub(crate) fn may_close(&self, step: usize) -> bool {
+        let is_done = |step: usize| {
+            let step = &self.steps[step];
+            step.stage == Stage::Settled && step.attempts.iter().all(|it| !it.has_log() || it.log.is_some())
+        };
+        self.rows.row_of(step).is_some_and(|row| !row.is_closed)
+            && self.steps_of_row(step).flat_map(|step| self.with_rebuilds(step)).all(is_done)
+    }
+
+    /// Removes the closed rows from memory. Returns the indices that their steps had.
+    pub(crate) fn forget_closed_rows(&mut self) -> Vec<usize> {
+        let mut forgotten = Vec::new();
+        for row in std::mem::take(&mut self.rows.closed) {
+            forgotten.extend(self.steps_of_row(row).flat_map(|step| self.with_rebuilds(step)));
+            self.rows.rows.remove(&row);
+        }
+        for index in &forgotten {
+            let step = self.steps.of_rows.remove(index).expect("a row is forgotten once");
+            self.rows.executions.remove(&step.execution);
+            self.rows.planned.remove(index);
+        }
+        forgotten
+    }
+}
+
+impl OpenRow {
+    fn new(opened: &OpenedRow) -> Self {
+        let OpenedRow { row, repeat, steps, cursor: _ } = opened;
+        let object: serde_json::Map<String, Value> = serde_json::from_str(&row.json).unwrap_or_default();
+        let is_short = |(name, value): &(String, Value)| match value {
+            Value::String(text) => name.len().max(text.len()) <= FIELD_BYTES_MAX,
+            Value::Null | Value::Bool(_) | Value::Number(_) => name.len() <= FIELD_BYTES_MAX,
+            Value::Array(_) | Value::Object(_) => false,
+        };
+        Self {
+            id: opened.id(),
+            row: Row { key: row.key.clone(), repeat: *repeat, json: row.json.clone() },
+            offset: row.offset,
+            fields: object.into_iter().filter(is_short).take(FIELDS_MAX).collect(),
+            hash: hash_of(&(&row.json, repeat)),
+            earlier: steps.iter().map(|step| step.earlier).collect(),
+            is_closed: false,
+        }
+    }
+}

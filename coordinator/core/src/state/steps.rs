@@ -1,0 +1,87 @@
+//! The steps of a run by their indices.
+//!
+//! Those of the pipeline, of computed matrices and of their rebuilds are *listed*, and count from 0. The steps of rows come
+//! and go. Their index says whose they are, so it is never used twice, and a replay that skips closed rows gives the same:
+//!
+//! ```text
+//!   bit 62   bits 24 to 61             bits 8 to 23   bits 0 to 7
+//!   1        the how-manieth opening   the member     the rebuild, or 0
+//! ```
+//!
+//! So the rows that opened first go first, and those of several models take turns.
+
+use std::collections::BTreeMap;
+use std::ops::{Index, IndexMut};
+
+use super::Step;
+
+const OF_ROW: usize = 1 << 62;
+const OPENING_SHIFT: u32 = 24;
+const MEMBER_SHIFT: u32 = 8;
+const MEMBER_MASK: usize = 0xffff << MEMBER_SHIFT;
+const REBUILD_MASK: usize = 0xff;
+
+const _: () = assert!(longshore_pipeline::STEPS_MAX <= 0xffff);
+
+/// Whether it is the index of a row's step, or of a rebuild of one.
+pub(crate) fn is_of_row(index: usize) -> bool {
+    index & OF_ROW != 0
+}
+
+/// The index of a member's instance in the row that opened as the n-th.
+pub(crate) fn of_opening(n: u64, member: usize) -> usize {
+    let n = usize::try_from(n).expect("Longshore needs 64 bits");
+    OF_ROW | n << OPENING_SHIFT | member << MEMBER_SHIFT
+}
+
+/// The listed step that a row's step is an instance of.
+pub(crate) fn member_of(index: usize) -> usize {
+    (index & MEMBER_MASK) >> MEMBER_SHIFT
+}
+
+/// Another member's instance in the same row.
+pub(crate) fn in_same_row(index: usize, member: usize) -> usize {
+    index & !(MEMBER_MASK | REBUILD_MASK) | member << MEMBER_SHIFT
+}
+
+/// The index of the n-th rebuild of a row's step.
+pub(super) fn of_rebuild(index: usize, n: usize) -> Option<usize> {
+    (n <= REBUILD_MASK).then_some(index | n)
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Steps {
+    /// INVARIANT: first the pipeline's steps in its order, then instances of computed matrices and hidden steps that rebuild
+    /// files (P20), as they were added.
+    pub(crate) listed: Vec<Step>,
+    pub(crate) of_rows: BTreeMap<usize, Step>,
+}
+
+impl Steps {
+    pub(crate) fn get(&self, index: usize) -> Option<&Step> {
+        if is_of_row(index) { self.of_rows.get(&index) } else { self.listed.get(index) }
+    }
+
+    /// All of them, with their indices.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (usize, &Step)> {
+        self.listed.iter().enumerate().chain(self.of_rows.iter().map(|(index, step)| (*index, step)))
+    }
+}
+
+impl Index<usize> for Steps {
+    type Output = Step;
+
+    #[inline]
+    fn index(&self, index: usize) -> &Step {
+        self.listed.get(index).unwrap_or_else(|| &self.of_rows[&index])
+    }
+}
+
+impl IndexMut<usize> for Steps {
+    #[inline]
+    fn index_mut(&mut self, index: usize) -> &mut Step {
+        self.listed
+            .get_mut(index)
+            .unwrap_or_else(|| self.of_rows.get_mut(&index).expect("an indexed step is in memory"))
+    }
+}

@@ -1,0 +1,69 @@
+//! Makes the views of rows.
+
+use longshore_protocol::{Outcome, RunId};
+
+use super::steps::step_view;
+use super::{RowView, RowsView};
+use crate::decide::Core;
+use crate::journal::{Counted, Earlier, Verdict};
+use crate::state::{AttemptState, Run, member_of};
+
+impl Core {
+    /// The step of a row, by its index; `None` for any other. The caller adds its [last line](RowView::last_line).
+    pub fn row_view(&self, run: RunId, index: usize) -> Option<RowView> {
+        let run = self.state.runs.get(&run)?;
+        let step = run.steps.get(index)?;
+        let (row, member) = (run.rows.row_of(index)?, member_of(index));
+        let earlier = row.earlier[run.rows.set_of(index)?.place(member)];
+        let host = |attempt: &AttemptState| Some(self.state.workers.get(attempt.owner.as_ref()?)?.hello.host.clone());
+        let ended_as = |attempt: &AttemptState, verdict| attempt.outcome().as_ref().map(Verdict::of) == Some(verdict);
+        let has_failed = step.attempts.iter().any(|attempt| ended_as(attempt, Verdict::Failed));
+        Some(RowView {
+            of: run.planned(member).name.clone(),
+            id: row.id,
+            key: row.row.key.clone(),
+            offset: row.offset,
+            fields: row.fields.clone(),
+            verdict: row.is_closed.then(|| run.counted(index).verdict),
+            host: step.attempts.last().and_then(host),
+            earlier_attempts: earlier.map_or(0, |earlier| earlier.attempts),
+            flaky: step.has_passed() && (has_failed || earlier.is_some_and(|earlier| earlier.failed)),
+            infra_hosts: step.attempts.iter().filter(|it| ended_as(it, Verdict::Infra)).filter_map(host).collect(),
+            last_line: None,
+            view: step_view(run, index),
+        })
+    }
+}
+
+/// `None` unless the step stands for rows.
+pub(super) fn rows_view(run: &Run, member: usize) -> Option<RowsView> {
+    let head = run.rows.head_of(member)?;
+    let set = &run.rows.sets[&head];
+    let unopened = if run.steps[head].outcome.is_some() { 0 } else { set.unopened() };
+    Some(RowsView {
+        head: run.planned(head).name.clone(),
+        repeat: set.for_each.repeat,
+        min_passed_percent: set.for_each.min_passed_percent,
+        total: set.total(),
+        data: set.for_each.data.clone(),
+        counts: set.checkpoint.counts[set.place(member)].clone(),
+        open: set.open,
+        began_at_ms: set.checkpoint.began_at,
+        done: set.checkpoint.closed,
+        left: set.open + unopened,
+    })
+}
+
+impl RowView {
+    /// What a retry of it must know. `None` while it is open.
+    pub fn as_earlier(&self) -> Option<Earlier> {
+        let attempts = &self.view.attempts;
+        let container = attempts.last().and_then(|attempt| attempt.container_use);
+        let (verdict, cached, exec_ms) = (self.verdict?, self.view.cached, self.exec_ms());
+        Some(Earlier {
+            counted: Counted { verdict, cached, container, exec_ms },
+            attempts: self.earlier_attempts.saturating_add(u32::try_from(attempts.len()).unwrap_or(u32::MAX)),
+            failed: self.flaky || attempts.iter().filter_map(|it| it.outcome.as_ref()).any(Outcome::is_users_failure),
+        })
+    }
+}

@@ -1,0 +1,235 @@
+//! P32: rows pass through a window, and each gets one result. After every input the harness replays a journal without the
+//! closed rows, and must get the same state.
+
+use std::collections::VecDeque;
+
+use longshore_core::Decision;
+use longshore_core::journal::{Input, NotPassed, RowsAnswer, RunOutcome, Verdict};
+use longshore_core::view::RowView;
+use longshore_protocol::control::Control;
+use longshore_protocol::job::Job;
+use longshore_protocol::outcome::InfraCause;
+use longshore_protocol::{InfraStage, Outcome, RunId};
+
+use crate::harness::{FAILED, ReadDecision, TestCore, engine_failure, image, names, outputs};
+
+/// A core, and a worker that runs its jobs in order.
+struct Batch {
+    core: TestCore,
+    jobs: VecDeque<Job>,
+    ran: Vec<Job>,
+}
+
+impl Batch {
+    fn new() -> Self {
+        let mut core = TestCore::new();
+        core.join_newest("a", 2);
+        Self { core, jobs: VecDeque::new(), ran: Vec::new() }
+    }
+
+    fn does(&mut self, what: impl FnOnce(&mut TestCore) -> Decision) {
+        let decision = what(&mut self.core);
+        self.jobs.extend(decision.jobs().into_iter().map(|(_, job)| job));
+        for (_, command) in decision.commands() {
+            if let Control::Resolve { run, .. } = command {
+                self.does(|core| core.resolve("a", run, Some(image())));
+            }
+        }
+    }
+
+    fn submit(&mut self, steps: &str) -> RunId {
+        let (run, submitted) = self.core.submit_file(&format!("steps:\n{steps}"));
+        self.does(|_| submitted);
+        run
+    }
+
+    fn step(&mut self, outcome: impl Fn(&Job) -> Outcome) {
+        let Some(job) = self.jobs.pop_front() else { return self.does(TestCore::wake) };
+        self.does(|core| core.hand_out(&job, outcome(&job), outputs("out", &[("by", job.step.as_str())])));
+        self.ran.push(job);
+    }
+
+    /// Returns the names of the jobs that ran.
+    fn finish(&mut self, run: RunId, outcome: impl Fn(&Job) -> Outcome) -> Vec<String> {
+        self.ran.clear();
+        while self.core.run_outcome(run).is_none() {
+            self.step(&outcome);
+        }
+        self.ran.iter().map(|job| job.step.to_string()).collect()
+    }
+
+    fn results(&self, run: RunId, step: &str) -> Vec<&RowView> {
+        let all = self.core.rows.results.iter();
+        all.filter(|((of, name, _), _)| *of == run && name.as_str() == step).map(|(_, view)| view).collect()
+    }
+
+    /// The first letter of each row's verdict. The step's counts must agree.
+    fn verdicts(&self, run: RunId, step: &str) -> String {
+        let verdicts: Vec<_> = self.results(run, step).iter().map(|view| view.verdict.unwrap()).collect();
+        let counts = self.core.view(run, step).rows.unwrap().counts;
+        assert_eq!(counts.results(), verdicts.len() as u64);
+        for (verdict, count) in counts.verdicts {
+            assert_eq!(verdicts.iter().filter(|it| **it == verdict).count() as u64, count, "{verdict:?}");
+        }
+        verdicts.iter().map(|verdict| &verdict.word()[..1]).collect()
+    }
+}
+
+/// The jobs with these names end so, and all others pass.
+fn ending<const N: usize>(ends: [(&'static str, Outcome); N]) -> impl Fn(&Job) -> Outcome {
+    move |job| ends.iter().find(|(name, _)| job.step.as_str() == *name).map_or(Outcome::Passed, |(_, end)| end.clone())
+}
+
+#[test]
+fn p32_neither_state_nor_journal_grows_with_the_rows() {
+    let mut batch = Batch::new();
+    let run = batch.submit("- {name: s, for_each: {range: 1000000, parallel: 5}}");
+    let of_run = |core: &TestCore| core.journal.iter().filter(|(entry, _)| entry.run().is_some()).count();
+    for _ in 0..60 {
+        batch.step(|_| Outcome::Passed);
+        assert!(of_run(&batch.core) < 20 && batch.core.view(run, "s").rows.unwrap().open <= 5);
+    }
+    batch.does(TestCore::restart);
+    batch.step(|_| Outcome::Passed);
+    let rows = batch.core.view(run, "s").rows.unwrap();
+    assert_eq!((rows.counts.of(Verdict::Passed), rows.left), (61, 1_000_000 - 61));
+    let ran: Vec<_> = batch.ran.iter().map(|job| job.step.to_string()).collect();
+    assert_eq!(ran, (1..=61).map(|n| format!("s#{n}")).collect::<Vec<_>>());
+}
+
+#[test]
+fn the_window_grows_with_the_pool() {
+    let mut batch = Batch::new();
+    let run = batch.submit("- {name: s, for_each: {range: 1000}}");
+    let open = |batch: &Batch| batch.core.view(run, "s").rows.unwrap().open;
+    assert_eq!(open(&batch), 72);
+    batch.does(|core| core.join_newest("b", 5));
+    batch.step(|_| Outcome::Passed);
+    assert!(open(&batch) > 84, "{}", open(&batch));
+}
+
+#[test]
+fn a_job_has_its_row_and_the_rows_fields_stay_text() {
+    let mut batch = Batch::new();
+    batch.core.rows.edited.insert(1, r#"{"n":"${{ 7 }}","image":"other","time":"5s"}"#.to_owned());
+    batch.submit(
+        "- {name: s, for_each: {range: 1, repeat: 2}, image: '${{ row.image }}', timeout: '${{ row.time }}', \
+         env: {N: '${{ row.n }}'}}",
+    );
+    let job = &batch.jobs[1];
+    let row = job.spec.features.row.as_ref().unwrap();
+    assert_eq!((job.step.as_str(), row.repeat, &row.json), ("s#1.2", 2, &batch.core.rows.edited[&1]));
+    assert_eq!((job.spec.env["N"].as_str(), job.spec.timeout_ms), ("${{ 7 }}", 5000));
+    assert!(matches!(&job.base, longshore_protocol::job::Base::Image { reference, .. } if reference == "other"));
+}
+
+#[test]
+fn a_failed_row_cancels_nothing_and_min_passed_decides() {
+    let mut batch = Batch::new();
+    let run = batch.submit(
+        "- {name: s, matrix: {m: [a, b]}, for_each: {range: 4, min_passed: 75%}}
+         - {name: after, needs: ['s[m=a]']}",
+    );
+    batch.finish(run, ending([("s[m=a]#1", FAILED), ("s[m=b]#1", FAILED), ("s[m=b]#2", FAILED)]));
+    assert_eq!((batch.verdicts(run, "s[m=a]"), batch.verdicts(run, "s[m=b]")), ("fppp".into(), "ffpp".into()));
+    assert_eq!(batch.core.outcome_text(run, "s[m=b]"), "error: 2 of 4 rows passed, and `min_passed` is 75%");
+    assert_eq!(batch.core.outcome(run, "after"), Some(Outcome::Passed));
+    assert_eq!(batch.core.run_outcome(run), Some(RunOutcome::Failed));
+}
+
+#[test]
+fn a_child_continues_its_row_before_new_rows_and_counts_as_its_parent_if_skipped() {
+    let mut batch = Batch::new();
+    let run = batch.submit(
+        "- {name: prepare}
+         - {name: answer, from: prepare, for_each: {range: 8, min_passed: 0%}}
+         - {name: check, from: answer, env: {BY: '${{ steps.answer.by }}'}}",
+    );
+    let ran = batch.finish(run, ending([("answer#2", FAILED), ("answer#3", engine_failure())]));
+    let at = |name: &str| ran.iter().position(|it| it == name).unwrap();
+    assert!(at("check#1") < at("answer#8"), "{ran:?}");
+    assert_eq!(batch.ran[at("check#4")].spec.env["BY"], "answer#4");
+    assert_eq!(batch.verdicts(run, "check"), "pfippppp");
+    assert_eq!(batch.core.run_outcome(run), Some(RunOutcome::Infra));
+
+    // The files of `prepare` are gone by now.
+    batch.does(|core| core.retry(run, &[NotPassed::Infra]));
+    assert_eq!(batch.finish(run, |_| Outcome::Passed), ["prepare", "answer#3", "check#3"]);
+    assert_eq!(batch.core.run_outcome(run), Some(RunOutcome::Passed));
+    batch.does(|core| core.retry(run, &[]));
+    assert_eq!(batch.finish(run, |_| Outcome::Passed), ["prepare", "answer#2", "check#2"]);
+    assert_eq!(batch.verdicts(run, "check"), "pppppppp");
+    let flaky: Vec<_> = batch.results(run, "answer").iter().map(|view| (view.flaky, view.earlier_attempts)).collect();
+    assert_eq!(flaky[..3], [(false, 0), (true, 1), (false, 4)]);
+}
+
+#[test]
+fn an_unscored_row_is_retried_and_counted_apart() {
+    let mut batch = Batch::new();
+    let run = batch.submit("- {name: s, for_each: {range: 2}}");
+    let unscored = Outcome::infra(InfraStage::Exec, InfraCause::Unscored.with("429"));
+    assert_eq!(batch.finish(run, ending([("s#1", unscored)])), ["s#1", "s#2", "s#1", "s#1", "s#1"]);
+    assert_eq!(batch.verdicts(run, "s"), "up");
+    assert_eq!(batch.core.outcome_text(run, "s"), "infra{exec, 0 infra and 1 unscored among 2 rows}");
+}
+
+#[test]
+fn p25_only_edited_and_failed_rows_run_again() {
+    let file = "- {name: s, cache: true, for_each: {range: 4, repeat: 2}}";
+    let mut batch = Batch::new();
+    let run = batch.submit(file);
+    assert_eq!(batch.finish(run, ending([("s#2.2", FAILED)])).len(), 8);
+    // The first and the last change places.
+    batch.core.rows.edited = [(1, r#"{"n":4}"#.into()), (3, r#"{"n":33}"#.into()), (4, r#"{"n":1}"#.into())].into();
+    let run = batch.submit(file);
+    assert_eq!(batch.finish(run, |_| Outcome::Passed), ["s#2.2", "s#3", "s#3.2"]);
+    assert_eq!(batch.core.view(run, "s").rows.unwrap().counts.cached, 5);
+}
+
+#[test]
+fn a_cancel_opens_no_more_rows_and_a_retry_goes_on() {
+    let mut batch = Batch::new();
+    let run = batch.submit("- {name: s, for_each: {range: 6, parallel: 2}}\n- {name: other, keep_going: true}");
+    batch.jobs.retain(|job| job.step.as_str() != "other");
+    batch.step(|_| Outcome::Passed);
+    let steps = vec![batch.core.view(run, "s").execution];
+    batch.does(|core| core.input(&Input::CancelSteps { run, steps }));
+    assert_eq!(
+        (batch.core.outcome_text(run, "s"), batch.verdicts(run, "s")),
+        ("cancelled by the user".into(), "pcc".into())
+    );
+    batch.does(|core| core.cancel(run));
+    batch.jobs.clear();
+    batch.does(|core| core.retry(run, &[]));
+    let ran = batch.finish(run, |_| Outcome::Passed);
+    assert_eq!(ran.iter().filter(|name| *name != "other").collect::<Vec<_>>(), ["s#2", "s#3", "s#4", "s#5", "s#6"]);
+    assert_eq!(batch.verdicts(run, "s"), "pppppp");
+}
+
+#[test]
+fn rows_that_cannot_be_had_end_the_step_and_skip_its_children() {
+    let mut batch = Batch::new();
+    let run = batch.submit(
+        "- {name: make, outputs: [rows.jsonl]}
+         - {name: s, for_each: {step: make, file: rows.jsonl}}
+         - {name: child, from: s}",
+    );
+    batch.core.rows.fault = Some(RowsAnswer::Failed(Outcome::Error { reason: "line 3 is no JSON".to_owned() }));
+    assert_eq!(batch.finish(run, |_| Outcome::Passed), ["make"]);
+    assert_eq!(batch.core.outcome_text(run, "s"), "error: line 3 is no JSON");
+    assert_eq!(batch.core.outcome_text(run, "child"), "skipped because of s");
+    assert_eq!(names(&batch.core.retry(run, &[])), ["s#1", "s#2"]);
+}
+
+#[test]
+fn a_false_condition_skips_the_step_once() {
+    let mut batch = Batch::new();
+    let run = batch.submit(
+        "- {name: first}
+         - {name: s, when: steps.first.by == 'nobody', for_each: {range: 1000}}
+         - {name: child, from: s}",
+    );
+    assert_eq!(batch.finish(run, |_| Outcome::Passed), ["first"]);
+    assert!(batch.results(run, "s").is_empty());
+    assert_eq!(batch.core.run_outcome(run), Some(RunOutcome::Passed));
+}

@@ -1,0 +1,144 @@
+//! Reads the rows that the core wants (P32): from their blob, and for the user's retry from their results too.
+
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use longshore_core::journal::{RowsAnswer, RowsQuestion, RowsWanted, StoredRow, Verdict};
+use longshore_pipeline::RowId;
+use longshore_protocol::{BlobHash, InfraStage, Outcome, RunId, StepName};
+
+use super::Shared;
+use super::inputs::TaskResult;
+use super::tasks::TaskHandles;
+use crate::blobs::BlobError;
+use crate::rows::{self, PrepareError, StoredLine};
+use crate::store::StoreError;
+use crate::store::results::{ResultQuery, RowCursor, RowState, Rows};
+
+/// A page of rows ends with the one that passes this size: they are written in one transaction.
+const PAGE_BYTES: usize = 4 * 1024 * 1024;
+
+/// The wait after a store or a disk has failed.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// After so many failures in a row the step is `infra`, and its result says why.
+const TRIES: u32 = 30;
+
+#[derive(Debug, thiserror::Error)]
+enum ReadError {
+    #[error(transparent)]
+    Blobs(#[from] BlobError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error("a result or its row is missing")]
+    Missing,
+}
+
+impl ReadError {
+    fn may_pass(&self) -> bool {
+        match self {
+            Self::Blobs(BlobError::Io(error)) => !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidData),
+            Self::Blobs(_) | Self::Store(StoreError::Unreadable { .. }) | Self::Missing => false,
+            Self::Store(_) => true,
+        }
+    }
+}
+
+/// Starts a task that answers the writer. Call this once the batch is saved: a retry reads results that may be in it.
+pub(super) fn start(RowsWanted { by, question }: RowsWanted, shared: &Shared, tasks: &TaskHandles) {
+    let (shared, writer) = (shared.clone(), tasks.reports.clone());
+    tasks.tracker.spawn(tasks.stop.clone().run_until_cancelled_owned(async move {
+        let mut tries = 1;
+        let answer = loop {
+            match answer(&shared, by.run, &question).await {
+                Ok(answer) => break answer,
+                Err(error) if error.may_pass() && tries < TRIES => {
+                    tracing::warn!(%error, run = %by.run, "cannot read rows; trying again");
+                    tries += 1;
+                    tokio::time::sleep(RETRY_AFTER).await;
+                }
+                Err(error) => {
+                    let reason = format!("its rows cannot be read: {error}");
+                    break RowsAnswer::Failed(Outcome::infra(InfraStage::Prepare, reason));
+                }
+            }
+        };
+        // If the term is over, the next leader asks again.
+        drop(writer.send(TaskResult::Rows { by, answer }).await);
+    }));
+}
+
+async fn answer(shared: &Shared, run: RunId, question: &RowsQuestion) -> Result<RowsAnswer, ReadError> {
+    match question {
+        RowsQuestion::Prepare { for_each, outputs } => {
+            match rows::prepare(&shared.blobs, for_each, outputs.as_ref()).await {
+                Ok(data) => Ok(RowsAnswer::Prepared(data)),
+                Err(PrepareError::Refused(reason)) => Ok(RowsAnswer::Failed(Outcome::Error { reason })),
+                Err(PrepareError::Blobs(error)) => Err(error.into()),
+            }
+        }
+        RowsQuestion::Next { blob, offset, limit } => Ok(RowsAnswer::Next(read(shared, blob, *offset, *limit).await?)),
+        RowsQuestion::Retried { blob, members, verdicts, after, limit } => {
+            let ids = covered(shared, run, (members, verdicts), *after, *limit).await?;
+            retried(shared, run, blob, members, ids).await
+        }
+    }
+}
+
+async fn read(shared: &Shared, blob: &BlobHash, offset: u64, limit: usize) -> Result<Vec<StoredRow>, BlobError> {
+    let stored = |StoredLine { offset, end, line }| StoredRow {
+        number: line.number,
+        key: line.key,
+        json: line.row.get().to_owned(),
+        offset,
+        end,
+    };
+    Ok(rows::read_lines(&shared.blobs, blob, offset, limit, PAGE_BYTES).await?.into_iter().map(stored).collect())
+}
+
+/// The first rows of which any member has one of the verdicts.
+async fn covered(
+    shared: &Shared,
+    run: RunId,
+    (members, verdicts): (&[StepName], &[Verdict]),
+    after: RowId,
+    limit: usize,
+) -> Result<Vec<RowId>, StoreError> {
+    let (mut ids, each) = (BTreeSet::new(), u32::try_from(limit).unwrap_or(u32::MAX));
+    let after = RowCursor::at_id(after);
+    for member in members {
+        for verdict in verdicts {
+            let first = ResultQuery::first(member, Rows::ByNumber(Some(RowState::of(Some(*verdict)))), each);
+            let page = shared.store.results(run, ResultQuery { after: Some(&after), ..first }).await?;
+            ids.extend(page.into_iter().map(|row| row.id));
+        }
+    }
+    Ok(ids.into_iter().take(limit).collect())
+}
+
+async fn retried(
+    shared: &Shared,
+    run: RunId,
+    blob: &BlobHash,
+    members: &[StepName],
+    ids: Vec<RowId>,
+) -> Result<RowsAnswer, ReadError> {
+    let (mut rows, mut bytes) = (Vec::new(), 0);
+    for id in ids {
+        let (mut earlier, mut offset) = (Vec::new(), 0);
+        for member in members {
+            let view = shared.store.result(run, member, id).await?.ok_or(ReadError::Missing)?.view;
+            earlier.push(view.as_earlier().ok_or(ReadError::Missing)?);
+            offset = view.offset;
+        }
+        let row = read(shared, blob, offset, 1).await?.pop().filter(|row| row.number == id.number);
+        let row = row.ok_or(ReadError::Missing)?;
+        bytes += row.json.len();
+        rows.push((row, id.repeat, earlier));
+        if bytes >= PAGE_BYTES {
+            break;
+        }
+    }
+    Ok(RowsAnswer::Retried(rows))
+}

@@ -1,0 +1,65 @@
+//! The journal entries of closed rows, which are kept with their results (P32).
+
+use std::collections::BTreeMap;
+
+use longshore_core::journal::{Entry, Millis};
+use longshore_core::view::RowView;
+use longshore_pipeline::RowId;
+use longshore_protocol::{RunId, StepName};
+
+use super::recover::JournalRow;
+use super::{Store, StoreError, from_json, to_json};
+
+/// The one writer packs each row, so speed counts. Higher levels gain little on two kilobytes.
+const LEVEL: i32 = 1;
+
+/// The entries of one row with all its members, from its opening to before its closing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RowJournal(pub Vec<u8>);
+
+/// A row's step as it is stored.
+#[derive(Clone, Debug, PartialEq)]
+pub struct StoredResult {
+    /// What people see.
+    pub view: RowView,
+    /// Only with the head's step, once the row is closed.
+    pub journal: Option<RowJournal>,
+}
+
+impl RowJournal {
+    /// Packs entries.
+    pub fn of(rows: &[JournalRow]) -> Self {
+        let json = to_json(&rows.iter().map(|row| (row.seq, row.at_ms, &row.entry)).collect::<Vec<_>>());
+        Self(zstd::bulk::compress(json.as_bytes(), LEVEL).expect("zstd compresses any bytes in memory"))
+    }
+
+    /// The entries, in order.
+    pub fn rows(&self) -> Result<Vec<JournalRow>, StoreError> {
+        const WHAT: &str = "the journal of a row";
+        let json = zstd::decode_all(&self.0[..]);
+        let json = json.map_err(|error| StoreError::Unreadable { what: WHAT, why: error.to_string() })?;
+        let rows: Vec<(u64, Millis, Entry)> = from_json(WHAT, &String::from_utf8_lossy(&json))?;
+        Ok(rows.into_iter().map(|(seq, at_ms, entry)| JournalRow { seq, at_ms, entry }).collect())
+    }
+}
+
+impl dyn Store + '_ {
+    /// The entries that explain a step: those that [restore its run](Store::entries_to_recall). For a closed row they
+    /// include its own, and end with them.
+    pub async fn entries_of_step(&self, run: RunId, step: &StepName) -> Result<Vec<(Millis, Entry)>, StoreError> {
+        let Some((member, id)) = RowId::of_name(step.as_str()) else { return self.entries_to_recall(run).await };
+        // The journal first: a row that closes meanwhile is then in both, not in neither.
+        let Some((rows, shown)) = self.journal_and_view(run).await? else { return Ok(Vec::new()) };
+        let head = shown.view.steps.into_iter().find(|view| view.step == member).and_then(|view| view.rows);
+        let stored = match head {
+            Some(rows) => self.result(run, &rows.head, id).await?,
+            None => None,
+        };
+        let own =
+            stored.and_then(|stored| stored.journal).map(|journal| journal.rows()).transpose()?.unwrap_or_default();
+        let last = own.last().map_or(u64::MAX, |row| row.seq);
+        let all = rows.into_iter().chain(own).filter(|row| row.seq <= last);
+        let by_seq: BTreeMap<_, _> = all.map(|row| (row.seq, (row.at_ms, row.entry))).collect();
+        Ok(by_seq.into_values().collect())
+    }
+}
