@@ -1,6 +1,7 @@
 //! Writes the results of rows, and reads them for the coordinator itself (P32).
 
 use longshore_core::journal::Verdict;
+use longshore_core::view::StepView;
 use longshore_pipeline::RowId;
 use longshore_protocol::{RunId, StepName};
 
@@ -33,6 +34,34 @@ fn id_of(number: i64, repeat: i64) -> RowId {
 }
 
 impl SqlStore {
+    /// The store of a past `longshore run` is read as it is, so it may be older than the table.
+    async fn has_results(&self) -> Result<bool, StoreError> {
+        let query = sqlx::query_scalar("SELECT COUNT(*) FROM _sqlx_migrations WHERE description = 'results'");
+        let count: i64 = query.fetch_one(&self.readers).await?;
+        Ok(count > 0)
+    }
+
+    pub(super) async fn results_bytes(&self, run: RunId) -> Result<u64, StoreError> {
+        if !self.has_results().await? {
+            return Ok(0);
+        }
+        // Ids and indexes take about 400 bytes for each.
+        let query = "SELECT CAST(COALESCE(SUM(LENGTH(view) + COALESCE(LENGTH(journal), 0) + 400), 0) AS BIGINT) \
+                     FROM results WHERE run = $1";
+        Ok(count(sqlx::query_scalar(query).bind(run.to_string()).fetch_one(&self.readers).await?))
+    }
+
+    /// The step of a row, for a name that anybody may have typed.
+    pub(super) async fn step_of_row(
+        &self,
+        run: RunId,
+        member: &StepName,
+        id: RowId,
+    ) -> Result<Option<StepView>, StoreError> {
+        let stored = if self.has_results().await? { self.result(run, member, id).await? } else { None };
+        Ok(stored.map(|stored| stored.view.view))
+    }
+
     pub(super) async fn result(
         &self,
         run: RunId,

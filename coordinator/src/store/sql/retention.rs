@@ -65,7 +65,6 @@ impl SqlStore {
             "SELECT CAST(COALESCE(SUM(bytes + 200), 0) AS BIGINT) FROM \
              (SELECT LENGTH(entry) AS bytes FROM journal WHERE run = $1 \
               UNION ALL SELECT LENGTH(view) FROM steps WHERE run = $1 \
-              UNION ALL SELECT LENGTH(view) + COALESCE(LENGTH(journal), 0) FROM results WHERE run = $1 \
               UNION ALL SELECT COALESCE(LENGTH(data), 0) FROM log_rows WHERE run = $1 \
               UNION ALL SELECT bytes FROM log_chunks WHERE execution IN (SELECT execution FROM logs WHERE run = $1)) \
              AS sizes",
@@ -73,6 +72,6 @@ impl SqlStore {
         .bind(run.to_string())
         .fetch_one(&self.readers)
         .await?;
-        Ok(count(bytes))
+        Ok(count(bytes) + self.results_bytes(run).await?)
     }
 }

@@ -101,7 +101,7 @@ impl SqlStore {
             return Ok(None); // Postgres rejects such a text
         }
         if let Some((member, id)) = RowId::of_name(step.as_str()) {
-            return Ok(self.result(run, &member, id).await?.map(|stored| stored.view.view));
+            return self.step_of_row(run, &member, id).await;
         }
         let row: Option<(String,)> = sqlx::query_as("SELECT view FROM steps WHERE run = $1 AND step = $2")
             .bind(run.to_string())
