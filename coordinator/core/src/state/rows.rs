@@ -4,7 +4,6 @@
 //! leave the journal, and no check here may depend on them.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use longshore_pipeline::{ForEach, Pipeline, RowData, RowId};
 use longshore_protocol::features::Row;
