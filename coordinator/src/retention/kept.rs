@@ -115,7 +115,7 @@ impl KeptRun {
                 }
                 Entry::RowsPrepared { data, .. } => self.blobs.extend(data.blobs().map(|(hash, _)| hash.clone())),
                 Entry::RowOpened { opened, .. } => {
-                    names.extend(opened.steps.iter().map(|step| (step.execution, &step.name)))
+                    names.extend(opened.steps.iter().map(|step| (step.execution, &step.name)));
                 }
                 Entry::RebuildStarted { execution, rebuild, .. } => {
                     names.extend(names.get(execution).map(|name| (*rebuild, *name)));

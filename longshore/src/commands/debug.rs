@@ -40,7 +40,7 @@ pub(super) async fn run(args: DebugArgs) -> Result<u8, Failure> {
             Runs::OnFleet(client) => Ok(client.debug((run, &step.step), &request, to_send, received).await?),
             Runs::OnThisMachine(state) => {
                 drop(state.up().lock_for(run).await?);
-                let lineage = longshore_coordinator::past_lineage(&state.history().store_file(run), run, &step).await;
+                let lineage = longshore_coordinator::past_lineage(&state.history().store_file(run), run, step).await;
                 let lineage =
                     lineage.map_err(|reason| Failure::infra(format!("run {run} cannot be read: {reason}")))?;
                 let order = DebugOrder { request: request.clone(), lineage };

@@ -14,7 +14,7 @@ use super::placement::Placement;
 use super::{Core, Decision};
 use crate::journal::Millis;
 use crate::schedule::{Demand, DemandKey, Lane, WorkerSlots};
-use crate::state::{Run, StartSnapshot, is_of_row};
+use crate::state::{RowSet, Run, StartSnapshot, is_of_row};
 
 /// Transfers of one worker at a time. An idle host must not fetch every snapshot that has steps waiting.
 const ORDERS_MAX: usize = 4;
@@ -98,7 +98,7 @@ impl Core {
         let (Some(start), Some(copies)) = (run.start_snapshot(index), self.fleet.transfers.get(&key.1)) else { return };
         // Rows outside the window will start from the same files.
         let is_first_of_row = is_of_row(index) && run.rows.row_index(index) == index;
-        let unopened = run.rows.set_of(index).filter(|_| is_first_of_row).map_or(0, |set| set.unopened());
+        let unopened = run.rows.set_of(index).filter(|_| is_first_of_row).map_or(0, RowSet::unopened);
         let receivers = self.receivers(key, &start, &self.bytes_held(run, index), holders, unopened, now);
         if receivers.is_empty() || copies.pushing.is_some() {
             return;

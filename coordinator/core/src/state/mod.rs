@@ -34,6 +34,7 @@ use self::evaluated::Evaluated;
 pub(crate) use self::files::{StartSnapshot, StepFiles};
 pub(crate) use self::graph::Graph;
 use self::images::RunImage;
+pub(crate) use self::rows::RowSet;
 use self::rows::Rows;
 use self::steps::Steps;
 pub(crate) use self::steps::{in_same_row, is_of_row, member_of};

@@ -28,7 +28,7 @@ pub(crate) struct Rows {
     /// The head of each member.
     heads: BTreeMap<usize, usize>,
     /// The rows in memory, by the index of their head's instance.
-    rows: BTreeMap<usize, OpenRow>,
+    in_memory: BTreeMap<usize, OpenRow>,
     /// Those of them that are closed, until they are [forgotten](Run::forget_closed_rows).
     closed: Vec<usize>,
     /// Their steps, without rebuilds.
@@ -101,12 +101,12 @@ impl Rows {
 
     /// The row of a step; `None` for a listed one.
     pub(crate) fn row_of(&self, step: usize) -> Option<&OpenRow> {
-        is_of_row(step).then(|| &self.rows[&self.row_index(step)])
+        is_of_row(step).then(|| &self.in_memory[&self.row_index(step)])
     }
 
     /// How many rows of all steps are open.
     pub(crate) fn open(&self) -> usize {
-        self.rows.len() - self.closed.len()
+        self.in_memory.len() - self.closed.len()
     }
 }
 
@@ -163,7 +163,10 @@ impl State {
         let (run, head) = self.of(id, head)?;
         let first = of_opening(opened.cursor.opened, head);
         let is_new = |step: &RowStep| run.find(&step.execution).is_none();
-        ensure(!run.rows.rows.contains_key(&first) && opened.steps.iter().all(is_new), "the row was opened before")?;
+        ensure(
+            !run.rows.in_memory.contains_key(&first) && opened.steps.iter().all(is_new),
+            "the row was opened before",
+        )?;
         for (&member, RowStep { name, execution, .. }) in members.iter().zip(&opened.steps) {
             let index = in_same_row(first, member);
             let waits = |before: &&usize| run.graph.dependents[**before].contains(&member);
@@ -177,7 +180,7 @@ impl State {
             run.steps[parent].children += 1;
             run.steps[parent].files_needed_by += 1;
         }
-        run.rows.rows.insert(first, OpenRow::new(opened));
+        run.rows.in_memory.insert(first, OpenRow::new(opened));
         run.rows.open_bytes += opened.row.json.len();
         let set = run.rows.sets.get_mut(&head).expect("it was found above");
         set.open += 1;
@@ -198,8 +201,8 @@ impl State {
         let (run, head) = self.of(run, head)?;
         let known = run.find(&row);
         if let Some(index) = known {
-            ensure(run.rows.rows.contains_key(&index) && run.may_close(index), "the row is not done")?;
-            let row = run.rows.rows.get_mut(&index).expect("it was found above");
+            ensure(run.rows.in_memory.contains_key(&index) && run.may_close(index), "the row is not done")?;
+            let row = run.rows.in_memory.get_mut(&index).expect("it was found above");
             row.is_closed = true;
             run.rows.open_bytes -= row.row.json.len();
             run.rows.closed.push(index);
@@ -233,7 +236,7 @@ impl Run {
         let mut forgotten = Vec::new();
         for row in std::mem::take(&mut self.rows.closed) {
             forgotten.extend(self.steps_of_row(row).flat_map(|step| self.with_rebuilds(step)));
-            self.rows.rows.remove(&row);
+            self.rows.in_memory.remove(&row);
         }
         for index in &forgotten {
             let step = self.steps.of_rows.remove(index).expect("a row is forgotten once");

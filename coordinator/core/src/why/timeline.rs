@@ -15,6 +15,7 @@ use crate::view::Missing;
 use crate::view::StepPhase;
 
 /// What the entries of a run say about one step.
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Timeline<'a> {
     pub(super) run: RunId,
     pub(super) entries: Vec<TimelineEntry>,

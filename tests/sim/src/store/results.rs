@@ -22,7 +22,7 @@ impl Tables {
         };
         let last = RowId { number: u64::MAX, repeat: u32::MAX };
         let of_step = self.results.range((run, step.clone(), RowId::default())..=(run, step.clone(), last));
-        let mut found: Vec<_> = of_step.map(|(_, (row, _))| row).filter(is_wanted).collect();
+        let mut found: Vec<_> = of_step.map(|(_, (stored, _))| &stored.view).filter(is_wanted).collect();
         found.sort_by_cached_key(|row| rank(RowCursor::at(row)));
         if descending {
             found.reverse();

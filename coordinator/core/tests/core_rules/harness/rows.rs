@@ -49,10 +49,10 @@ impl RowStore {
                         && view.verdict.is_some_and(|it| verdicts.contains(&it))
                 });
                 let ids: BTreeSet<RowId> = covered.map(|((.., id), _)| *id).collect();
-                let earlier =
-                    |id| members.iter().map(move |step| self.results[&(run, step.clone(), id)].as_earlier().unwrap());
-                let rows =
-                    ids.into_iter().take(*limit).map(|id| (self.row(id.number), id.repeat, earlier(id).collect()));
+                let earlier = |id| -> Vec<_> {
+                    members.iter().map(|step| self.results[&(run, step.clone(), id)].as_earlier().unwrap()).collect()
+                };
+                let rows = ids.into_iter().take(*limit).map(|id| (self.row(id.number), id.repeat, earlier(id)));
                 RowsAnswer::Retried(rows.collect())
             }
         }
