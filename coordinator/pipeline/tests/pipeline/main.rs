@@ -14,6 +14,7 @@ use proptest::prelude::*;
 
 mod jobs;
 mod operators;
+mod rows;
 mod warnings;
 
 fn parse(text: &str) -> Result<Pipeline, PipelineErrors> {
@@ -368,6 +369,7 @@ fn schema_keys() -> BTreeMap<String, BTreeSet<String>> {
         ("defaults", &root["defaults"]["properties"]),
         ("steps", step),
         ("sources", &step["sources"]["items"]["properties"]),
+        ("for_each", &step["for_each"]["properties"]),
         ("cache", &step["cache"]["properties"]),
         ("resources", &step["resources"]["properties"]),
         ("concurrency", &step["concurrency"]["properties"]),
@@ -478,8 +480,8 @@ proptest! {
     }
 
     #[test]
-    fn no_change_of_one_character_causes_a_panic(at in any::<prop::sample::Index>(), to in any::<char>(), which in 0..2_usize) {
-        let text = [include_str!("plans/ci.yaml"), include_str!("plans/job.yaml")][which];
+    fn no_change_of_one_character_causes_a_panic(at in any::<prop::sample::Index>(), to in any::<char>(), which in 0..3_usize) {
+        let text = [include_str!("plans/ci.yaml"), include_str!("plans/job.yaml"), include_str!("plans/rows.yaml")][which];
         let at = text.floor_char_boundary(at.index(text.len()));
         let end = at + text[at..].chars().next().map_or(0, char::len_utf8);
         let changed = format!("{}{to}{}", &text[..at], &text[end..]);
