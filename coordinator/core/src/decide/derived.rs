@@ -178,8 +178,9 @@ impl Core {
         let shown = run.rows.sets[&head].members.iter().copied().chain(of_row).collect();
         self.changed.insert((id, head));
         if let Some(first) = first.filter(|first| self.state.step(id, *first).outcome.is_none()) {
+            // Also those that wait for the first: their member may be cancelled.
+            self.changed.extend(run.steps_of_row(first).map(|step| (id, step)));
             self.start_queue_timeout(id, first);
-            self.changed.insert((id, first));
         }
         Shown::Steps(id, shown)
     }

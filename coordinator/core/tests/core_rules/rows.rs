@@ -29,6 +29,10 @@ impl Batch {
 
     fn does(&mut self, what: impl FnOnce(&mut TestCore) -> Decision) {
         let decision = what(&mut self.core);
+        self.follow(&decision);
+    }
+
+    fn follow(&mut self, decision: &Decision) {
         self.jobs.extend(decision.jobs().into_iter().map(|(_, job)| job));
         for (_, command) in decision.commands() {
             if let Control::Resolve { run, .. } = command {
@@ -39,7 +43,7 @@ impl Batch {
 
     fn submit(&mut self, steps: &str) -> RunId {
         let (run, submitted) = self.core.submit_file(&format!("steps:\n{steps}"));
-        self.does(|_| submitted);
+        self.follow(&submitted);
         run
     }
 
@@ -113,9 +117,11 @@ fn a_job_has_its_row_and_the_rows_fields_stay_text() {
     let mut batch = Batch::new();
     batch.core.rows.edited.insert(1, r#"{"n":"${{ 7 }}","image":"other","time":"5s"}"#.to_owned());
     batch.submit(
-        "- {name: s, for_each: {range: 1, repeat: 2}, image: '${{ row.image }}', timeout: '${{ row.time }}', \
+        "- {name: make, outputs: [rows]}
+         - {name: s, for_each: {step: make, file: rows, repeat: 2}, image: '${{ row.image }}', timeout: '${{ row.time }}', \
          env: {N: '${{ row.n }}'}}",
     );
+    batch.step(|_| Outcome::Passed);
     let job = &batch.jobs[1];
     let row = job.spec.features.row.as_ref().unwrap();
     assert_eq!((job.step.as_str(), row.repeat, &row.json), ("s#1.2", 2, &batch.core.rows.edited[&1]));
@@ -182,7 +188,9 @@ fn p25_only_edited_and_failed_rows_run_again() {
     // The first and the last change places.
     batch.core.rows.edited = [(1, r#"{"n":4}"#.into()), (3, r#"{"n":33}"#.into()), (4, r#"{"n":1}"#.into())].into();
     let run = batch.submit(file);
-    assert_eq!(batch.finish(run, |_| Outcome::Passed), ["s#2.2", "s#3", "s#3.2"]);
+    let mut ran = batch.finish(run, |_| Outcome::Passed);
+    ran.sort();
+    assert_eq!(ran, ["s#2.2", "s#3", "s#3.2"]);
     assert_eq!(batch.core.view(run, "s").rows.unwrap().counts.cached, 5);
 }
 
