@@ -27,6 +27,7 @@ impl MadeWith {
     /// Why a tenant's step cannot run in the container, although that has its parent's files. For the step's log.
     pub fn misfit(&self, tenant: &str, step: &StepSpec) -> Option<&'static str> {
         let misfits = [
+            (step.features.fresh, "the step has `fresh: true`"),
             (self.tenant != tenant, "it belongs to another tenant"),
             (self.network != step.network, "it has another network"),
             (self.shape != step.features.shape, "it has other `caches`, `shm`, `tmpfs` or `ulimits`"),

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Where an attempt's container came from.
+/// Where an attempt's container came from. Most names say why the container of an earlier row was not reset for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ContainerUse {
@@ -13,6 +13,30 @@ pub enum ContainerUse {
     NoneWaiting,
     /// The step has `fresh: true`.
     Fresh,
+    /// The step has services, or runs its image's entrypoint.
+    Unshared,
+    /// The worker has no supervisors, or keeps no containers.
+    Disabled,
+    /// The worker cannot read the layers of its containers.
+    NoLayers,
+    /// A row's files are committed, or wait for a child.
+    FilesKept,
+    /// A row was cancelled or ended as `infra`.
+    Interrupted,
+    /// A row changed a file that only its container had.
+    NoOriginal,
+    /// A row changed a file with several names.
+    HardLink,
+    /// A row made another change that cannot be undone exactly.
+    Irreversible,
+    /// Undoing a row's changes would have taken longer than a new container.
+    TooMuch,
+    /// Many rows had left so much to compare that a new container was faster.
+    Worn,
+    /// A row left a TCP connection that held its port.
+    PortHeld,
+    /// Cleaning or resetting a container failed.
+    ResetFailed,
     /// A name from a later version.
     #[serde(other)]
     Unknown,
@@ -21,11 +45,23 @@ pub enum ContainerUse {
 impl ContainerUse {
     /// Why the container was new, for people. `None` if it was reused.
     pub fn why_new(self) -> Option<&'static str> {
-        match self {
-            Self::Reused => None,
-            Self::NoneWaiting => Some("no container with the same files was waiting"),
-            Self::Fresh => Some("the step has `fresh: true`"),
-            Self::Unknown => Some("a reason that this version does not know"),
-        }
+        Some(match self {
+            Self::Reused => return None,
+            Self::NoneWaiting => "no container with the same files was waiting",
+            Self::Fresh => "the step has `fresh: true`",
+            Self::Unshared => "the step has `services` or `entrypoint: true`",
+            Self::Disabled => "the worker has no supervisor, or `--parked 0`",
+            Self::NoLayers => "the worker cannot read the Engine's layers (see `longshore doctor`)",
+            Self::FilesKept => "a row's files were kept as a snapshot or for a child",
+            Self::Interrupted => "an earlier row was cancelled or ended as `infra`",
+            Self::NoOriginal => "an earlier row changed the parent's files in the parent's own container",
+            Self::HardLink => "an earlier row changed a file that has hard links",
+            Self::Irreversible => "an earlier row made a change that cannot be undone exactly",
+            Self::TooMuch => "undoing an earlier row's changes would have taken longer",
+            Self::Worn => "earlier steps had left too many files to compare",
+            Self::PortHeld => "a TCP connection of an earlier row still held its port",
+            Self::ResetFailed => "the container could not be cleaned or reset (see the worker's debug log)",
+            Self::Unknown => "a reason that this version does not know",
+        })
     }
 }

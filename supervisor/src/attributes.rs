@@ -9,6 +9,9 @@ use rustix::io::Errno;
 /// Values by name.
 pub type Attributes = BTreeMap<Vec<u8>, Vec<u8>>;
 
+/// The mount decides it for all files of a container, which can neither set nor remove it.
+pub const SELINUX_LABEL: &[u8] = b"security.selinux";
+
 /// For all names, and for each value: as much as ext4 holds for one file.
 const BYTES_MAX: usize = 4096;
 

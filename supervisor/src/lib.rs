@@ -4,7 +4,8 @@
 //! - [`injection`]: which files may be injected into a container;
 //! - [`extraction`]: which files a step hands out, and their tar;
 //! - [`mask`]: how secrets are hidden in output;
-//! - [`attributes`]: how both read extended attributes.
+//! - [`attributes`]: how both read extended attributes;
+//! - [`overlay`]: what a step did to its container's files, and what undoes that.
 //!
 //! The supervisor itself is this crate's binary (`src/main.rs`): process 1 of a container, a static program that starts
 //! commands, ends them, and keeps the output that the worker has not acknowledged.
@@ -15,4 +16,5 @@ pub mod attributes;
 pub mod extraction;
 pub mod injection;
 pub mod mask;
+pub mod overlay;
 pub mod wire;

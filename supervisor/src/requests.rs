@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use longshore_supervisor::wire::{
     CannotStart, Clean, Cleaned, Contents, EXTRACT_SOCKET, Fault, FileTime, FromSupervisor, Inject, InjectFailed,
-    StartCommand, Started, ToSupervisor, VERSION,
+    ORIGINALS_FILE, StartCommand, Started, ToSupervisor, VERSION,
 };
 
 use crate::clock;
@@ -169,7 +169,8 @@ impl Supervisor {
         if self.is_busy() {
             return Err("a command runs here".to_owned());
         }
-        self.baseline.restore(clean, contents, &self.signals)?;
+        let originals = self.link.path().with_file_name(ORIGINALS_FILE);
+        self.baseline.restore(clean, &originals, contents, &self.signals)?;
         (self.command, self.refused, self.clean) = (None, None, true);
         Ok(())
     }

@@ -11,6 +11,9 @@ use std::process::Command;
 /// The package and its binary, as `supervisor/Cargo.toml` names them.
 const PACKAGE: &str = "longshore-supervisor";
 
+/// Its other binary, for workers that are not root.
+const VIEWER: &str = "longshore-viewer";
+
 /// Of the workspace's `Cargo.toml`: small, and without the tables for unwinding.
 const PROFILE: &str = "supervisor";
 
@@ -40,6 +43,9 @@ fn main() {
     let bytes = std::fs::read(&binary).expect("it has just been copied");
     println!("cargo::rustc-env=LONGSHORE_SUPERVISOR={}", binary.display());
     println!("cargo::rustc-env=LONGSHORE_SUPERVISOR_NAME=supervisor-{:016x}", hash(&bytes));
+    let viewer = out.join(VIEWER);
+    std::fs::copy(dir.join(&target).join(PROFILE).join(VIEWER), &viewer).expect("cargo has just built it");
+    println!("cargo::rustc-env=LONGSHORE_VIEWER={}", viewer.display());
 }
 
 /// Tells one version from another. Not of cryptographic strength: nobody chooses these bytes but we.
@@ -51,7 +57,7 @@ fn hash(bytes: &[u8]) -> u64 {
 
 fn cargo(root: &Path, target: &str, dir: &Path) -> Command {
     let mut cargo = Command::new(var("CARGO"));
-    cargo.current_dir(root).arg("build").args(["--locked", "--package", PACKAGE, "--bin", PACKAGE]);
+    cargo.current_dir(root).arg("build").args(["--locked", "--package", PACKAGE, "--bins"]);
     cargo.args(["--profile", PROFILE]);
     // Named although it may be the host: otherwise the flags below would be those of macros and build scripts too,
     // which cannot be static.

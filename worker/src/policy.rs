@@ -2,7 +2,7 @@
 //!
 //! | question | answer |
 //! |---|---|
-//! | May a step reuse it? | A child its parent's parked one, or a spare one that [a sibling](leaves_container_to_sibling) has left; either only without a [misfit](longshore_protocol::fit::MadeWith::misfit) in tenant, network, mounts, services or entrypoint |
+//! | May a step reuse it? | A child its parent's parked one, or a spare one that [a sibling](leaves_container_to_sibling) has left; either only without a [misfit](longshore_protocol::fit::MadeWith::misfit) in tenant, network, mounts, services, entrypoint or `fresh` |
 //! | Is it committed after its command? | [`commit_cause`], by the job's [`Handover`] |
 //! | Does it wait for another step then, or is it removed? | [`fate`] |
 //! | How many wait, and for how long? | [`limit`], by `--parked`, `--parked-for` and `--failed-for` |
@@ -25,7 +25,7 @@
 //! | a container that is | is also removed |
 //! |---|---|
 //! | parked | if it cannot be cleaned or take its child's limits, or the child does not fit; if a commit of it is in doubt. It is committed first, unless nobody needs its files; they are lost if that fails, or if a stopping worker runs out of time. A second waiting child has it committed too |
-//! | spare | if a sibling changed its parent's files; if it cannot take a sibling's limits; with its snapshot |
+//! | spare | if a sibling's changes cannot be undone; if it cannot take a sibling's limits; if the sibling [may be committed](may_be_committed), and that would lose details of files that were put back; with its snapshot |
 //! | retired | if it cannot be stopped; when an image has lost a layer |
 //!
 //! A worker that starts takes back the containers that its records name, and removes its others. A debug session's own
@@ -58,6 +58,8 @@ pub(crate) struct Facts<'a> {
     /// A clean-up step starts from the files even if this step failed.
     pub(crate) hands_over_failed: bool,
     pub(crate) has_secrets: bool,
+    /// Its failure is a result like any other.
+    pub(crate) is_row: bool,
     pub(crate) outcome: &'a Outcome,
     /// The container exists, and neither the command nor a commit may still be running.
     pub(crate) is_idle: bool,
@@ -118,8 +120,9 @@ pub(crate) fn fate(facts: &Facts<'_>) -> Fate {
         // The child is likely to commit too, which writes the container's whole layer again.
         Handover::Snapshot | Handover::Cached { .. } => !facts.chain.is_heavy(&facts.costs),
     };
-    // Not with secrets: the command may have copied them into files that nobody asked to keep.
-    let serves_debugging = failed && !facts.is_committed && !facts.has_secrets;
+    // Not with secrets: the command may have copied them into files that nobody asked to keep. A session on a row
+    // starts from its parent's files.
+    let serves_debugging = failed && !facts.is_committed && !facts.has_secrets && !facts.is_row;
     // Where most siblings fail, they must not lose the reuse of containers.
     let siblings_need_it = facts.may_reset && facts.is_flooded;
     if !facts.is_idle {
@@ -173,9 +176,17 @@ pub(crate) fn limit(kind: Kind, config: &Config, needs_disk: bool, is_stopping: 
     Limit { count, time }
 }
 
-/// Whether a step may leave its container to a sibling. It is then never committed, so no commit can be in doubt.
+/// Whether a step may leave its container to a sibling, unless it is committed after all. A row does so through the child
+/// that continues in it.
 pub(crate) fn leaves_container_to_sibling(job: &Job) -> bool {
-    job.handover == Handover::Nothing && !job.hands_over_failed && job.spec.features.shares_containers()
+    let features = &job.spec.features;
+    let is_passed_on = job.handover == Handover::Live && features.row.is_some() && !job.hands_over_failed;
+    (is_passed_on || !may_be_committed(job)) && features.shares_containers() && !features.fresh
+}
+
+/// Whether a step's files may become a snapshot, at its end or from its parked container.
+pub(crate) fn may_be_committed(job: &Job) -> bool {
+    job.handover != Handover::Nothing || job.hands_over_failed
 }
 
 /// Why a container is committed: the values of the label `cause`.
@@ -225,6 +236,7 @@ mod tests {
             handover,
             hands_over_failed: false,
             has_secrets: false,
+            is_row: false,
             outcome,
             is_idle: true,
             is_committed: false,
@@ -298,6 +310,8 @@ mod tests {
         assert_eq!(fate(&Facts { is_flooded: true, ..failed }), Fate::Retire);
         assert_eq!(fate(&sibling), Fate::Retire);
         assert_eq!(fate(&Facts { is_flooded: true, ..sibling }), Fate::Reset);
+        assert_eq!(fate(&Facts { is_row: true, ..sibling }), Fate::Reset);
+        assert_eq!(fate(&Facts { is_row: true, ..failed }), Fate::Remove);
         assert_eq!(fate(&Facts { has_secrets: true, ..failed }), Fate::Remove);
         assert_eq!(fate(&Facts { is_committed: true, ..failed }), Fate::Remove);
         assert_eq!(fate(&Facts { outcome: &Outcome::Passed, ..sibling }), Fate::Reset);

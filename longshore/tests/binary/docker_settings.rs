@@ -89,9 +89,6 @@ fn doctor_says_when_children_share_containers() {
     let sandbox = Sandbox::new();
     let said = stdout(&finish(sandbox.with_docker(&["doctor"])));
     assert!(said.contains("fan-out"), "{said}");
-    if rustix::process::geteuid().is_root() {
-        assert!(said.contains("children that change none of their parent's files share containers"), "{said}");
-    } else {
-        assert!(said.contains("only if the worker is root"), "{said}");
-    }
+    assert!(said.contains("children and rows share containers"), "{said}");
+    assert_eq!(said.contains("reads the layers for this user"), !rustix::process::geteuid().is_root(), "{said}");
 }

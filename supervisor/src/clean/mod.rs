@@ -8,6 +8,8 @@ mod scratch;
 mod sockets;
 mod undo;
 
+use std::path::Path;
+
 use longshore_supervisor::wire::{Clean, Contents};
 
 use crate::clock;
@@ -53,10 +55,11 @@ impl Baseline {
     }
 
     /// Cleans everything. `Err` says why no other command may run here; even then, what can be removed is. `contents`
-    /// is set where all files were searched.
+    /// is set where all files were searched. `originals` is the file that [`Clean::undo`] reads from.
     pub(crate) fn restore(
         &mut self,
         clean: &Clean,
+        originals: &Path,
         contents: &mut Option<Contents>,
         signals: &Signals,
     ) -> Result<(), String> {
@@ -68,7 +71,7 @@ impl Baseline {
             .and(ipc::remove_all())
             .and(self.etc.restore())
             .and(sockets::remove(clean, self.began, contents))
-            .and(undo::apply(&clean.undo))
+            .and(undo::apply(&clean.undo, originals))
     }
 }
 

@@ -1,34 +1,115 @@
-//! Removes the files that a step added. The worker finds them, but may not change the layers of a mounted overlay.
+//! Undoes what a step did to its container's files. The worker finds that, but may not change the layers of a mounted
+//! overlay.
 
 use std::ffi::{CString, OsStr};
+use std::fs::File;
+use std::io::{self, Read as _};
 use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use longshore_supervisor::wire::{FileTime, Undo};
-use rustix::fs::CWD;
+use longshore_supervisor::attributes::{self, SELINUX_LABEL};
+use longshore_supervisor::wire::{FileTime, Original, Undo};
+use rustix::fs::{self, AtFlags, CWD, FileType, Gid, Mode, OFlags, Uid, XattrFlags};
 use rustix::io::Errno;
 
 use crate::files;
 
-pub(super) fn apply(undo: &Undo) -> Result<(), String> {
+/// `originals` has the contents of the restored files.
+pub(super) fn apply(undo: &Undo, originals: &Path) -> Result<(), String> {
     let root = files::open_dir(CWD, "/").map_err(|error| format!("/: {error}"))?;
+    let contents = (undo.content_bytes() > 0).then(|| File::open(originals)).transpose();
+    let contents = contents.map_err(|error| format!("{}: {error}", originals.display()))?;
     for path in &undo.added {
-        let path = Path::new(OsStr::from_bytes(path));
-        remove(&root, path).map_err(|reason| format!("/{}: {reason}", path.display()))?;
+        at(path, |path| clear(&root, path).map(drop))?;
     }
-    for (path, time) in &undo.times {
-        let path = Path::new(OsStr::from_bytes(path));
-        set_time(&root, path, *time).map_err(|error| format!("/{}: {error}", path.display()))?;
+    for (path, original) in &undo.restored {
+        at(path, |path| restore(&root, path, original, contents.as_ref()))?;
+    }
+    for (path, FileTime { secs, nanos }) in &undo.times {
+        at(path, |path| Ok(files::set_mtime(files::open_below(&root, path)?, *secs, *nanos)?))?;
     }
     Ok(())
 }
 
-fn remove(root: impl AsFd, path: &Path) -> Result<(), String> {
-    let name = path.file_name().and_then(|name| CString::new(name.as_bytes()).ok()).ok_or("it names no file")?;
-    files::remove(files::open_parent(root, path).map_err(|error| error.to_string())?, &name)
+fn at(path: &[u8], act: impl FnOnce(&Path) -> io::Result<()>) -> Result<(), String> {
+    let path = Path::new(OsStr::from_bytes(path));
+    act(path).map_err(|error| format!("/{}: {error}", path.display()))
 }
 
-fn set_time(root: impl AsFd, path: &Path, time: FileTime) -> Result<(), Errno> {
-    files::set_mtime(files::open_below(root, path)?, time.secs, time.nanos)
+/// Removes whatever is at a path. Returns its directory, and its name there.
+fn clear(root: impl AsFd, path: &Path) -> io::Result<(impl AsFd, CString)> {
+    let (directory, name) = (files::open_parent(root, path)?, name_of(path)?);
+    files::remove(&directory, &name).map_err(io::Error::other)?;
+    Ok((directory, name))
+}
+
+fn name_of(path: &Path) -> io::Result<CString> {
+    let name = path.file_name().and_then(|name| CString::new(name.as_bytes()).ok());
+    name.ok_or_else(|| io::Error::other("it names no file"))
+}
+
+fn restore(root: impl AsFd, path: &Path, original: &Original, contents: Option<&File>) -> io::Result<()> {
+    if original.kind() == FileType::Directory {
+        return restore_directory(root, path, original);
+    }
+    // A new inode has nothing of the step's: no other name, no flag.
+    let (directory, name) = clear(root, path)?;
+    match original.kind() {
+        FileType::RegularFile => {
+            let how = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+            let mut file = File::from(fs::openat(&directory, &name, how, Mode::empty())?);
+            let copied = contents.map_or(Ok(0), |contents| io::copy(&mut contents.take(original.bytes), &mut file))?;
+            if copied != original.bytes {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+            set_settings(&file, original)?;
+        }
+        FileType::Fifo => {
+            fs::mknodat(&directory, &name, FileType::Fifo, Mode::empty(), 0)?;
+            let how = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
+            set_settings(fs::openat(&directory, &name, how, Mode::empty())?, original)?;
+        }
+        FileType::Symlink => {
+            fs::symlinkat(&original.target[..], &directory, &name)?;
+            let (user, group) = owner(original);
+            fs::chownat(&directory, &name, user, group, AtFlags::SYMLINK_NOFOLLOW)?;
+        }
+        _ => return Err(io::ErrorKind::Unsupported.into()),
+    }
+    let times = files::mtime(original.modified.secs, original.modified.nanos);
+    Ok(fs::utimensat(&directory, &name, &times, AtFlags::SYMLINK_NOFOLLOW)?)
+}
+
+fn restore_directory(root: impl AsFd, path: &Path, original: &Original) -> io::Result<()> {
+    let directory = match files::open_below(&root, path) {
+        Err(Errno::NOENT) => {
+            let (above, name) = (files::open_parent(&root, path)?, name_of(path)?);
+            fs::mkdirat(&above, &name, Mode::RWXU)?;
+            files::open_dir(&above, &name)?
+        }
+        opened => opened?,
+    };
+    Ok(set_settings(directory, original)?)
+}
+
+/// In this order: a new owner takes away file capabilities and the setuid bit, and an ACL changes the mode.
+fn set_settings(file: impl AsFd, original: &Original) -> Result<(), Errno> {
+    let (user, group) = owner(original);
+    fs::fchown(&file, user, group)?;
+    // Even a new file may have some: those of its directory's default ACL.
+    let mut others = attributes::read(&file)?;
+    for (name, value) in &original.attributes {
+        if others.remove(name).as_ref() != Some(value) {
+            fs::fsetxattr(&file, &name[..], value, XattrFlags::empty())?;
+        }
+    }
+    for name in others.keys().filter(|name| *name != SELINUX_LABEL) {
+        fs::fremovexattr(&file, &name[..])?;
+    }
+    fs::fchmod(&file, Mode::from_raw_mode(original.mode))
+}
+
+fn owner(original: &Original) -> (Option<Uid>, Option<Gid>) {
+    (Some(Uid::from_raw(original.owner.0)), Some(Gid::from_raw(original.owner.1)))
 }

@@ -38,7 +38,7 @@ pub use codec::{
 };
 pub use contents::{Contents, SparseFile};
 pub use provided::{CacheMount, PRIVATE_DIR, ROW_PATH, SUMMARY_PATH, Secret, VALUES_PATH};
-pub use undo::{FileTime, Undo};
+pub use undo::{FileTime, ORIGINALS_FILE, Original, Undo};
 
 use crate::extraction::Extract;
 

@@ -2,20 +2,56 @@
 
 use serde::{Deserialize, Serialize};
 
-/// [`Clean::undo`](super::Clean::undo). Paths are relative to the root, and bytes because names need not be UTF-8. No
-/// link is followed. Doing it twice is harmless.
+/// The file beside the worker's socket with the contents of the files in [`Undo::restored`], one after the other. They
+/// would not fit into a frame, and in the supervisor's memory they would count towards the container's limit.
+pub const ORIGINALS_FILE: &str = "originals";
+
+/// [`Clean::undo`](super::Clean::undo), done in the order of its fields. Paths are relative to the root, whose own is
+/// empty, and bytes because names need not be UTF-8. No link is followed. Doing it twice is harmless.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Undo {
     /// What to remove, with everything below it.
     pub added: Vec<Vec<u8>>,
-    /// Directories, and the modification times that they get afterwards. The root's path is empty.
+    /// What to put back, each directory before its entries. Supervisors up to 0.2.0 ignore this.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub restored: Vec<(Vec<u8>, Original)>,
+    /// Directories, and the modification times that they get.
     pub times: Vec<(Vec<u8>, FileTime)>,
 }
 
 impl Undo {
     /// Whether there is nothing to do.
     pub fn is_empty(&self) -> bool {
-        self.added.is_empty() && self.times.is_empty()
+        self.added.is_empty() && self.restored.is_empty() && self.times.is_empty()
+    }
+
+    /// The length of its [`ORIGINALS_FILE`].
+    pub fn content_bytes(&self) -> u64 {
+        self.restored.iter().map(|(_, original)| original.bytes).sum()
+    }
+}
+
+/// A file or directory as the parent had it. A directory that exists keeps its entries; anything else is made anew.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Original {
+    /// Its type and permissions, as in `st_mode`: a directory, a regular file, a symbolic link or a named pipe.
+    pub mode: u32,
+    /// Its user and group.
+    pub owner: (u32, u32),
+    /// All its extended attributes, in the order of their names.
+    pub attributes: Vec<(Vec<u8>, Vec<u8>)>,
+    /// The length of a regular file, and 0 for any other.
+    pub bytes: u64,
+    /// Where a link leads.
+    pub target: Vec<u8>,
+    /// A directory gets its time from [`Undo::times`], after its entries.
+    pub modified: FileTime,
+}
+
+impl Original {
+    /// Its type.
+    pub fn kind(&self) -> rustix::fs::FileType {
+        rustix::fs::FileType::from_raw_mode(self.mode)
     }
 }
 

@@ -1,8 +1,8 @@
-//! A clean that also removes what a step added.
+//! A clean that also undoes what a step did to its files.
 
 use std::fs;
 
-use longshore_supervisor::wire::{Clean, Cleaned, FileTime, Undo};
+use longshore_supervisor::wire::{Clean, Cleaned, FileTime, Original, Undo};
 use rustix::fs::XattrFlags;
 
 use crate::sandbox::{Sandbox, Worker};
@@ -12,7 +12,7 @@ const TIME: FileTime = FileTime { secs: 1_234_567_890, nanos: 987_654_321 };
 fn undo(worker: &mut Worker, added: &[&[u8]], directories: &[&str]) -> Cleaned {
     let added = added.iter().map(|path| path.to_vec()).collect();
     let times = directories.iter().map(|path| (path.as_bytes().to_vec(), TIME)).collect();
-    worker.clean_with(Clean { undo: Undo { added, times }, ..Clean::default() })
+    worker.clean_with(Clean { undo: Undo { added, times, restored: Vec::new() }, ..Clean::default() })
 }
 
 #[test]
@@ -39,6 +39,26 @@ fn paths_through_links_or_upwards_are_refused() {
     }
     assert!(undo(&mut worker, &[], &["link"]).unfit.is_some());
     assert!(sandbox.path("/w/kept").exists());
+}
+
+#[test]
+fn a_file_is_not_put_back_through_a_link_or_without_its_content() {
+    let sandbox = Sandbox::start();
+    let (mut worker, _) = sandbox.accept();
+    worker.script("mkdir /w; echo kept > /w/kept; ln -s /w /link; ln -s /w/kept /file");
+    let mut restore = |path: &str, bytes| {
+        let (attributes, target) = (Vec::new(), Vec::new());
+        let original = Original { mode: 0o100_640, owner: (7, 8), attributes, bytes, target, modified: TIME };
+        let undo = Undo { restored: vec![(path.into(), original)], ..Undo::default() };
+        worker.clean_with(Clean { undo, ..Clean::default() }).unfit
+    };
+    assert!(restore("link/kept", 0).is_some());
+    assert!(restore("w/kept", 1).unwrap().contains("originals"));
+    assert_eq!(restore("file", 0), None);
+    assert_eq!(
+        worker.script("cat /w/kept; stat -c '%F %a %u %g %Y' /file"),
+        "kept\nregular empty file 640 7 8 1234567890\n"
+    );
 }
 
 #[test]

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use longshore_engine::{Cleaned, ContainerSpec, EngineError, Provided};
+use longshore_engine::{ContainerSpec, EngineError, Provided, Reset};
+use longshore_protocol::reuse::ContainerUse;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::files::{Files, Node, lock};
@@ -122,18 +123,21 @@ impl Container {
         self.baseline.is_some()
     }
 
-    /// Returns to the baseline, if files were only added.
-    pub(crate) fn reset(&mut self) -> Cleaned {
+    /// Returns to the baseline. As on a real Engine, only the image has the originals of changed files.
+    pub(crate) fn reset(&mut self, commits_exactly: bool) -> Reset {
         self.clean();
         self.phase = Phase::Unfit;
-        let Some(baseline) = &self.baseline else { return Cleaned::Unfit { because: "it has no baseline".to_owned() } };
-        if let Some(path) = self.files().first_change(baseline) {
-            return Cleaned::Unfit { because: format!("/{path} was changed or removed") };
+        let Some(baseline) = &self.baseline else {
+            return Reset::Unfit { why: ContainerUse::NoLayers, because: "it has no baseline".to_owned() };
+        };
+        if let Some(path) = self.files().first_lost(baseline, &self.base.files) {
+            let because = format!("/{path} was changed, and only this container had it");
+            return Reset::Unfit { why: ContainerUse::NoOriginal, because };
         }
         self.files().clone_from(baseline);
         self.show_limits();
         self.phase = Phase::Idle;
-        Cleaned::Ready
+        Reset::Ready { commits_exactly }
     }
 
     fn own_paths(&self) -> impl Iterator<Item = &str> {

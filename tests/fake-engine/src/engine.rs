@@ -7,7 +7,7 @@ use std::time::Duration;
 use longshore_engine::layers::DiskUsage;
 use longshore_engine::{
     Adopted, BootTime, Cleaned, CommandSpec, Commands, ContainerName, ContainerSpec, Containers, Created, EngineError,
-    EngineInfo, ExecMode, Extract, Extracted, Host, HostCache, Reuse, Running, StepFile, WorkerSetup,
+    EngineInfo, ExecMode, Extract, Extracted, Host, HostCache, Reset, Reuse, Running, StepFile, WorkerSetup,
 };
 use longshore_protocol::job::Resources;
 use longshore_protocol::output::Offsets;
@@ -322,13 +322,16 @@ impl Reuse for FakeEngine {
         Ok(self.enter("set_baseline").await?.supervised(name, "set_baseline")?.set_baseline())
     }
 
-    async fn reset(&self, name: &ContainerName) -> Result<Cleaned, EngineError> {
+    fn expect_resets(&self) {}
+
+    async fn reset(&self, name: &ContainerName) -> Result<Reset, EngineError> {
         let mut state = self.enter("reset").await?;
+        let commits_exactly = !state.faults.spoils_commits;
         let container = state.supervised(name, "reset")?;
         if container.running().is_some() {
             return Err(conflict("reset", format!("a command runs in {name}")));
         }
-        Ok(container.reset())
+        Ok(container.reset(commits_exactly))
     }
 
     async fn ping(&self, name: &ContainerName) -> Result<(), EngineError> {

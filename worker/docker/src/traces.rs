@@ -76,12 +76,12 @@ pub(super) async fn remove_dead(parts: &Parts, is_dead: impl Fn(&WorkerId, bool)
     Ok(())
 }
 
-/// The worker for which a container was made: `longshore.<worker>.net.<n>`, `longshore.<worker>.flat.<fence>` or
-/// `longshore.<worker>.ipv6`. `None` for containers of attempts, and of somebody else.
+/// The worker for which a container was made: `longshore.<worker>.net.<n>`, `longshore.<worker>.flat.<fence>`,
+/// `longshore.<worker>.ipv6` or `longshore.<worker>.view`. `None` for containers of attempts, and of somebody else.
 fn owner_of_own(container: &str) -> Option<WorkerId> {
     let mut parts = container.strip_prefix("longshore.")?.split('.');
     let (worker, kind) = (parts.next()?, parts.next()?);
-    worker.parse().ok().filter(|_| matches!(kind, "net" | "flat" | "ipv6"))
+    worker.parse().ok().filter(|_| matches!(kind, "net" | "flat" | "ipv6" | "view"))
 }
 
 /// The names of containers that may be Longshore's, and whether each has ended. A new one has not.
@@ -104,6 +104,7 @@ mod tests {
         let worker = |name: &str| owner_of_own(name).map(|worker| worker.to_string());
         assert_eq!(worker("longshore.e1-2.net.1").as_deref(), Some("e1-2"));
         assert_eq!(worker("longshore.w.flat.0123-1").as_deref(), Some("w"));
+        assert_eq!(worker("longshore.w.view").as_deref(), Some("w"));
         for other in ["longshore.w.0123456789abcdef0123456789abcdef.1", "longshore.net", "my-longshore.w.net.1", "web"]
         {
             assert_eq!(worker(other), None, "{other}");

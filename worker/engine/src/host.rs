@@ -52,12 +52,19 @@ pub struct WorkerSetup {
     /// For a new worker that lives for one run: a file in which such workers share what they found out about the Engine.
     /// With that it starts no test container, and pools namespaces only once containers follow each other.
     pub findings: Option<PathBuf>,
+    /// Whether a container may read the Engine's layers for it, so that it can [reset](crate::Reuse::reset) others.
+    pub uses_viewer: bool,
 }
 
 impl WorkerSetup {
-    /// With supervisors, one namespace, and no shared findings.
+    /// With supervisors, one namespace, no shared findings and no viewer.
     pub fn new(worker: WorkerId, dir: PathBuf, orphan: Duration) -> Self {
-        Self { worker, dir, namespaces: 1, direct: false, orphan, findings: None }
+        Self { worker, dir, namespaces: 1, direct: false, orphan, findings: None, uses_viewer: false }
+    }
+
+    /// Whether this process needs a viewer. Root gets none: if it cannot read the layers, its operator has chosen that.
+    pub fn is_unprivileged() -> bool {
+        !rustix::process::geteuid().is_root()
     }
 }
 

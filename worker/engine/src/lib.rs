@@ -37,7 +37,7 @@ pub use self::host_caches::{HostCache, HostCaches};
 pub use self::image::{Committed, Entrypoint, Image, ImageId, SNAPSHOT_CHANGES_MAX, SnapshotChange, SnapshotWatch};
 pub use self::images::Images;
 pub use self::layers::Layers;
-pub use self::reuse::{Cleaned, Reuse};
+pub use self::reuse::{Cleaned, Reset, Reuse};
 pub use self::running::{Exit, ExitStatus, OUTPUT_PIECES_MAX, Piece, Running};
 pub use self::services::{Probed, ServiceExit, Services};
 pub use self::shell::{Shell, Shells};

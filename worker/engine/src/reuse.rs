@@ -1,6 +1,7 @@
 //! Lets one container run the commands of several steps.
 
 use longshore_protocol::job::Resources;
+use longshore_protocol::reuse::ContainerUse;
 
 use crate::{ContainerName, EngineError};
 
@@ -14,10 +15,13 @@ pub trait Reuse {
     /// [`reset`](Self::reset) can return to them. A command may start in either case. Adoption loses the baseline.
     fn set_baseline(&self, container: &ContainerName) -> impl Future<Output = Result<bool, EngineError>> + Send;
 
-    /// Supervised: [`clean`](Self::clean)s a container and removes the files that were added since its baseline.
-    /// [`Cleaned::Ready`]: it has exactly the baseline's files. Otherwise, as after any other change of files, it may only
-    /// be destroyed.
-    fn reset(&self, container: &ContainerName) -> impl Future<Output = Result<Cleaned, EngineError>> + Send;
+    /// A sibling has missed the container of an earlier one. An Engine that must start something for
+    /// [`set_baseline`](Self::set_baseline) may refuse until this is called, so that short runs do not pay for it.
+    fn expect_resets(&self);
+
+    /// Supervised: [`clean`](Self::clean)s a container, and undoes what was done to its files since its baseline. After
+    /// an error, or [`Reset::Unfit`], it may only be destroyed.
+    fn reset(&self, container: &ContainerName) -> impl Future<Output = Result<Reset, EngineError>> + Send;
 
     /// Supervised: checks that a container still runs. Only for one that was not used since its reset.
     fn ping(&self, container: &ContainerName) -> impl Future<Output = Result<(), EngineError>> + Send;
@@ -42,6 +46,24 @@ pub enum Cleaned {
     Ready,
     /// It may still be committed, but no other command may run in it.
     Unfit {
+        /// For people.
+        because: String,
+    },
+}
+
+/// The state of a container after [`Reuse::reset`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reset {
+    /// It has exactly the baseline's files.
+    Ready {
+        /// Whether its snapshots are those of a new container. A commit writes the files that were put back, and keeps
+        /// neither fractions of seconds nor most extended attributes.
+        commits_exactly: bool,
+    },
+    /// It has other files.
+    Unfit {
+        /// What the next sibling reports.
+        why: ContainerUse,
         /// For people.
         because: String,
     },

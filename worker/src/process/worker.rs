@@ -251,6 +251,7 @@ async fn begin_engine<E: Engine>(context: &Context<E>) -> Result<(), WorkerError
         direct: config.direct,
         orphan: config.orphan,
         findings: config.findings.clone(),
+        uses_viewer: WorkerSetup::is_unprivileged(),
     };
     Ok(context.retrying("begin", || context.engine.begin(duty.clone())).await?)
 }

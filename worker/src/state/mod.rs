@@ -9,6 +9,7 @@ pub mod handle;
 pub mod host_caches;
 pub mod host_disk;
 pub mod lease;
+pub mod losses;
 pub mod pool;
 pub mod rate_limit;
 pub mod rebuilt;

@@ -13,11 +13,13 @@ use longshore_engine::clock::now_ms;
 use longshore_protocol::SnapshotId;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::fit::MadeWith;
+use longshore_protocol::reuse::ContainerUse;
 use parking_lot::Mutex;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, OwnedMutexGuard};
 use tokio::time::Instant;
 
+use super::losses::Losses;
 use crate::chain::Chain;
 use crate::disk::log::{Durable, RecordLog};
 use crate::disk::records::{AttemptKey, Entry, ParkedContainer};
@@ -27,8 +29,9 @@ use crate::policy::{Kind, Limit};
 /// What steps must have in common to use one container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Fork {
-    /// The snapshot's name is not enough: a cache key may get other files.
-    pub(crate) parent: AttemptKey,
+    /// The snapshot's name is not enough: a cache key may get other files. `None` for rows that start from an image.
+    pub(crate) parent: Option<AttemptKey>,
+    /// Or the id of that image.
     pub(crate) snapshot: SnapshotId,
     pub(crate) made_with: MadeWith,
 }
@@ -40,6 +43,27 @@ pub(crate) struct Spare {
     pub(crate) container: ContainerName,
     /// As it was before the first sibling.
     pub(crate) chain: Chain,
+    /// Whether its snapshots are those of a new container.
+    pub(crate) commits_exactly: bool,
+}
+
+/// Whether a container will serve the next sibling.
+#[derive(Clone, Debug)]
+pub(crate) enum Next {
+    /// It can return to the files of this fork's parent.
+    Reset(Spare),
+    /// A sibling of this fork will need a new one.
+    Lost(Fork, ContainerUse),
+}
+
+impl Next {
+    /// It will not be reset. The first reason counts.
+    pub(crate) fn lost(self, why: ContainerUse) -> (Fork, ContainerUse) {
+        match self {
+            Self::Reset(spare) => (spare.fork, why),
+            Self::Lost(fork, first) => (fork, first),
+        }
+    }
 }
 
 /// A container in the pool.
@@ -68,6 +92,8 @@ pub(crate) enum WaitsFor {
 pub(crate) struct Row {
     waits_for: WaitsFor,
     since: Instant,
+    /// Of a parked one: what its child may do with it afterwards.
+    pub(crate) next: Option<Next>,
     container: Arc<tokio::sync::Mutex<Waiting>>,
 }
 
@@ -113,15 +139,22 @@ pub(crate) struct Pool {
     /// Oldest first.
     rows: Mutex<Vec<(Arc<Row>, Standing)>>,
     changed: Notify,
+    /// The containers that did not become spare.
+    pub(crate) losses: Losses,
 }
 
 impl Pool {
     pub(crate) fn new(log: RecordLog) -> Self {
-        Self { log, rows: Mutex::default(), changed: Notify::new() }
+        Self { log, rows: Mutex::default(), changed: Notify::new(), losses: Losses::default() }
     }
 
     /// Nobody can take the container before the lock is dropped. The caller writes the record of a parked one.
     pub(crate) fn add(&self, container: Waiting) -> Locked {
+        self.add_with(container, None)
+    }
+
+    /// Likewise, with [`Row::next`].
+    pub(crate) fn add_with(&self, container: Waiting, next: Option<Next>) -> Locked {
         let (waits_for, age_ms) = match &container {
             Waiting::Parked(parked) => {
                 (WaitsFor::ChildOf(parked.claim.clone()), now_ms().saturating_sub(parked.since_ms))
@@ -132,7 +165,7 @@ impl Pool {
         };
         let now = Instant::now();
         let since = now.checked_sub(Duration::from_millis(age_ms)).unwrap_or(now);
-        let row = Arc::new(Row { waits_for, since, container: Arc::new(container.into()) });
+        let row = Arc::new(Row { waits_for, since, next, container: Arc::new(container.into()) });
         let container = Arc::clone(&row.container).try_lock_owned().expect("INVARIANT: nobody else has it yet");
         self.change(|rows| {
             let place = rows.partition_point(|(other, _)| other.since <= since);
@@ -316,8 +349,8 @@ mod tests {
 
     fn spare(step: &str) -> Spare {
         let ParkedContainer { claim, made_with, chain, .. } = parked_of("parent");
-        let fork = Fork { parent: AttemptKey::of(&claim), snapshot: SnapshotId("s".to_owned()), made_with };
-        Spare { fork, container: parked_of(step).container, chain }
+        let fork = Fork { parent: Some(AttemptKey::of(&claim)), snapshot: SnapshotId("s".to_owned()), made_with };
+        Spare { fork, container: parked_of(step).container, chain, commits_exactly: true }
     }
 
     #[tokio::test(start_paused = true)]

@@ -55,7 +55,8 @@ pub(super) async fn finish<E: Engine>(context: &Arc<Context<E>>, mut task: Task,
     let fate = task.workspace.fate(context, &task.job, &end.outcome, end.snapshot.is_some(), end.may_still_run);
     let mut snapshot = end.snapshot.clone();
     let finished = finished(&task, end, output, fate == Fate::Park);
-    let release = task.workspace.release(context, fate, task.attempt.claim.clone(), snapshot.clone());
+    let release =
+        task.workspace.release(context, (fate, &finished.result.outcome), task.attempt.claim.clone(), snapshot.clone());
     let reported = report(context, &task.attempt, finished, release.parked()).await;
     drop(task.values_room);
     release.complete(context, reported).await;
@@ -100,7 +101,7 @@ fn finished(task: &Task, end: End, output: Offsets, parked: bool) -> Finished {
         image,
         other_images: task.other_images.clone(),
         outputs,
-        container_use: None,
+        container_use: task.workspace.container_use(&task.job),
     };
     Finished { claim: task.attempt.claim.clone(), result }
 }

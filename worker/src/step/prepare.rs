@@ -60,7 +60,7 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
             if let Some(id) = find_cached(context, task).await? {
                 return Ok(Prepared::Cached(id));
             }
-            create_container(context, task, id.0).await?;
+            start_from_image(context, task, id.0).await?;
         }
         Base::Parent { execution, attempt, snapshot, image: _ } => {
             // Before the parent's container is taken.
@@ -74,7 +74,7 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
                 Inherited::Container => {}
                 Inherited::Snapshot(fork) => {
                     create_container(context, task, fork.snapshot.to_string()).await?;
-                    task.workspace.set_baseline(context, &task.job, fork).await;
+                    task.workspace.join(context, &task.job, fork).await;
                 }
                 Inherited::Lost => return Err(End::infra(InfraStage::Prepare, InfraCause::SnapshotLost)),
             }
@@ -95,6 +95,19 @@ async fn find_image<E: Engine>(
         return Box::pin(builds::ensure(context, task, &build)).await;
     }
     unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, image::find(context, reference, pinned)).await?
+}
+
+/// Rows that start from one image are siblings too.
+async fn start_from_image<E: Engine>(context: &Context<E>, task: &mut Task, image: String) -> Result<(), End> {
+    let Some(fork) = task.workspace.fork_of_image(&task.job, &image) else {
+        return create_container(context, task, image).await;
+    };
+    let taken = task.workspace.take_spare(context, &task.attempt, &task.job, &fork).await;
+    if !taken.map_err(|error| End::infra(InfraStage::Prepare, format!("the worker's disk: {error}")))? {
+        create_container(context, task, image).await?;
+        task.workspace.join(context, &task.job, fork).await;
+    }
+    Ok(())
 }
 
 /// The snapshot of the step's cache key, if the Engine has it and it stands for all that the step gives.

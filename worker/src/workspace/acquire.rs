@@ -1,30 +1,24 @@
 //! Gives a workspace its container: the parent's parked one (P19), a spare one that a sibling has left
-//! (`docs/internals/decisions/siblings.md`), or a new one.
+//! ([`siblings`](super::siblings)), or a new one.
 //!
 //! Whoever cleans, commits, takes or removes a parked container holds its lock. So a child cannot start during a clean
 //! or a commit.
 
-use std::time::Duration;
-
-use longshore_engine::clock::now_ms;
 use longshore_engine::{CommandSpec, ContainerSpec, Created, Engine, EngineError, ErrorClass};
 use longshore_protocol::fit::MadeWith;
 use longshore_protocol::job::Job;
+use longshore_protocol::reuse::ContainerUse;
 use longshore_protocol::{Fence, SnapshotId};
-use tokio::time::timeout;
 
 use super::evict::{commit_parked, evict_parked, unpark};
 use super::{Workspace, container};
 use crate::disk::records::{AttemptKey, ParkedContainer};
 use crate::metrics::{COMMITS_AVOIDED, PARENTS};
 use crate::output::writer::SpoolWriter;
-use crate::policy::{self, Cause, Kind};
+use crate::policy::Cause;
 use crate::state::context::Context;
 use crate::state::handle::AttemptHandle;
-use crate::state::pool::{Fork, Spare, Waiting};
-
-/// How long a step waits for a container that is being reset: about what a new one takes.
-const RESET_WAIT: Duration = Duration::from_millis(150);
+use crate::state::pool::{Fork, Next, Waiting};
 
 /// Where a child finds its parent's files.
 pub(crate) enum Inherited {
@@ -46,16 +40,20 @@ impl Workspace {
         log: &mut SpoolWriter,
     ) -> Result<Inherited, TakeError> {
         let key = AttemptKey::new(parent.execution, parent.attempt);
-        let fork_of = |snapshot| Fork { parent: key, snapshot, made_with: MadeWith::of(&job.tenant, &job.spec) };
+        let fork_of = |snapshot| Fork { parent: Some(key), snapshot, made_with: MadeWith::of(&job.tenant, &job.spec) };
         let found = |what: &'static str, inherited| {
             metrics::counter!(PARENTS, "found" => what).increment(1);
             Ok(inherited)
         };
         let committed = match take_parked(context, child, job, key).await? {
-            Taken::Container(parked) => {
+            Taken::Container(parked, next) => {
                 self.continue_in(&parked);
                 if let Some(id) = parked.committed {
+                    context.pool.losses.extend(next.map(|next| next.lost(ContainerUse::FilesKept)));
                     self.set_baseline(context, job, fork_of(id)).await;
+                } else if let Some(next) = next {
+                    // The last step of a row gives the container to the first step of another.
+                    self.pass_on(context, job, *next);
                 }
                 return found("parked", Inherited::Container);
             }
@@ -103,72 +101,17 @@ impl Workspace {
         Ok(created)
     }
 
-    /// Lets it return to the parent's files for a sibling. Call while it has exactly those: before sources are injected.
-    pub(crate) async fn set_baseline<E: Engine>(&mut self, context: &Context<E>, job: &Job, fork: Fork) {
-        if !self.may_serve_sibling(context, job) {
-            return;
-        }
-        match context.engine.set_baseline(&self.container).await {
-            Ok(true) => self.baseline = Some(Spare { fork, container: self.container.clone(), chain: self.chain }),
-            Ok(false) => {}
-            Err(error) => tracing::info!(container = %self.container, %error, "cannot note a container's files"),
-        }
-    }
-
-    /// `false` if the fork has no spare container.
-    async fn take_spare<E: Engine>(
-        &mut self,
-        context: &Context<E>,
-        child: &AttemptHandle,
-        job: &Job,
-        fork: &Fork,
-    ) -> std::io::Result<bool> {
-        if fork.made_with.misfit(&job.tenant, &job.spec).is_some() {
-            return Ok(false);
-        }
-        let Ok(Some(spare)) = timeout(RESET_WAIT, context.pool.take_spare(fork)).await else { return Ok(false) };
-        let fit = async {
-            // A restart of the Engine ends all spare containers. Each would cost the step one of its attempts.
-            context.engine.ping(&spare.container).await?;
-            context.engine.set_limits(&spare.container, &job.spec.resources).await
-        };
-        if let Err(error) = fit.await {
-            tracing::info!(container = %spare.container, %error, "cannot use a spare container");
-            container::remove(context, &spare.container).await;
-            return Ok(false);
-        }
-        // P19: recorded like a parked container, so a restart adopts it in the same way.
-        let taken = ParkedContainer {
-            // Not the parent's: the entry ends the record of that claim's parked container.
-            claim: child.claim.clone(),
-            container: spare.container.clone(),
-            made_with: fork.made_with.clone(),
-            chain: spare.chain,
-            committed: Some(fork.snapshot.clone()),
-            committing: false,
-            since_ms: now_ms(),
-        };
-        // First, so that the attempt's end removes the container after an error.
-        self.continue_in(&taken);
-        context.attempts.take_container(&child.claim, &taken).await?;
-        self.baseline = self.may_serve_sibling(context, job).then_some(spare);
-        Ok(true)
-    }
-
-    fn continue_in(&mut self, taken: &ParkedContainer) {
+    pub(super) fn continue_in(&mut self, taken: &ParkedContainer) {
         self.container = taken.container.clone();
         self.chain = taken.chain;
-    }
-
-    fn may_serve_sibling<E: Engine>(&self, context: &Context<E>, job: &Job) -> bool {
-        self.supervised && policy::leaves_container_to_sibling(job) && context.limit(Kind::Spare).admits_any()
+        self.origin = Some(ContainerUse::Reused);
     }
 }
 
 /// What a child gets of its parent's parked container.
 enum Taken {
-    /// The container. Its record is on disk.
-    Container(Box<ParkedContainer>),
+    /// The container, whose record is on disk, and what the parent has passed on with it.
+    Container(Box<ParkedContainer>, Option<Box<Next>>),
     /// The child cannot continue in the container, but this snapshot has the same files.
     Snapshot(SnapshotId),
     /// The parent has no parked container.
@@ -237,7 +180,7 @@ async fn take_parked<E: Engine>(
     if avoided_commit {
         metrics::counter!(COMMITS_AVOIDED).increment(1);
     }
-    Ok(Taken::Container(parked))
+    Ok(Taken::Container(parked, locked.row.next.clone().map(Box::new)))
 }
 
 /// Why a step cannot run in a parked container. Changes the container's limits to those of the step.

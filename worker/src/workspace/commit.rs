@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use longshore_engine::{Cleaned, ContainerName, Engine, EngineError};
 use longshore_protocol::SnapshotId;
+use longshore_protocol::reuse::ContainerUse;
 use tokio::time::Instant;
 
 use super::{Condition, Workspace};
@@ -32,6 +33,8 @@ impl Workspace {
         id: &SnapshotId,
         cause: Cause,
     ) -> Result<Committed, EngineError> {
+        // The commit may still be running when a reset would begin.
+        self.lose(ContainerUse::FilesKept);
         if self.supervised {
             self.clean(context).await;
         }

@@ -81,7 +81,7 @@ pub(crate) async fn discard_files<E: Engine>(context: &Context<E>, claim: &Attem
     if let Some(row) = context.pool.parked(AttemptKey::of(claim)) {
         remove(context, row.lock().await).await;
     }
-    context.pool.discard_spares(|fork| fork.parent == AttemptKey::of(claim)).await;
+    context.pool.discard_spares(|fork| fork.parent == Some(AttemptKey::of(claim))).await;
     let own = SnapshotId::ephemeral(&context.fence(claim));
     if context.snapshots.has(&own) {
         commit::remove_snapshot(context, &own).await;

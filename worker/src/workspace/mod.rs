@@ -7,8 +7,8 @@
 //!                                        └ commit ┘  └─ Remove ─────────────────────────────┘
 //! ```
 //!
-//! [`policy`] decides, and these act: [`acquire`], [`commit`], [`release`]; [`evict`] ends the wait in the
-//! [pool](crate::state::pool); [`adopt`] takes over parked containers after a restart. [`container`] creates and removes
+//! [`policy`] decides, and these act: [`acquire`] with [`siblings`], [`commit`], [`release`]; [`evict`] ends the wait in
+//! the [pool](crate::state::pool); [`adopt`] takes over parked containers after a restart. [`container`] creates and removes
 //! any container.
 
 mod acquire;
@@ -17,10 +17,12 @@ pub(crate) mod commit;
 pub(crate) mod container;
 pub(crate) mod evict;
 mod release;
+mod siblings;
 
 use longshore_engine::{ContainerName, Engine};
 use longshore_protocol::fit::MadeWith;
 use longshore_protocol::job::Job;
+use longshore_protocol::reuse::ContainerUse;
 use longshore_protocol::{Fence, Outcome};
 
 pub(crate) use self::acquire::Inherited;
@@ -28,7 +30,7 @@ use crate::chain::Chain;
 use crate::disk::records::ParkedContainer;
 use crate::policy::{self, Cause, Facts, Fate, Kind};
 use crate::state::context::Context;
-use crate::state::pool::Spare;
+use crate::state::pool::Next;
 
 /// The workspace of one attempt, from before its container exists until it is released.
 #[derive(Debug)]
@@ -40,8 +42,10 @@ pub(crate) struct Workspace {
     condition: Condition,
     /// The work in it that no commit holds.
     chain: Chain,
-    /// Set if it can return to its parent's files for a sibling.
-    baseline: Option<Spare>,
+    /// Where its container came from, once it has one. A restart of the worker forgets why one was new.
+    origin: Option<ContainerUse>,
+    /// Set if siblings share containers.
+    next: Option<Next>,
 }
 
 /// Whether another command could follow the step's.
@@ -64,7 +68,8 @@ impl Workspace {
             supervised,
             condition: Condition::Used,
             chain: taken.map(|taken| taken.chain).unwrap_or_default(),
-            baseline: None,
+            origin: taken.map(|_| ContainerUse::Reused),
+            next: None,
         }
     }
 
@@ -81,6 +86,11 @@ impl Workspace {
     /// Whether a supervisor runs the command.
     pub(crate) fn is_supervised(&self) -> bool {
         self.supervised
+    }
+
+    /// Where the container of a row came from.
+    pub(crate) fn container_use(&self, job: &Job) -> Option<ContainerUse> {
+        self.origin.filter(|_| job.spec.features.row.is_some())
     }
 
     /// Counts a command that ran in it.
@@ -120,12 +130,13 @@ impl Workspace {
             handover: &job.handover,
             hands_over_failed: job.hands_over_failed,
             has_secrets: !job.spec.features.secrets.is_empty(),
+            is_row: job.spec.features.row.is_some(),
             outcome,
             is_idle: true,
             is_committed: false,
             supervised: self.supervised,
             may_park: is_reusable && context.config.parked_max() > 0,
-            may_reset: self.baseline.is_some() && spare.admits_any(),
+            may_reset: matches!(self.next, Some(Next::Reset(_))) && spare.admits_any(),
             spares: context.pool.len(Kind::Spare),
             spares_max: spare.count,
             may_retire: retired.admits_any(),

@@ -4,15 +4,16 @@
 use std::sync::Arc;
 
 use longshore_engine::clock::now_ms;
-use longshore_engine::{Cleaned, ContainerName, Engine};
-use longshore_protocol::SnapshotId;
+use longshore_engine::{ContainerName, Engine, Reset};
 use longshore_protocol::event::AttemptId;
+use longshore_protocol::reuse::ContainerUse;
+use longshore_protocol::{Outcome, SnapshotId};
 
 use super::{Condition, Workspace, commit, container, evict};
 use crate::disk::records::{AttemptKey, ParkedContainer};
 use crate::policy::{Cause, Fate, Kind};
 use crate::state::context::Context;
-use crate::state::pool::{Locked, Waiting};
+use crate::state::pool::{Locked, Next, Waiting};
 
 /// A workspace whose step is being reported.
 #[must_use = "others wait until it is completed"]
@@ -29,23 +30,30 @@ impl Workspace {
     pub(crate) fn release<E: Engine>(
         self,
         context: &Context<E>,
-        fate: Fate,
+        (fate, outcome): (Fate, &Outcome),
         claim: AttemptId,
         committed: Option<SnapshotId>,
     ) -> Release {
-        let Self { container, made_with, chain, condition, baseline, .. } = self;
-        let waiting = match fate {
+        let Self { container, made_with, chain, condition, mut next, .. } = self;
+        let in_pool = match fate {
             Fate::Park => {
                 let (claim, container, since_ms) = (claim.clone(), container.clone(), now_ms());
                 let parked =
                     ParkedContainer { claim, container, made_with, chain, committed, committing: false, since_ms };
-                Some(Waiting::Parked(Box::new(parked)))
+                // If it cannot be reset, siblings need not wait for the child to hear that.
+                let passed_on = next.take_if(|next| matches!(next, Next::Reset(_)));
+                Some(context.pool.add_with(Waiting::Parked(Box::new(parked)), passed_on))
             }
-            Fate::Reset => baseline.map(|spare| Waiting::Spare(Box::new(spare))),
-            Fate::Retire => Some(Waiting::Retired(AttemptKey::of(&claim), container.clone())),
+            Fate::Reset => match next.take() {
+                Some(Next::Reset(spare)) => Some(context.pool.add(Waiting::Spare(Box::new(spare)))),
+                Some(Next::Lost(..)) | None => None,
+            },
+            Fate::Retire => Some(context.pool.add(Waiting::Retired(AttemptKey::of(&claim), container.clone()))),
             Fate::Remove => None,
         };
-        let in_pool = waiting.map(|waiting| context.pool.add(waiting));
+        let is_own_outcome = outcome.is_passed() || outcome.is_users_failure();
+        let why = if is_own_outcome { ContainerUse::NoneWaiting } else { ContainerUse::Interrupted };
+        context.pool.losses.extend(next.map(|next| next.lost(why)));
         Release { claim, container, in_pool, is_clean: condition == Condition::Clean }
     }
 }
@@ -97,7 +105,7 @@ impl Release {
 
 /// Prepares a container for whom it waits: cleans, resets or stops it. If that fails, it leaves the pool.
 pub(super) async fn make_ready<E: Engine>(context: &Context<E>, mut locked: Locked) {
-    match &*locked.container {
+    match &mut *locked.container {
         Waiting::Parked(parked) => {
             if let Err(because) = commit::clean(context, &parked.container).await {
                 let _ = evict::evict_parked(context, &mut locked, Cause::Unfit, Some(because)).await;
@@ -105,11 +113,18 @@ pub(super) async fn make_ready<E: Engine>(context: &Context<E>, mut locked: Lock
             return;
         }
         Waiting::Spare(spare) => match context.engine.reset(&spare.container).await {
-            Ok(Cleaned::Ready) => return,
-            Ok(Cleaned::Unfit { because }) => {
-                tracing::debug!(container = %spare.container, because, "no sibling can use a container");
+            Ok(Reset::Ready { commits_exactly }) => {
+                spare.commits_exactly = commits_exactly;
+                return;
             }
-            Err(error) => tracing::info!(container = %spare.container, %error, "cannot reset a container"),
+            Ok(Reset::Unfit { why, because }) => {
+                tracing::debug!(container = %spare.container, because, "no sibling can use a container");
+                context.pool.losses.add(spare.fork.clone(), why);
+            }
+            Err(error) => {
+                tracing::info!(container = %spare.container, %error, "cannot reset a container");
+                context.pool.losses.add(spare.fork.clone(), ContainerUse::ResetFailed);
+            }
         },
         Waiting::Retired(_, container) => match context.engine.retire(container).await {
             Ok(()) => return,

@@ -6,7 +6,9 @@ use longshore_engine::EngineError;
 use longshore_protocol::Outcome;
 use longshore_protocol::control::Control;
 use longshore_protocol::event::Finished;
+use longshore_protocol::features::Row;
 use longshore_protocol::job::{Handover, Job, Network};
+use longshore_protocol::reuse::ContainerUse::{self, FilesKept, Fresh, NoOriginal, NoneWaiting, Reused};
 
 use crate::adoption::the_container;
 use crate::fleet::{Fleet, claim};
@@ -15,6 +17,9 @@ use crate::process::Process;
 
 /// Passes only on the parent's files, and adds one.
 const ADDS: &str = "grep parent /f > /dev/null; [ ! -e /added ]; echo x > /added";
+
+/// Likewise, and changes one.
+const CHANGES: &str = "grep parent /f > /dev/null; echo changed > /f";
 
 /// A parent and its first child have run in one container.
 async fn forked(fleet: &mut Fleet) -> (Process, Finished) {
@@ -53,13 +58,95 @@ async fn siblings_that_add_files_wait_for_one_container_whether_they_pass_or_fai
 }
 
 #[tokio::test]
-async fn after_a_changed_file_the_next_siblings_share_a_new_container() {
+async fn after_a_change_in_the_parents_container_the_next_siblings_share_a_new_one() {
     let mut fleet = Fleet::new().await;
     let (worker, parent) = forked(&mut fleet).await;
     assert!(child_reuses(&mut fleet, "changes", "echo changed > /f", &parent).await);
-    assert!(!child_reuses(&mut fleet, "next", ADDS, &parent).await);
+    assert!(!child_reuses(&mut fleet, "next", CHANGES, &parent).await);
     assert!(child_reuses(&mut fleet, "last", ADDS, &parent).await);
     worker.stop().await;
+}
+
+fn row(mut job: Job) -> Job {
+    job.spec.features.row = Some(Box::new(Row { key: job.step.to_string(), repeat: 1, json: "{}".to_owned() }));
+    job
+}
+
+/// Runs a job that must pass.
+async fn container_use(fleet: &mut Fleet, job: &Job) -> Option<ContainerUse> {
+    let result = fleet.run_job(job).await.result;
+    assert_eq!(result.outcome, Outcome::Passed, "{}", job.step);
+    result.container_use
+}
+
+#[tokio::test]
+async fn rows_say_why_their_container_is_new() {
+    let mut fleet = Fleet::new().await;
+    let (worker, parent) = forked(&mut fleet).await;
+    let mut jobs = ["a", "b", "c", "fresh", "kept", "d"].map(|name| row(fleet.child(name, CHANGES, &parent)));
+    jobs[3].spec.features.fresh = true;
+    jobs[4].handover = Handover::Always;
+    for (job, expected) in jobs.iter().zip([Reused, NoOriginal, Reused, Fresh, Reused, FilesKept]) {
+        assert_eq!(container_use(&mut fleet, job).await, Some(expected), "{}", job.step);
+    }
+    let no_row = fleet.child("no-row", ADDS, &parent);
+    assert_eq!(container_use(&mut fleet, &no_row).await, None);
+    worker.stop().await;
+}
+
+#[tokio::test]
+async fn a_fresh_step_does_not_take_its_parents_container() {
+    for handover in [Handover::Live, Handover::Snapshot] {
+        let mut fleet = Fleet::new().await;
+        let (worker, _) = fleet.started().await;
+        let parent = parked_parent(&mut fleet, handover).await;
+        let mut job = fleet.child("fresh", ADDS, &parent);
+        job.spec.features.fresh = true;
+        assert!(!reuses(&mut fleet, &job).await);
+        worker.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn rows_from_an_image_share_a_container_also_if_they_fail() {
+    let mut fleet = Fleet::new().await;
+    let (worker, _) = fleet.started().await;
+    for (name, expected) in [("a", NoneWaiting), ("b", Reused), ("c", Reused)] {
+        let result = fleet.run_job(&row(fleet.job(name, "[ ! -e /added ]; echo x > /added; exit 3"))).await.result;
+        assert_eq!((result.outcome, result.container_use), (Outcome::Failed { exit: 3 }, Some(expected)));
+    }
+    let no_row = fleet.job("no-row", "true");
+    assert!(!reuses(&mut fleet, &no_row).await);
+    worker.stop().await;
+    assert_eq!(fleet.containers().await, [""; 0]);
+}
+
+#[tokio::test]
+async fn the_child_of_a_row_leaves_the_container_to_the_next_row() {
+    let mut fleet = Fleet::new().await;
+    let (worker, parent) = forked(&mut fleet).await;
+    for name in ["a", "b", "c"] {
+        let answer = fleet.run_job(&live(row(fleet.child(name, &format!("{ADDS}; [ ! -e /test ]"), &parent)))).await;
+        assert_eq!((&answer.result.outcome, answer.result.container_use), (&Outcome::Passed, Some(Reused)));
+        let test = row(fleet.child(&format!("{name}-test"), "cat /added; echo x > /test", &answer));
+        assert_eq!(container_use(&mut fleet, &test).await, Some(Reused));
+    }
+    assert_eq!(["create", "commit"].map(|call| fleet.engine.calls(call)), [1, 1]);
+    worker.stop().await;
+    assert_eq!(fleet.containers().await, [""; 0]);
+}
+
+#[tokio::test]
+async fn a_step_that_may_be_committed_takes_no_container_whose_snapshot_would_differ() {
+    for handover in [Handover::Live, Handover::Snapshot] {
+        let mut fleet = Fleet::new().await;
+        fleet.engine.resets_spoil_commits();
+        let (worker, parent) = forked(&mut fleet).await;
+        assert!(child_reuses(&mut fleet, "leaf", ADDS, &parent).await);
+        let job = row(Job { handover, ..fleet.child("kept", ADDS, &parent) });
+        assert_eq!(container_use(&mut fleet, &job).await, Some(FilesKept));
+        worker.stop().await;
+    }
 }
 
 #[tokio::test]

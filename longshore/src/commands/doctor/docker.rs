@@ -54,14 +54,16 @@ fn storage_driver(info: &EngineInfo) -> Check {
 /// For a worker that runs as this user (`docs/internals/decisions/siblings.md`).
 fn siblings(info: &EngineInfo) -> Check {
     if sees_layers(info) {
-        return Check::new("fan-out", State::Ok, "children that change none of their parent's files share containers");
+        let how =
+            if WorkerSetup::is_unprivileged() { "; a read-only container reads the layers for this user" } else { "" };
+        return Check::new("fan-out", State::Ok, format!("children and rows share containers{how}"));
     }
     Check::new(
         "fan-out",
         State::Warning,
         "each child of a step gets a new container, about as slowly as by `docker run`",
     )
-    .hint("children share containers only if the worker is root and sees the Engine's layers; steps work all the same")
+    .hint("sharing needs overlayfs, and as root CAP_SYS_ADMIN and the Engine's directory; steps work all the same")
 }
 
 /// Runs a test container, as a worker does, to see whether a supervisor can run commands.

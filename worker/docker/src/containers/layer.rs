@@ -1,30 +1,25 @@
 //! A container's own layer on the Engine's disk: all that differs from its image. The worker sees it only where it runs
 //! beside the Engine, with the rights to read it.
 
-use std::fs::{DirEntry, FileType};
-use std::io;
-use std::path::{Path, PathBuf};
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::PathBuf;
 
 use bollard::models::ContainerInspectResponse;
+use longshore_engine::{EngineInfo, WorkerSetup};
+use longshore_supervisor::overlay::sees_trusted_attributes;
 
 /// The layer's directory, if the storage driver names one.
 pub(crate) fn layer_of(inspected: &ContainerInspectResponse) -> Option<PathBuf> {
     inspected.graph_driver.as_ref()?.data.get("UpperDir").map(PathBuf::from)
 }
 
-/// Calls `found` for every entry below a directory, with its path there. Links are not followed.
-pub(crate) fn walk(root: &Path, mut found: impl FnMut(&Path, &DirEntry, FileType) -> io::Result<()>) -> io::Result<()> {
-    let mut directories = vec![PathBuf::new()];
-    while let Some(directory) = directories.pop() {
-        for entry in std::fs::read_dir(root.join(&directory))? {
-            let entry = entry?;
-            let kind = entry.file_type()?; // the directory has it: no look at the file itself
-            let path = directory.join(entry.file_name());
-            found(&path, &entry, kind)?;
-            if kind.is_dir() {
-                directories.push(path);
-            }
-        }
-    }
-    Ok(())
+/// Whether this process can see what a container of this Engine has written, and so reset it for a sibling. One that is
+/// not root can have a viewer do that. Blocks.
+pub fn sees_layers(engine: &EngineInfo) -> bool {
+    // The attributes of a rootless Engine need no capability.
+    let is_rootless = || fs::metadata(&engine.data_root).is_ok_and(|dir| dir.uid() != 0);
+    let by_itself =
+        || fs::read_dir(&engine.data_root).is_ok() && (is_rootless() || sees_trusted_attributes().unwrap_or(false));
+    matches!(&*engine.storage_driver, "overlay2" | "overlayfs") && (WorkerSetup::is_unprivileged() || by_itself())
 }

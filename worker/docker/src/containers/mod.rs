@@ -3,7 +3,6 @@
 mod create;
 mod ipv6;
 mod layer;
-mod overlay;
 mod shape;
 mod stop;
 
@@ -12,8 +11,7 @@ pub(crate) use self::create::{
     supervised_body, unprivileged_user,
 };
 pub(crate) use self::ipv6::Ipv6;
-pub(crate) use self::layer::{layer_of, walk};
-pub use self::overlay::sees_layers;
-pub(crate) use self::overlay::{Baseline, Overlay};
+pub(crate) use self::layer::layer_of;
+pub use self::layer::sees_layers;
 pub(crate) use self::shape::{added_paths, has_cache_at, is_wrong_shape, mount_points, with_shape};
 pub(crate) use self::stop::{list, names_of, remove, stop};

@@ -1,8 +1,8 @@
 //! [`Containers`], [`Reuse`] and [`Services`] of a Docker Engine.
 
 use longshore_engine::{
-    Adopted, Cleaned, ContainerName, ContainerSpec, Containers, Created, EngineError, Probed, Reuse, ServiceExit,
-    Services,
+    Adopted, Cleaned, ContainerName, ContainerSpec, Containers, Created, EngineError, Probed, Reset, Reuse,
+    ServiceExit, Services,
 };
 use longshore_protocol::features::{Probe, Service};
 use longshore_protocol::job::Resources;
@@ -37,7 +37,11 @@ impl Reuse for DockerEngine {
         self.parts.supervisors.set_baseline(container).await
     }
 
-    async fn reset(&self, container: &ContainerName) -> Result<Cleaned, EngineError> {
+    fn expect_resets(&self) {
+        self.parts.supervisors.expect_resets();
+    }
+
+    async fn reset(&self, container: &ContainerName) -> Result<Reset, EngineError> {
         self.parts.supervisors.reset(container).await
     }
 

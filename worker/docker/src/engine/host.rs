@@ -37,6 +37,8 @@ impl Host for DockerEngine {
 
     async fn end(&self) {
         self.parts.ipv6.end().await;
+        // Not with the namespaces: some Engines may deadlock when containers end at once.
+        self.parts.supervisors.end_resets().await;
         tokio::join!(self.parts.namespaces.end(), self.parts.snapshots.end());
     }
 

@@ -11,11 +11,12 @@ use std::path::{Path, PathBuf};
 use bollard::models::ContainerInspectResponse;
 use longshore_engine::{ContainerName, EngineError};
 use longshore_protocol::process::blocking;
+use longshore_supervisor::overlay::walk;
 use longshore_supervisor::wire::{Contents, SparseFile};
 
 use super::time_limit;
 use crate::api::{Api, errors};
-use crate::containers::{layer_of, walk};
+use crate::containers::layer_of;
 use crate::supervised::Supervisors;
 
 /// With this storage driver, only a step makes files named `.wh.…`. Others mark deletions that way on disk.
@@ -58,7 +59,7 @@ fn plain_layer(inspected: &ContainerInspectResponse) -> Option<PathBuf> {
 /// Searches the layer. Nothing runs in the container that could change it meanwhile.
 fn search(layer: &Path) -> io::Result<Contents> {
     let mut contents = Contents::default();
-    walk(layer, |path, entry, kind| {
+    walk(layer, |path, entry, kind| -> io::Result<()> {
         contents.add_name(path);
         if kind.is_file() {
             let about = entry.metadata()?;

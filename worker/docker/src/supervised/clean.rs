@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use longshore_engine::{Cleaned, ContainerName, EngineError};
 use longshore_protocol::process::blocking;
+use longshore_supervisor::overlay::walk;
 use longshore_supervisor::wire::{self, Clean, Undo};
 use tokio::time::timeout;
 
 use super::link::Request;
 use super::supervisors::{Supervised, Supervisors};
-use crate::containers::walk;
 
 /// The supervisor removes what a step left in volumes and memory: at worst a slow `rm -r`.
 const CLEAN: Duration = Duration::from_mins(2);
@@ -51,7 +51,7 @@ impl Supervised {
 /// each path before it removes anything.
 fn sockets(layer: &Path) -> io::Result<Vec<String>> {
     let mut found = Vec::new();
-    walk(layer, |path, _, kind| {
+    walk(layer, |path, _, kind| -> io::Result<()> {
         if kind.is_socket() {
             let path = path.to_str().ok_or_else(|| io::Error::other("the name is not UTF-8, as JSON needs it"))?;
             found.push(format!("/{path}"));

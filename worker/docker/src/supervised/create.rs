@@ -10,6 +10,7 @@ use bollard::models::{ContainerCreateBody, HostConfig, ImageConfig, Mount, Mount
 use longshore_engine::EngineError;
 use longshore_protocol::job::Resources;
 use longshore_protocol::process::blocking;
+use longshore_supervisor::overlay::Overlay;
 use tokio::net::UnixListener;
 use tokio::sync::oneshot;
 
@@ -17,14 +18,14 @@ use super::errors::{broken, disk};
 use super::files::Files;
 use super::link::{self, Identity, Opening};
 use super::supervisors::{Begun, ImageDefaults, Supervised, Supervisors};
-use crate::containers::{self, Overlay, layer_of};
+use crate::containers::{self, layer_of};
 
 /// Where a container sees its directory. It is under `/dev`, the container's own tmpfs: a mount point there is in no
 /// commit.
 pub(crate) const MOUNTED_AT: &str = "/dev/longshore";
 
 /// A start is 0.1 to 0.3 s; on a host that swaps, seconds.
-const START: Duration = Duration::from_mins(2);
+pub(super) const START: Duration = Duration::from_mins(2);
 
 /// With this score the kernel's OOM killer ends the step's processes before the supervisor, which resets the score for
 /// all that it starts. If the Engine cannot set it, a supervisor of 1 MB is still the last to be killed in a container
@@ -124,7 +125,8 @@ impl Supervisors {
         let identity = Identity { container: name.to_owned(), pid, client, orphan: begun.duty.orphan };
         let link = link::open(identity, listener, opening, self.api.life().clone());
         let upper = layer.clone();
-        let overlay = blocking(move || Overlay::of(pid, upper.as_deref())).await;
+        let overlay =
+            blocking(move || Overlay::of(pid, upper.as_deref()).and_then(|it| it.check_seen().map(|()| it))).await;
         let unseen = |error: &io::Error| tracing::debug!(container = name, %error, "cannot see a container's layers");
         let overlay = overlay.inspect_err(unseen).ok().map(Arc::new);
         let (image, resources) = (Arc::default(), Resources::default());

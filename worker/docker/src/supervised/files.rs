@@ -5,13 +5,15 @@
 //! DIR/c/<short>/supervisor     the same file again: a container sees its own directory only
 //! DIR/c/<short>/sock           while a worker listens
 //! DIR/c/<short>/out            since the worker has first extracted files
+//! DIR/c/<short>/originals      during a reset: the contents of the files that it puts back
+//! DIR/c/view/viewer            the program of the viewer, with its `sock`
 //! ```
 
 use std::collections::HashSet;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write};
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt};
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 
@@ -23,6 +25,9 @@ static BINARY: &[u8] = include_bytes!(env!("LONGSHORE_SUPERVISOR"));
 /// Its file's name, with a hash of its content. `build.rs` computes that too: reading the whole binary at each start
 /// would keep a megabyte of an idle worker's memory.
 const NAME: &str = env!("LONGSHORE_SUPERVISOR_NAME");
+
+/// Likewise, the program of the [viewer](super::viewer).
+static VIEWER: &[u8] = include_bytes!(env!("LONGSHORE_VIEWER"));
 
 /// Everybody may execute it: in a user namespace, a container's root is another user.
 const EXECUTABLE: u32 = 0o555;
@@ -54,7 +59,7 @@ impl Files {
         let whole =
             |found: fs::Metadata| found.len() == BINARY.len() as u64 && found.permissions().mode() & 0o555 == 0o555;
         if !fs::metadata(&binary).is_ok_and(whole) {
-            write_binary(&binary, &dir.join(format!("{NAME}.new")))?;
+            write_binary(BINARY, &binary, &dir.join(format!("{NAME}.new")))?;
         }
         remove_other_versions(dir, NAME);
         Ok(Self { binary, containers })
@@ -80,8 +85,16 @@ impl Files {
         remove_if_there(&binary)?;
         if fs::hard_link(&self.binary, &binary).is_err() {
             // The file system has no hard links, or this file has too many.
-            write_binary(&binary, &dir.join("supervisor.new"))?;
+            write_binary(BINARY, &binary, &dir.join("supervisor.new"))?;
         }
+        self.listen(container)
+    }
+
+    /// Likewise for the viewer, of which a worker has one. Blocks.
+    pub(super) fn install_viewer(&self, container: &str) -> io::Result<UnixListener> {
+        self.make_dir(container)?;
+        let dir = self.dir(container);
+        write_binary(VIEWER, &dir.join("viewer"), &dir.join("viewer.new"))?;
         self.listen(container)
     }
 
@@ -137,11 +150,16 @@ fn short(container: &str) -> &str {
     container.splitn(3, '.').nth(2).unwrap_or(container)
 }
 
+/// Creates a file that only the worker and a container's root may read: it may have files of a private image. Blocks.
+pub(super) fn create_private(path: &Path) -> io::Result<File> {
+    File::options().write(true).create(true).truncate(true).mode(0o600).open(path)
+}
+
 /// Writes the binary completely or not at all, even if the machine crashes.
-fn write_binary(path: &Path, meanwhile: &Path) -> io::Result<()> {
+fn write_binary(program: &[u8], path: &Path, meanwhile: &Path) -> io::Result<()> {
     remove_if_there(meanwhile)?;
     let mut file = File::create_new(meanwhile)?;
-    file.write_all(BINARY)?;
+    file.write_all(program)?;
     file.set_permissions(Permissions::from_mode(EXECUTABLE))?;
     file.sync_all()?;
     drop(file); // a file that is open for writing cannot be executed

@@ -1,48 +1,59 @@
-//! Resets a container to its parent's files, for the next sibling (`docs/internals/decisions/siblings.md`). None of this calls the
-//! Engine.
+//! Resets a container to its parent's files, for the next sibling (`docs/internals/decisions/siblings.md`). Only the start
+//! of the [viewer](super::viewer) calls the Engine.
 
 use std::fs;
 use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use longshore_engine::{Cleaned, ContainerName, EngineError};
+use longshore_engine::{ContainerName, EngineError, Reset};
 use longshore_protocol::process::blocking;
-use longshore_supervisor::wire::{FileTime, Undo};
+use longshore_protocol::reuse::ContainerUse;
+use longshore_supervisor::overlay::viewer::Viewed;
+use longshore_supervisor::overlay::{Baseline, Difference, Obstacle, Overlay, Unfit};
+use longshore_supervisor::wire::{FileTime, ORIGINALS_FILE, Undo};
+use parking_lot::Mutex;
 
+use super::files::create_private;
 use super::supervisors::{Supervised, Supervisors};
-use crate::containers::Baseline;
+
+/// A container's baseline, by who compares with it.
+pub(super) enum Notes {
+    Own(Baseline),
+    Viewed(Viewed),
+}
 
 /// Why a container is not reset.
-#[derive(Debug, thiserror::Error)]
 enum Failure {
-    #[error(transparent)]
-    Unfit(#[from] io::Error),
-    #[error(transparent)]
-    Engine(#[from] EngineError),
+    Unfit(ContainerUse, String),
+    Engine(EngineError),
 }
 
 impl Supervisors {
     /// Notes the files of a clean container. Returns whether it can be reset to them.
     pub(crate) async fn set_baseline(&self, container: &ContainerName) -> Result<bool, EngineError> {
-        let taken = take_baseline(&self.require(container).await?).await;
+        let taken = self.take_baseline(&self.require(container).await?).await;
+        let taken = taken.map(|notes| Arc::new(Mutex::new(notes)));
         if let Some(supervised) = self.containers().get_mut(container.as_str()) {
             supervised.baseline = taken.as_ref().ok().cloned();
         }
         match taken {
             Ok(_) => Ok(true),
-            Err(Failure::Unfit(because)) => {
-                tracing::debug!(%container, %because, "a container will not be reset");
+            Err(Failure::Unfit(_, because)) => {
+                tracing::debug!(%container, because, "a container will not be reset");
                 Ok(false)
             }
             Err(Failure::Engine(error)) => Err(error),
         }
     }
 
-    /// Cleans a container, and removes the files that were added since its baseline.
-    pub(crate) async fn reset(&self, container: &ContainerName) -> Result<Cleaned, EngineError> {
-        match reset(&self.require(container).await?).await {
-            Ok(()) => Ok(Cleaned::Ready),
-            Err(Failure::Unfit(because)) => Ok(Cleaned::Unfit { because: because.to_string() }),
+    /// Cleans a container, and undoes what was done to its files since its baseline.
+    pub(crate) async fn reset(&self, container: &ContainerName) -> Result<Reset, EngineError> {
+        let supervised = self.require(container).await?;
+        let originals = self.begun()?.files.dir(container.as_str()).join(ORIGINALS_FILE);
+        match reset(&supervised, &originals).await {
+            Ok(commits_exactly) => Ok(Reset::Ready { commits_exactly }),
+            Err(Failure::Unfit(why, because)) => Ok(Reset::Unfit { why, because }),
             Err(Failure::Engine(error)) => Err(error),
         }
     }
@@ -51,50 +62,102 @@ impl Supervisors {
     pub(crate) async fn ping(&self, container: &ContainerName) -> Result<(), EngineError> {
         self.require(container).await?.clean(Some(Vec::new()), Undo::default()).await.map(drop)
     }
-}
 
-async fn take_baseline(supervised: &Supervised) -> Result<Arc<Baseline>, Failure> {
-    let overlay = supervised.overlay.clone().ok_or_else(|| io::Error::other("the worker does not see its layers"))?;
-    let root = clean(supervised, Undo::default()).await?;
-    blocking(move || {
-        let baseline = Baseline::take(overlay)?;
-        baseline.check_root(root)?;
-        Ok(Arc::new(baseline))
-    })
-    .await
-}
+    /// From now on a viewer is started if one is needed.
+    pub(crate) fn expect_resets(&self) {
+        self.viewer.want();
+    }
 
-async fn reset(supervised: &Supervised) -> Result<(), Failure> {
-    let baseline = supervised.baseline.as_ref().ok_or_else(|| io::Error::other("it has no baseline"))?;
-    let undo = clean_and_compare(supervised, baseline, Undo::default()).await?;
-    if undo.is_empty() || clean_and_compare(supervised, baseline, undo).await?.is_empty() {
-        Ok(())
-    } else {
-        Err(io::Error::other("its files still differ from the parent's").into())
+    /// The worker leaves.
+    pub(crate) async fn end_resets(&self) {
+        if let Ok(begun) = self.begun() {
+            self.viewer.end(&self.api, begun).await;
+        }
+    }
+
+    async fn take_baseline(&self, supervised: &Supervised) -> Result<Notes, Failure> {
+        let (begun, pid, upper) = (self.begun()?, supervised.pid, supervised.layer.clone());
+        let overlay = blocking(move || Overlay::of(pid, upper.as_deref())).await?;
+        let needs_viewer = begun.duty.uses_viewer && !overlay.is_rootless();
+        // Boxed: it is large, and most workers do without.
+        let viewed = if needs_viewer {
+            Some(Box::pin(self.viewer.claim(&self.api, begun, overlay.home())).await?)
+        } else {
+            None
+        };
+        let root = clean(supervised, Undo::default()).await?;
+        blocking(move || match viewed {
+            Some(mut viewed) => Ok(viewed.take(&overlay, root).map(|()| Notes::Viewed(viewed))?),
+            None => Ok(Notes::Own(Baseline::take(overlay, root)?)),
+        })
+        .await
     }
 }
 
-/// Returns what is left to undo. The clean comes first: then no process can change what is being compared.
-async fn clean_and_compare(supervised: &Supervised, baseline: &Arc<Baseline>, undo: Undo) -> Result<Undo, Failure> {
+/// Returns whether a commit would be exact. After an error, `originals` goes with the container.
+async fn reset(supervised: &Supervised, originals: &Path) -> Result<bool, Failure> {
+    let no_baseline = || Failure::Unfit(ContainerUse::NoLayers, "it has no baseline".to_owned());
+    let notes = supervised.baseline.as_ref().ok_or_else(no_baseline)?;
+    let mut difference = clean_and_compare(supervised, notes, Undo::default(), originals.to_owned()).await?;
+    if !difference.undo.is_empty() {
+        // This proves the undo, whichever release the supervisor is of, and notes the files that it has written.
+        difference = clean_and_compare(supervised, notes, difference.undo, originals.to_owned()).await?;
+    }
+    if difference.undo.is_empty() {
+        Ok(difference.commits_exactly)
+    } else {
+        Err(Failure::Unfit(ContainerUse::Irreversible, "its files still differ from the parent's".to_owned()))
+    }
+}
+
+/// Returns what is left to undo, and leaves its contents at `originals`. The clean comes first: then no process can change
+/// what is being compared.
+async fn clean_and_compare(
+    supervised: &Supervised,
+    notes: &Arc<Mutex<Notes>>,
+    undo: Undo,
+    originals: PathBuf,
+) -> Result<Difference, Failure> {
+    let had_originals = undo.content_bytes() > 0;
     let root = clean(supervised, undo).await?;
-    let (pid, baseline) = (supervised.pid, Arc::clone(baseline));
+    let (pid, notes) = (supervised.pid, Arc::clone(notes));
     blocking(move || {
-        baseline.check_root(root)?;
+        if had_originals {
+            fs::remove_file(&originals)?;
+        }
         check_ports(pid)?;
-        Ok(baseline.diff()?)
+        Ok(notes.lock().diff(root, &originals)?)
     })
     .await
+}
+
+impl Notes {
+    /// Blocks.
+    fn diff(&mut self, root: Option<FileTime>, originals: &Path) -> Result<Difference, Unfit> {
+        let difference = match self {
+            Self::Own(baseline) => baseline.diff(root)?,
+            Self::Viewed(viewed) => viewed.diff(root)?,
+        };
+        if difference.undo.content_bytes() > 0 {
+            let mut file = create_private(originals)?;
+            match self {
+                Self::Own(_) => difference.write_originals(&mut file)?,
+                Self::Viewed(viewed) => viewed.write_originals(&difference, &mut file)?,
+            }
+        }
+        Ok(difference)
+    }
 }
 
 /// Returns the change time of the container's root. Nobody searches for sockets: they are added files like any other.
 async fn clean(supervised: &Supervised, undo: Undo) -> Result<Option<FileTime>, Failure> {
     let cleaned = supervised.clean(Some(Vec::new()), undo).await?;
-    cleaned.unfit.map_or(Ok(cleaned.root_changed), |because| Err(io::Error::other(because).into()))
+    cleaned.unfit.map_or(Ok(cleaned.root_changed), |because| Err(Failure::Unfit(ContainerUse::ResetFailed, because)))
 }
 
 /// A closed TCP connection keeps its port for up to a minute, and the next sibling may listen on the same one. Kept
 /// namespaces have no `TIME_WAIT`, but a bridged container has.
-fn check_ports(pid: i32) -> io::Result<()> {
+fn check_ports(pid: i32) -> Result<(), Failure> {
     let mut counters = fs::read_to_string(format!("/proc/{pid}/net/sockstat"))?;
     // Missing if the kernel has no IPv6.
     counters += &fs::read_to_string(format!("/proc/{pid}/net/sockstat6")).unwrap_or_default();
@@ -102,7 +165,33 @@ fn check_ports(pid: i32) -> io::Result<()> {
     let words: Vec<_> =
         counters.lines().filter(|line| line.starts_with("TCP")).flat_map(|line| line.split(' ')).collect();
     if words.windows(2).any(|pair| matches!(pair, ["inuse" | "tw", count] if *count != "0")) {
-        return Err(io::Error::other("a TCP connection still holds a port"));
+        return Err(Failure::Unfit(ContainerUse::PortHeld, "a TCP connection still holds a port".to_owned()));
     }
     Ok(())
+}
+
+impl From<Unfit> for Failure {
+    fn from(Unfit { obstacle, because }: Unfit) -> Self {
+        let why = match obstacle {
+            Obstacle::NoOriginal => ContainerUse::NoOriginal,
+            Obstacle::HardLink => ContainerUse::HardLink,
+            Obstacle::Irreversible => ContainerUse::Irreversible,
+            Obstacle::TooMuch => ContainerUse::TooMuch,
+            Obstacle::Worn => ContainerUse::Worn,
+            Obstacle::Unreadable => ContainerUse::ResetFailed,
+        };
+        Self::Unfit(why, because)
+    }
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        Unfit::from(error).into()
+    }
+}
+
+impl From<EngineError> for Failure {
+    fn from(error: EngineError) -> Self {
+        Self::Engine(error)
+    }
 }

@@ -10,14 +10,17 @@ use bollard::models::{HostConfig, ImageConfig};
 use longshore_engine::{ContainerName, EngineError, ExecMode, WorkerSetup};
 use longshore_protocol::job::Resources;
 use longshore_protocol::process::{blocking, watch};
+use longshore_supervisor::overlay::Overlay;
 use longshore_supervisor::wire::Contents;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::errors::broken;
 use super::files::Files;
 use super::link::{Link, Request};
+use super::reset::Notes;
+use super::viewer::Viewer;
 use crate::api::{Api, ProxyEnvironment};
-use crate::containers::{Baseline, Ipv6, Overlay, has_cache_at};
+use crate::containers::{Ipv6, has_cache_at};
 
 /// A supervisor that is told to end does so at once; on a host that swaps, soon. Otherwise the Engine kills it.
 const END: Duration = Duration::from_secs(2);
@@ -27,6 +30,7 @@ pub(crate) struct Supervisors {
     /// Given to every command.
     pub(super) proxies: Arc<ProxyEnvironment>,
     pub(super) ipv6: Arc<Ipv6>,
+    pub(super) viewer: Viewer,
     begun: OnceLock<Begun>,
     /// `None` until it is known whether supervisors work here.
     way: watch::Sender<Option<ExecMode>>,
@@ -61,7 +65,7 @@ pub(super) struct Supervised {
     /// What the supervisor found when it searched the container's files. `None` once another command was started.
     pub(super) contents: Option<Contents>,
     /// The files that a reset returns to.
-    pub(super) baseline: Option<Arc<Baseline>>,
+    pub(super) baseline: Option<Arc<Mutex<Notes>>>,
     /// Locked while files are extracted: there is one socket for them.
     pub(super) extracting: Arc<tokio::sync::Mutex<()>>,
 }
@@ -113,6 +117,7 @@ impl Supervisors {
             api,
             proxies,
             ipv6,
+            viewer: Viewer::default(),
             begun: OnceLock::new(),
             way,
             is_assumed: AtomicBool::new(false),

@@ -7,6 +7,7 @@ use bollard::Docker;
 use bollard::query_parameters::{BuildImageOptionsBuilder, ListContainersOptionsBuilder};
 use bytes::Bytes;
 use futures_util::{TryStreamExt, future};
+use longshore_engine::prelude::*;
 use longshore_test_kit::services;
 use longshore_worker_docker::DockerEngine;
 
@@ -41,6 +42,14 @@ pub fn kit(direct: bool) -> Kit<DockerEngine> {
 
 pub async fn supervised() -> Bench<DockerEngine> {
     Bench::new(kit(false)).await
+}
+
+/// As for a worker that is not root, after a sibling has missed a container.
+pub async fn with_viewer() -> Bench<DockerEngine> {
+    let mut bench = supervised().await;
+    bench.duty.uses_viewer = true;
+    bench.engine.expect_resets();
+    bench
 }
 
 /// With supervisors, and without.

@@ -17,6 +17,7 @@ mod images;
 mod inject;
 mod layers;
 mod outputs;
+mod random_resets;
 mod reuse;
 mod secrets;
 mod services;

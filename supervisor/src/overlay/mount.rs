@@ -2,10 +2,9 @@
 
 use std::fs;
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use longshore_engine::EngineInfo;
+use serde::{Deserialize, Serialize};
 
 /// Its bit in a set of capabilities.
 const CAP_SYS_ADMIN: u64 = 1 << 21;
@@ -15,39 +14,58 @@ const TRUSTED: &str = "trusted.overlay.";
 const USER: &str = "user.overlay.";
 
 /// A mounted overlay.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Overlay {
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Overlay {
     /// All that the container has written.
     pub(super) upper: PathBuf,
     /// The layers of its image, topmost first.
     pub(super) lower: Vec<PathBuf>,
-    /// The prefix of the overlay's own extended attributes.
-    pub(super) prefix: &'static str,
+    /// Whether it is mounted with `userxattr`.
+    is_rootless: bool,
 }
 
 impl Overlay {
-    /// The root of a process. `upper` is its upper directory, if the Engine names it.
-    pub(crate) fn of(pid: i32, upper: Option<&Path>) -> io::Result<Self> {
+    /// The root of a process. `upper` is its upper directory, if the Engine names it. Every user may ask this.
+    pub fn of(pid: i32, upper: Option<&Path>) -> io::Result<Self> {
         let mounts = fs::read_to_string(format!("/proc/{pid}/mountinfo"))?;
-        let overlay = Self::parse(&mounts, upper).ok_or_else(|| io::Error::other("its root is no plain overlay"))?;
-        fs::metadata(&overlay.upper)?;
+        Self::parse(&mounts, upper).ok_or_else(|| io::Error::other("its root is no plain overlay"))
+    }
+
+    /// Checks that this process finds its directories.
+    pub fn check_seen(&self) -> io::Result<()> {
+        fs::metadata(&self.upper)?;
         // One proves that the paths are right. Another may have been deleted while the worker was away.
-        if !overlay.lower.iter().any(|layer| layer.exists()) {
+        if !self.lower.iter().any(|layer| layer.exists()) {
             return Err(io::Error::other("its layers are not where the mount says"));
         }
-        Ok(overlay)
+        Ok(())
+    }
+
+    /// The directory with all layers of its Engine.
+    pub fn home(&self) -> &Path {
+        self.upper.ancestors().nth(2).unwrap_or(&self.upper)
+    }
+
+    /// Whether its own attributes can be read without a capability, as under a rootless Engine.
+    pub fn is_rootless(&self) -> bool {
+        self.is_rootless
     }
 
     /// One of its directories that was deleted. The container runs on without those files.
-    pub(crate) fn lost_layer(&self) -> Option<&PathBuf> {
+    pub fn lost_layer(&self) -> Option<&PathBuf> {
         self.lower.iter().chain([&self.upper]).find(|layer| matches!(layer.try_exists(), Ok(false)))
+    }
+
+    /// The prefix of its own extended attributes.
+    pub(super) fn prefix(&self) -> &'static str {
+        if self.is_rootless { USER } else { TRUSTED }
     }
 
     /// Checks that this process sees the overlay's own attributes. The kernel hides them without an error, and a replaced
     /// directory would look unchanged.
     pub(super) fn check_rights(&self) -> io::Result<()> {
-        if self.prefix == TRUSTED && !sees_trusted_attributes()? {
-            return Err(io::Error::other("the worker needs CAP_SYS_ADMIN to read the overlay's attributes"));
+        if !self.is_rootless && !sees_trusted_attributes()? {
+            return Err(io::Error::other("reading the overlay's attributes needs CAP_SYS_ADMIN"));
         }
         Ok(())
     }
@@ -66,22 +84,13 @@ impl Overlay {
         let home = upper.parent()?.parent()?;
         let lower = values("lowerdir=").flat_map(|list| list.split(':')).chain(values("lowerdir+="));
         let lower: Vec<_> = lower.map(|layer| home.join(layer)).collect();
-        let prefix = if values("userxattr").next().is_some() { USER } else { TRUSTED };
-        (!lower.is_empty()).then(|| Self { upper: upper.to_owned(), lower, prefix })
+        let is_rootless = values("userxattr").next().is_some();
+        (!lower.is_empty()).then(|| Self { upper: upper.to_owned(), lower, is_rootless })
     }
 }
 
-/// Whether this process can see what a container of this Engine has written, and so reset it for a sibling. Blocks.
-pub fn sees_layers(engine: &EngineInfo) -> bool {
-    // The attributes of a rootless Engine need no capability.
-    let is_rootless = || fs::metadata(&engine.data_root).is_ok_and(|dir| dir.uid() != 0);
-    matches!(&*engine.storage_driver, "overlay2" | "overlayfs")
-        && fs::read_dir(&engine.data_root).is_ok()
-        && (is_rootless() || sees_trusted_attributes().unwrap_or(false))
-}
-
 /// Whether this process has `CAP_SYS_ADMIN` in the host's user namespace.
-fn sees_trusted_attributes() -> io::Result<bool> {
+pub fn sees_trusted_attributes() -> io::Result<bool> {
     let status = fs::read_to_string("/proc/self/status")?;
     let effective = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("CapEff:")?.trim(), 16).ok());
     let of_host = match fs::read_to_string("/proc/self/uid_map") {
@@ -109,10 +118,10 @@ mod tests {
             ("lowerdir=2/fs:1/fs,upperdir=3/fs", Some("/a b/3/fs")),
         ] {
             let lower = vec!["/a b/2/fs".into(), "/a b/1/fs".into()];
-            let expected = Overlay { upper: "/a b/3/fs".into(), lower, prefix: TRUSTED };
+            let expected = Overlay { upper: "/a b/3/fs".into(), lower, is_rootless: false };
             assert_eq!(parse(&format!("overlay overlay rw,{options}"), upper), Some(expected), "{options}");
         }
-        assert_eq!(parse("overlay overlay lowerdir=/l,upperdir=/s/3/fs,userxattr", None).unwrap().prefix, USER);
+        assert_eq!(parse("overlay overlay lowerdir=/l,upperdir=/s/3/fs,userxattr", None).unwrap().prefix(), USER);
     }
 
     #[test]

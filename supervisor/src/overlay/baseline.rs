@@ -1,0 +1,133 @@
+//! A container's upper directory while it has exactly its parent's files.
+
+use std::collections::HashMap;
+use std::fs;
+use std::io;
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use super::diff::{Diff, Difference};
+use super::entry::{Entry, Stamp};
+use super::mount::Overlay;
+use super::unfit::{Obstacle, Unfit};
+use super::walk;
+use crate::wire::FileTime;
+
+/// Each reset looks at all entries again, some microseconds each. Beyond this, a container from the snapshot soon pays
+/// off: its upper directory starts empty.
+const ENTRIES_MAX: usize = 2_000;
+
+/// So many entries that no step has changed cost a comparison little beside its two messages.
+const IDLE_FREE: usize = 100;
+
+/// Looking at so many more, in all comparisons together, has taken as long as a new container. It then gets one, which
+/// wastes at most twice as much as the best choice would.
+const IDLE_MAX: usize = 40_000;
+
+/// The kernel's clock for files advances every 10 ms or sooner. Two changes within one tick get the same time.
+const TICK_MAX: Duration = Duration::from_millis(20);
+
+/// The magic numbers of ext4, XFS and Btrfs. They also move a file's change time for a write through `mmap`; tmpfs may not.
+const EXACT_FILE_SYSTEMS: [i128; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
+
+/// What a reset returns to: the image, and over it the upper directory as it was.
+#[derive(Debug)]
+pub struct Baseline {
+    pub(super) overlay: Overlay,
+    /// By their paths in the upper directory, whose own path is empty. Nothing else has these files.
+    pub(super) entries: HashMap<PathBuf, Entry>,
+    /// Files that came into the upper directory later, and equal the image's for as long as they have these stamps.
+    pub(super) copies: HashMap<PathBuf, Stamp>,
+    /// Whether the change times of the upper directory show every change.
+    has_exact_times: bool,
+    /// See [`IDLE_MAX`].
+    idle: usize,
+    commits_exactly: bool,
+}
+
+impl Baseline {
+    /// Notes the upper directory. `root` is the change time of `/`, as the container's supervisor sees it.
+    pub fn take(overlay: Overlay, root: Option<FileTime>) -> Result<Self, Unfit> {
+        overlay.check_rights()?;
+        overlay.check_seen()?;
+        let mut entries = HashMap::new();
+        let mut note = |path: PathBuf| {
+            if entries.len() > ENTRIES_MAX {
+                return Err(Obstacle::Worn.because("earlier steps wrote too many files in it"));
+            }
+            let entry = Entry::read(&overlay.upper.join(&path), overlay.prefix())?;
+            entries.extend(entry.map(|entry| (path, entry)));
+            Ok(())
+        };
+        note(PathBuf::new())?;
+        walk(&overlay.upper, |path, _, _| note(path.to_owned()))?;
+        let system = i128::from(rustix::fs::statfs(&overlay.upper).map_err(io::Error::from)?.f_type);
+        let has_exact_times = EXACT_FILE_SYSTEMS.contains(&system);
+        let baseline =
+            Self { overlay, entries, copies: HashMap::new(), has_exact_times, idle: 0, commits_exactly: true };
+        baseline.check_root(root)?;
+        baseline.ensure_changes_show()?;
+        Ok(baseline)
+    }
+
+    /// What leads back to the baseline. Notes the files that equal the image's, so that the next call need not read them.
+    pub fn diff(&mut self, root: Option<FileTime>) -> Result<Difference, Unfit> {
+        self.check_root(root)?;
+        if let Some(layer) = self.overlay.lost_layer() {
+            return Err(Obstacle::Unreadable.because(&format!("its layer {} was deleted", layer.display())));
+        }
+        if self.idle > IDLE_MAX {
+            return Err(Obstacle::Worn.because("earlier steps left too many files to compare"));
+        }
+        let Diff { mut difference, mut copies, idle, .. } = Diff::of(self)?;
+        // Waiting for the clock's next tick would take longer than all the rest. A young copy is read once more.
+        copies.retain(|_, stamp| self.times_show_changes(stamp.changed) && until_tick(stamp.changed).is_zero());
+        self.copies = copies;
+        self.idle += idle.saturating_sub(IDLE_FREE);
+        self.commits_exactly &= difference.commits_exactly;
+        difference.commits_exactly = self.commits_exactly;
+        Ok(difference)
+    }
+
+    /// Makes sure that a file that is changed from now on gets another change time.
+    fn ensure_changes_show(&self) -> Result<(), Unfit> {
+        let times = self.entries.values().filter_map(|entry| match entry {
+            Entry::File(stamp) => Some(stamp.changed),
+            Entry::Directory(_) | Entry::Whiteout => None,
+        });
+        let Some(newest) = times.max() else { return Ok(()) };
+        if !self.times_show_changes(newest) || age(newest).is_none() {
+            return Err(Obstacle::Unreadable.because("the times of the Engine's file system may not show every change"));
+        }
+        // Usually zero: the container was committed meanwhile.
+        std::thread::sleep(until_tick(newest));
+        Ok(())
+    }
+
+    /// With small inodes, ext4 keeps only seconds.
+    fn times_show_changes(&self, sample: FileTime) -> bool {
+        self.has_exact_times && sample.nanos != 0
+    }
+
+    /// Checks that the upper directory is the root that the supervisor sees. The Engine may have another mount namespace,
+    /// in which the same path is another directory.
+    fn check_root(&self, changed: Option<FileTime>) -> Result<(), Unfit> {
+        let changed = changed.ok_or_else(|| Obstacle::Unreadable.because("its supervisor is of an earlier release"))?;
+        if changed == FileTime::changed(&fs::metadata(&self.overlay.upper)?) {
+            Ok(())
+        } else {
+            Err(Obstacle::Unreadable.because("the worker does not see its upper directory"))
+        }
+    }
+}
+
+/// How long another change of a file may still get the same change time.
+fn until_tick(changed: FileTime) -> Duration {
+    TICK_MAX.saturating_sub(age(changed).unwrap_or_default())
+}
+
+/// `None` for a time in the future.
+fn age(time: FileTime) -> Option<Duration> {
+    let time = Duration::from_secs(time.secs.unsigned_abs()) + Duration::from_nanos(time.nanos.unsigned_abs());
+    SystemTime::now().duration_since(UNIX_EPOCH + time).ok()
+}

@@ -1,0 +1,289 @@
+//! Compares a container's upper directory with its baseline and its image.
+
+use std::collections::HashMap;
+use std::fs;
+use std::io::{self, Read as _, Write};
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use super::baseline::Baseline;
+use super::entry::{self, Details, Directory, Entry, Stamp};
+use super::image::{self, Found, Layers};
+use super::unfit::{Obstacle, Unfit};
+use super::walk;
+use crate::wire::{FileTime, Original, Undo};
+
+/// Removing more files takes longer than starting a container.
+const ENTRIES_MAX: usize = 10_000;
+
+/// So does writing more files back, or more bytes.
+const RESTORED_MAX: usize = 1_000;
+const RESTORED_BYTES_MAX: u64 = 32 << 20;
+
+/// The copies of the last reset, and as many that the step has rewritten.
+const COMPARED_BYTES_MAX: u64 = 2 * RESTORED_BYTES_MAX;
+
+/// Of paths, link targets and attributes. As JSON a byte takes up to four, and an [`Undo`] must fit into one frame.
+const NAME_BYTES_MAX: usize = 512 * 1024;
+
+/// How a container differs from its baseline.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Difference {
+    /// What leads back.
+    pub undo: Undo,
+    /// A commit also writes the copies of the image's files that resets have left. Whether it loses nothing of them.
+    pub commits_exactly: bool,
+    /// Where the host has the contents of the restored files, and their lengths.
+    #[serde(skip)]
+    sources: Vec<(PathBuf, u64)>,
+}
+
+impl Difference {
+    /// Writes its [`ORIGINALS_FILE`](crate::wire::ORIGINALS_FILE).
+    pub fn write_originals(&self, out: &mut impl Write) -> io::Result<()> {
+        for (source, bytes) in &self.sources {
+            if io::copy(&mut entry::open(source)?.take(*bytes), out)? != *bytes {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// One comparison.
+#[derive(Default)]
+pub(super) struct Diff {
+    pub(super) difference: Difference,
+    /// The files of the upper directory that equal the image's.
+    pub(super) copies: HashMap<PathBuf, Stamp>,
+    /// Entries that were looked at in vain: no step has changed them since the last comparison.
+    pub(super) idle: usize,
+    /// Entries that were looked at.
+    seen: usize,
+    /// Files and directories of the baseline that are still there.
+    kept: usize,
+    name_bytes: usize,
+    restored_bytes: u64,
+    compared_bytes: u64,
+}
+
+/// A directory of the parent whose entries are not compared yet.
+struct Pending<'a> {
+    path: PathBuf,
+    /// The lower layers that showed through it in the parent.
+    layers: Layers<'a>,
+    /// Whether they no longer do, because it was removed or made anew, or one above it.
+    hides: bool,
+    /// Its time in the parent.
+    modified: FileTime,
+    /// Its time in the upper directory. `None` if it is gone.
+    now: Option<FileTime>,
+}
+
+impl Diff {
+    pub(super) fn of(baseline: &Baseline) -> Result<Self, Unfit> {
+        let Baseline { overlay, entries, .. } = baseline;
+        let mut diff = Self::default();
+        diff.difference.commits_exactly = true;
+        let (root, now) = (Path::new(""), Entry::read(&overlay.upper, overlay.prefix())?);
+        let (Some(Entry::Directory(before)), Some(Entry::Directory(now))) = (entries.get(root), now) else {
+            return Err(Obstacle::Unreadable.because("its upper directory is gone"));
+        };
+        diff.kept = 1;
+        let layers = overlay.lower.iter().map(PathBuf::as_path).collect();
+        // The root merges all layers, whatever its attributes say.
+        let mut pending = vec![diff.enter(root, &before.details, Directory { opaque: false, ..now }, layers)?];
+        while let Some(directory) = pending.pop() {
+            diff.look_into(baseline, &directory, &mut pending)?;
+        }
+        if diff.kept != entries.values().filter(|entry| !matches!(entry, Entry::Whiteout)).count() {
+            return Err(Obstacle::NoOriginal.because("a file that only this container had was removed"));
+        }
+        Ok(diff)
+    }
+
+    fn look_into<'a>(
+        &mut self,
+        baseline: &Baseline,
+        directory: &Pending<'a>,
+        pending: &mut Vec<Pending<'a>>,
+    ) -> Result<(), Unfit> {
+        let Pending { path, layers, hides, modified, now } = directory;
+        let changes = |diff: &Self| diff.difference.undo.added.len() + diff.difference.undo.restored.len();
+        let changes_before = changes(self);
+        // What is hidden and not in the upper directory is gone, without a whiteout that says so.
+        let hidden = image::names(path, if *hides { layers } else { &[] }, ENTRIES_MAX)?;
+        let mut names = hidden.ok_or_else(|| Obstacle::TooMuch.at(path, "had too many files"))?;
+        if now.is_some() {
+            for entry in fs::read_dir(baseline.overlay.upper.join(path))? {
+                names.insert(entry?.file_name());
+                self.allow(names.len() <= ENTRIES_MAX)?;
+            }
+        }
+        for name in names {
+            let below = self.compare(baseline, &path.join(name), directory)?;
+            pending.extend(below.map(|below| Pending { hides: below.hides || *hides, ..below }));
+        }
+        // Undoing changes the time too.
+        if *now != Some(*modified) || changes(self) > changes_before {
+            let path = self.encode(path)?;
+            self.difference.undo.times.push((path, *modified));
+        }
+        Ok(())
+    }
+
+    /// Compares one entry of a directory. Returns it if the parent had a directory there.
+    fn compare<'a>(
+        &mut self,
+        baseline: &Baseline,
+        path: &Path,
+        above: &Pending<'a>,
+    ) -> Result<Option<Pending<'a>>, Unfit> {
+        self.count()?;
+        let (upper, prefix) = (baseline.overlay.upper.join(path), baseline.overlay.prefix());
+        // If the directory is gone, a link may be in its place.
+        let now = if above.now.is_some() { Entry::read(&upper, prefix)? } else { None };
+        let of_image = || image::look_up(path, &above.layers, prefix);
+        match (baseline.entries.get(path), now.unwrap_or(Entry::Whiteout)) {
+            (Some(Entry::File(before)), Entry::File(now)) if *before == now => {
+                (self.kept, self.idle) = (self.kept + 1, self.idle + 1);
+            }
+            // Another inode may mean that it was moved away, and a cache's mount with it.
+            (Some(Entry::Directory(before)), Entry::Directory(now))
+                if before.inode == now.inode && (now.opaque || !before.opaque) =>
+            {
+                self.kept += 1;
+                let layers = match of_image()? {
+                    Some(Found::Directory(_, layers)) if !before.opaque => layers,
+                    _ => Vec::new(),
+                };
+                return self.enter(path, &before.details, now, layers).map(Some);
+            }
+            (Some(Entry::Whiteout), now) => self.remove(path, &now, &upper, prefix)?,
+            (Some(_), _) => return Err(Obstacle::NoOriginal.at(path, "was changed, and only this container had it")),
+            (None, Entry::File(now)) if baseline.copies.get(path) == Some(&now) => {
+                self.copies.insert(path.to_owned(), now);
+                self.idle += 1;
+            }
+            (None, now) => match (of_image()?, now) {
+                (None, now) => self.remove(path, &now, &upper, prefix)?,
+                (Some(Found::File(source)), now) => self.compare_file(path, source, &now, &upper, prefix)?,
+                (Some(Found::Directory(before, layers)), Entry::Directory(now)) => {
+                    self.difference.commits_exactly &= before.survives_commit();
+                    return self.enter(path, &before, now, layers).map(Some);
+                }
+                (Some(Found::Directory(before, layers)), now) => {
+                    self.remove(path, &now, &upper, prefix)?;
+                    self.restore(path, &before)?;
+                    let (path, modified) = (path.to_owned(), before.original.modified);
+                    return Ok(Some(Pending { path, layers, hides: true, modified, now: None }));
+                }
+            },
+        }
+        Ok(None)
+    }
+
+    /// Compares a directory that is still there, but not yet its entries.
+    fn enter<'a>(
+        &mut self,
+        path: &Path,
+        before: &Details,
+        now: Directory,
+        layers: Layers<'a>,
+    ) -> Result<Pending<'a>, Unfit> {
+        let Directory { opaque, details, .. } = now;
+        if details.flags != before.flags {
+            return Err(Obstacle::Irreversible.at(path, "has other flags"));
+        }
+        let (modified, now) = (before.original.modified, details.original.modified);
+        if (Original { modified, ..details.original }) != before.original {
+            self.restore(path, before)?;
+        } else if now == modified {
+            self.idle += 1;
+        }
+        Ok(Pending { path: path.to_owned(), layers, hides: opaque, modified, now: Some(now) })
+    }
+
+    /// Compares whatever is at `upper` with a file of the image.
+    fn compare_file(
+        &mut self,
+        path: &Path,
+        source: PathBuf,
+        now: &Entry,
+        upper: &Path,
+        prefix: &str,
+    ) -> Result<(), Unfit> {
+        let before = Details::read(&source, prefix)?;
+        let before = before.ok_or_else(|| Obstacle::Irreversible.at(path, "was a special file"))?;
+        if before.is_linked {
+            return Err(Obstacle::HardLink.at(path, "was changed, and had other names"));
+        }
+        let bytes = before.original.bytes;
+        match now {
+            Entry::File(stamp) if Details::read(upper, prefix)?.as_ref() == Some(&before) => {
+                self.compared_bytes += bytes;
+                self.allow(self.compared_bytes <= COMPARED_BYTES_MAX)?;
+                if bytes == 0 || entry::have_same_content(&source, upper, bytes)? {
+                    self.difference.commits_exactly &= before.survives_commit();
+                    self.copies.insert(path.to_owned(), *stamp);
+                    return Ok(());
+                }
+            }
+            Entry::Directory(_) => self.check_tree(upper, prefix)?,
+            Entry::File(_) | Entry::Whiteout => {}
+        }
+        self.difference.sources.extend((bytes > 0).then_some((source, bytes)));
+        self.restore(path, &before)
+    }
+
+    fn restore(&mut self, path: &Path, before: &Details) -> Result<(), Unfit> {
+        self.restored_bytes += before.original.bytes;
+        self.name_bytes += before.original.target.len() + before.attribute_bytes();
+        let path = self.encode(path)?;
+        self.difference.undo.restored.push((path, before.original.clone()));
+        self.allow(self.difference.undo.restored.len() <= RESTORED_MAX && self.restored_bytes <= RESTORED_BYTES_MAX)
+    }
+
+    fn remove(&mut self, path: &Path, now: &Entry, upper: &Path, prefix: &str) -> Result<(), Unfit> {
+        match now {
+            Entry::Whiteout => return Ok(()),
+            Entry::Directory(_) => self.check_tree(upper, prefix)?,
+            Entry::File(_) => {}
+        }
+        let path = self.encode(path)?;
+        self.difference.undo.added.push(path);
+        Ok(())
+    }
+
+    /// Checks that a new directory may be removed. What was moved into it is missing elsewhere, so only its size matters,
+    /// and that no directory of the image is in it: reading one of those fails.
+    fn check_tree(&mut self, upper: &Path, prefix: &str) -> Result<(), Unfit> {
+        walk(upper, |_, entry, kind| {
+            if kind.is_dir() {
+                Entry::read(&entry.path(), prefix)?;
+            }
+            self.count()
+        })
+    }
+
+    fn count(&mut self) -> Result<(), Unfit> {
+        self.seen += 1;
+        self.allow(self.seen <= ENTRIES_MAX)
+    }
+
+    fn encode(&mut self, path: &Path) -> Result<Vec<u8>, Unfit> {
+        self.name_bytes += path.as_os_str().len();
+        self.allow(self.name_bytes <= NAME_BYTES_MAX)?;
+        Ok(path.as_os_str().as_bytes().to_vec())
+    }
+
+    fn allow(&self, is_within_limit: bool) -> Result<(), Unfit> {
+        if is_within_limit {
+            return Ok(());
+        }
+        let Self { seen, restored_bytes, .. } = self;
+        Err(Obstacle::TooMuch.because(&format!("too much was changed: {seen} files and {restored_bytes} bytes so far")))
+    }
+}

@@ -1,0 +1,186 @@
+//! One file of a layer, with all that shows whether it has changed.
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, Read as _};
+use std::os::unix::ffi::OsStringExt as _;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
+use std::path::Path;
+
+use rustix::fs::{Mode, OFlags};
+use rustix::io::Errno;
+
+use super::unfit::{Obstacle, Unfit};
+use crate::attributes::{self, Attributes, SELINUX_LABEL};
+use crate::wire::{FileTime, Original};
+
+/// The flags of `chattr` that new files inherit or that change how a file works: `sucSiadA`, `D`, `C` and `F`. The file
+/// system sets others by itself, when a directory grows for example.
+const FLAGS: u32 = 0xff | 0x1_0000 | 0x80_0000 | 0x4000_0000;
+
+/// A file with more bytes of attributes is refused, because a baseline keeps them in memory. All that ext4 allows.
+const ATTRIBUTE_BYTES_MAX: usize = 4096;
+
+/// Two files are compared in pieces of this size, which stay in the processor's cache.
+const PIECE_BYTES: u64 = 64 * 1024;
+
+#[derive(Clone, Debug)]
+pub(super) enum Entry {
+    Directory(Directory),
+    /// Marks a file of a lower layer as deleted.
+    Whiteout,
+    /// Any other kind.
+    File(Stamp),
+}
+
+/// Every change of a file's content, metadata or names moves `changed`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Stamp {
+    inode: u64,
+    bytes: u64,
+    pub(super) changed: FileTime,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Directory {
+    pub(super) inode: u64,
+    /// It hides the directories of this name in lower layers.
+    pub(super) opaque: bool,
+    pub(super) details: Details,
+}
+
+/// What a container sees of a file, but its content.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Details {
+    /// What a supervisor can set.
+    pub(super) original: Original,
+    pub(super) flags: u32,
+    /// Whether it has other names. No directory has.
+    pub(super) is_linked: bool,
+}
+
+impl Entry {
+    /// `prefix` is that of the overlay's own attributes. `None` if there is nothing at the path.
+    pub(super) fn read(path: &Path, prefix: &str) -> Result<Option<Self>, Unfit> {
+        let about = match fs::symlink_metadata(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            about => about?,
+        };
+        Ok(Some(if about.is_dir() {
+            Self::Directory(Directory::read(path, &about, prefix)?)
+        } else if about.file_type().is_char_device() && about.rdev() == 0 {
+            Self::Whiteout
+        } else {
+            Self::File(Stamp { inode: about.ino(), bytes: about.len(), changed: FileTime::changed(&about) })
+        }))
+    }
+}
+
+impl Directory {
+    fn read(path: &Path, about: &Metadata, prefix: &str) -> Result<Self, Unfit> {
+        let opened = open(path)?;
+        let attributes = attributes::read(&opened).map_err(io::Error::from)?;
+        if own(&attributes, prefix, "redirect").is_some() {
+            // Its entries are in another directory of the lower layers, and a mount may have moved with it.
+            return Err(Obstacle::Irreversible.because("a directory of the image was renamed"));
+        }
+        let opaque = own(&attributes, prefix, "opaque").is_some_and(|value| value == b"y");
+        Ok(Self { inode: about.ino(), opaque, details: Details::of(about, flags(&opened), attributes, prefix)? })
+    }
+}
+
+impl Details {
+    /// Of a file that is no directory. `None` if no supervisor could make one like it: a device or a socket, or a file
+    /// whose content is in another layer.
+    pub(super) fn read(path: &Path, prefix: &str) -> Result<Option<Self>, Unfit> {
+        let about = fs::symlink_metadata(path)?;
+        if about.is_file() {
+            let opened = open(path)?;
+            let attributes = attributes::read(&opened).map_err(io::Error::from)?;
+            if ["metacopy", "whiteout"].iter().any(|name| own(&attributes, prefix, name).is_some()) {
+                return Ok(None);
+            }
+            return Self::of(&about, flags(&opened), attributes, prefix).map(Some);
+        }
+        let mut names = [0; ATTRIBUTE_BYTES_MAX];
+        let length = match rustix::fs::llistxattr(path, &mut names) {
+            Err(Errno::NOTSUP) => 0,
+            length => length.map_err(io::Error::from)?,
+        };
+        let has_attributes = names[..length].split(|byte| *byte == 0).any(|name| is_seen(name, prefix));
+        if has_attributes || !(about.is_symlink() || about.file_type().is_fifo()) {
+            return Ok(None);
+        }
+        let mut details = Self::of(&about, 0, Attributes::new(), prefix)?;
+        if about.is_symlink() {
+            details.original.target = fs::read_link(path)?.into_os_string().into_vec();
+        }
+        Ok(Some(details))
+    }
+
+    fn of(about: &Metadata, flags: u32, attributes: Attributes, prefix: &str) -> Result<Self, Unfit> {
+        let original = Original {
+            mode: about.mode(),
+            owner: (about.uid(), about.gid()),
+            attributes: attributes.into_iter().filter(|(name, _)| is_seen(name, prefix)).collect(),
+            bytes: if about.is_file() { about.len() } else { 0 },
+            target: Vec::new(),
+            modified: FileTime::modified(about),
+        };
+        let details = Self { original, flags, is_linked: !about.is_dir() && about.nlink() > 1 };
+        if details.attribute_bytes() > ATTRIBUTE_BYTES_MAX {
+            return Err(Obstacle::TooMuch.because("a file has too many extended attributes"));
+        }
+        Ok(details)
+    }
+
+    pub(super) fn attribute_bytes(&self) -> usize {
+        self.original.attributes.iter().map(|(name, value)| name.len() + value.len()).sum()
+    }
+
+    /// Whether a commit keeps all its attributes, and a file's time. That of a directory it may lose anyway.
+    pub(super) fn survives_commit(&self) -> bool {
+        let Original { attributes, modified, .. } = &self.original;
+        attributes.iter().all(|(name, _)| name == b"security.capability")
+            && (modified.nanos == 0 || self.original.kind().is_dir())
+    }
+}
+
+/// Whether two regular files, each of this length, have the same content.
+pub(super) fn have_same_content(one: &Path, other: &Path, bytes: u64) -> io::Result<bool> {
+    let (mut one, mut other) = (open(one)?, open(other)?);
+    let (mut of_one, mut of_other, mut left) = (Vec::new(), Vec::new(), bytes);
+    while left > 0 && of_one == of_other {
+        let piece = left.min(PIECE_BYTES);
+        for (file, buffer) in [(&mut one, &mut of_one), (&mut other, &mut of_other)] {
+            buffer.resize(usize::try_from(piece).map_err(io::Error::other)?, 0);
+            file.read_exact(buffer)?;
+        }
+        left -= piece;
+    }
+    Ok(of_one == of_other)
+}
+
+/// Opens a directory or a regular file. Other containers see the access times of a layer, so they stay if possible.
+pub(super) fn open(path: &Path) -> io::Result<File> {
+    let how = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    match rustix::fs::open(path, how | OFlags::NOATIME, Mode::empty()) {
+        Err(Errno::PERM) => Ok(rustix::fs::open(path, how, Mode::empty())?.into()),
+        opened => Ok(opened?.into()),
+    }
+}
+
+/// Not every file system has flags.
+fn flags(opened: &File) -> u32 {
+    rustix::fs::ioctl_getflags(opened).map_or(0, |flags| flags.bits() & FLAGS)
+}
+
+/// One of the overlay's own attributes.
+fn own<'a>(attributes: &'a Attributes, prefix: &str, name: &str) -> Option<&'a Vec<u8>> {
+    attributes.get([prefix, name].concat().as_bytes())
+}
+
+/// Whether a container sees an attribute. If it sets one with the overlay's prefix, the kernel inserts `overlay.`.
+fn is_seen(name: &[u8], prefix: &str) -> bool {
+    let is_own = name.strip_prefix(prefix.as_bytes()).is_some_and(|rest| !rest.starts_with(b"overlay."));
+    !name.is_empty() && !is_own && name != SELINUX_LABEL
+}

@@ -1,0 +1,56 @@
+//! What a container's image has, by the overlay's rules for its lower layers.
+
+use std::collections::HashSet;
+use std::ffi::OsString;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::entry::{Details, Entry};
+use super::unfit::Unfit;
+
+/// Some of the lower layers, topmost first: those that are merged in a directory. INVARIANT: in each of them, that
+/// directory's path leads only through directories.
+pub(super) type Layers<'a> = Vec<&'a Path>;
+
+/// What an image has at a path.
+pub(super) enum Found<'a> {
+    Directory(Details, Layers<'a>),
+    /// Any other kind, by its path on the host.
+    File(PathBuf),
+}
+
+/// `layers` are those of the directory above `path`.
+pub(super) fn look_up<'a>(path: &Path, layers: &[&'a Path], prefix: &str) -> Result<Option<Found<'a>>, Unfit> {
+    let (mut topmost, mut merged) = (None, Vec::new());
+    for layer in layers {
+        let in_layer = layer.join(path);
+        match Entry::read(&in_layer, prefix)? {
+            None => {}
+            Some(Entry::File(_)) if topmost.is_none() => return Ok(Some(Found::File(in_layer))),
+            Some(Entry::File(_) | Entry::Whiteout) => break,
+            Some(Entry::Directory(directory)) => {
+                topmost.get_or_insert(directory.details);
+                merged.push(*layer);
+                if directory.opaque {
+                    break;
+                }
+            }
+        }
+    }
+    Ok(topmost.map(|details| Found::Directory(details, merged)))
+}
+
+/// The names in a directory of these layers, deleted ones too. `None` if there are more than `names_max`.
+pub(super) fn names(directory: &Path, layers: &[&Path], names_max: usize) -> io::Result<Option<HashSet<OsString>>> {
+    let mut names = HashSet::new();
+    for layer in layers {
+        for entry in fs::read_dir(layer.join(directory))? {
+            names.insert(entry?.file_name());
+            if names.len() > names_max {
+                return Ok(None);
+            }
+        }
+    }
+    Ok(Some(names))
+}

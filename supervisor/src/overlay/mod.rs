@@ -1,0 +1,44 @@
+//! Finds what commands did to a container's files, in the directories of its overlay (`docs/internals/decisions/siblings.md`).
+//!
+//! `mount` finds these directories, `entry` reads one file in them, and `image` merges the lower ones. `baseline` notes the
+//! upper directory, and `diff` compares it with both later. A worker that may not read them has a [`viewer`] do all that.
+//!
+//! All of this only reads, follows no link, blocks, and requires that nothing runs in the container. After any error the
+//! container cannot be reset.
+
+mod baseline;
+mod diff;
+mod entry;
+mod image;
+mod mount;
+mod unfit;
+pub mod viewer;
+
+use std::fs::{DirEntry, FileType};
+use std::io;
+use std::path::{Path, PathBuf};
+
+pub use self::baseline::Baseline;
+pub use self::diff::Difference;
+pub use self::mount::{Overlay, sees_trusted_attributes};
+pub use self::unfit::{Obstacle, Unfit};
+
+/// Calls `found` for every entry below a directory, with its path there. Links are not followed.
+pub fn walk<E: From<io::Error>>(
+    root: &Path,
+    mut found: impl FnMut(&Path, &DirEntry, FileType) -> Result<(), E>,
+) -> Result<(), E> {
+    let mut directories = vec![PathBuf::new()];
+    while let Some(directory) = directories.pop() {
+        for entry in std::fs::read_dir(root.join(&directory))? {
+            let entry = entry?;
+            let kind = entry.file_type()?; // the directory has it: no look at the file itself
+            let path = directory.join(entry.file_name());
+            found(&path, &entry, kind)?;
+            if kind.is_dir() {
+                directories.push(path);
+            }
+        }
+    }
+    Ok(())
+}

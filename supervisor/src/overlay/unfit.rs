@@ -1,0 +1,50 @@
+//! Why a container cannot be reset.
+
+use std::io;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+/// Why a container cannot be reset.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{because}")]
+pub struct Unfit {
+    /// For counting.
+    pub obstacle: Obstacle,
+    /// For people.
+    pub because: String,
+}
+
+/// The kinds of [`Unfit`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Obstacle {
+    /// A file or directory was changed that only the upper directory had.
+    NoOriginal,
+    /// A file with several names was changed. Its copy would have one.
+    HardLink,
+    /// A change of another kind that cannot be undone exactly.
+    Irreversible,
+    /// Undoing it would take longer than a new container.
+    TooMuch,
+    /// Earlier steps have left so much in the upper directory that a new container pays off.
+    Worn,
+    /// The layers could not be read.
+    Unreadable,
+}
+
+impl Obstacle {
+    pub(super) fn because(self, because: &str) -> Unfit {
+        Unfit { obstacle: self, because: because.to_owned() }
+    }
+
+    /// `path` is relative to the container's root.
+    pub(super) fn at(self, path: &Path, what: &str) -> Unfit {
+        self.because(&format!("/{} {what}", path.display()))
+    }
+}
+
+impl From<io::Error> for Unfit {
+    fn from(error: io::Error) -> Self {
+        Obstacle::Unreadable.because(&error.to_string())
+    }
+}

@@ -1,0 +1,181 @@
+//! The viewer: a container, `longshore.<worker>.view`, that reads the Engine's layers for a worker that is not root
+//! (`docs/internals/decisions/siblings.md`). No step runs in it.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bollard::models::{ContainerCreateBody, HostConfig, Mount, MountBindOptions, MountType};
+use bollard::query_parameters::WaitContainerOptionsBuilder;
+use futures_util::StreamExt as _;
+use longshore_engine::EngineError;
+use longshore_protocol::job::Resources;
+use longshore_protocol::process::blocking;
+use longshore_supervisor::overlay::viewer::Viewed;
+use tokio::net::UnixListener;
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout};
+
+use super::create::{MOUNTED_AT, START};
+use super::errors::broken;
+use super::files::Files;
+use super::supervisors::Begun;
+use crate::api::Api;
+use crate::containers;
+use crate::images::{EMPTY_IMAGE, ensure_empty_image};
+
+/// To read files of any owner, and the overlay's `trusted.` attributes.
+const CAPABILITIES: [&str; 2] = ["DAC_OVERRIDE", "SYS_ADMIN"];
+
+/// It connects within a millisecond; on a host that swaps, in seconds. A step waits for this.
+const CONNECT: Duration = Duration::from_secs(5);
+
+/// A comparison reads some MiB at most. A viewer that is silent for so long is frozen.
+const ANSWER: Duration = Duration::from_secs(30);
+
+/// An Engine that refuses a viewer is likely to do so again, and each try delays a step.
+const RETRY: Duration = Duration::from_mins(1);
+
+/// Without its socket it ends at once, and the Engine removes it. Otherwise it is killed after this.
+const END: Duration = Duration::from_secs(2);
+
+#[derive(Default)]
+pub(super) struct Viewer {
+    /// A start takes as long as a step's container, so none is made for a run in which no sibling follows another.
+    is_wanted: AtomicBool,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+enum State {
+    #[default]
+    Unstarted,
+    Running(Running),
+    /// Its last start failed at this time, or was given up.
+    Failed(Instant),
+    /// The worker has left.
+    Ended,
+}
+
+struct Running {
+    listener: UnixListener,
+    /// Its process id on the host.
+    pid: i32,
+}
+
+impl Viewer {
+    pub(super) fn want(&self) {
+        self.is_wanted.store(true, Ordering::Relaxed);
+    }
+
+    /// A connection for one baseline. Starts the viewer if it does not run. `layers` is the directory with all layers.
+    pub(super) async fn claim(&self, api: &Api, begun: &Begun, layers: &Path) -> io::Result<Viewed> {
+        if !self.is_wanted.load(Ordering::Relaxed) {
+            return Err(io::Error::other("no sibling has needed a viewer of the layers yet"));
+        }
+        let mut state = self.state.lock().await;
+        match &*state {
+            State::Running(running) => match running.claim().await {
+                Ok(viewed) => return Ok(viewed),
+                // With the Engine's restart, for example.
+                Err(error) => tracing::debug!(%error, "the viewer of the layers has ended"),
+            },
+            State::Unstarted => {}
+            State::Failed(at) if at.elapsed() > RETRY => {}
+            State::Failed(_) | State::Ended => return Err(io::Error::other("there is no viewer of the layers")),
+        }
+        *state = State::Failed(Instant::now());
+        let started = async {
+            let running = start(api, begun, layers).await.map_err(io::Error::other)?;
+            let viewed = running.claim().await?;
+            *state = State::Running(running);
+            Ok(viewed)
+        };
+        started.await.inspect_err(|error: &io::Error| {
+            tracing::info!(%error, "no container can read the Engine's layers for this user: each step gets a new one");
+        })
+    }
+
+    /// Removes it, and starts none from now on.
+    pub(super) async fn end(&self, api: &Api, begun: &Begun) {
+        let name = name(begun);
+        let mut state = self.state.lock().await;
+        // This closes its socket.
+        if matches!(std::mem::replace(&mut *state, State::Ended), State::Unstarted | State::Ended) {
+            return;
+        }
+        // Docker 20.10 fails to kill a container that is just ending.
+        let options = WaitContainerOptionsBuilder::new().condition("removed").build();
+        drop(timeout(END, api.client().wait_container(&name, Some(options)).next()).await);
+        if let Err(error) = containers::remove(api, &name).await {
+            tracing::warn!(container = name, %error, "the viewer of the layers could not be removed");
+        }
+        let files = Arc::clone(&begun.files);
+        if let Err(error) = blocking(move || files.remove_dir(&name)).await {
+            tracing::debug!(%error, "the directory of the viewer could not be removed");
+        }
+    }
+}
+
+impl Running {
+    async fn claim(&self) -> io::Result<Viewed> {
+        let accept = async {
+            loop {
+                let (stream, _) = self.listener.accept().await?;
+                // Every user may connect, and what a viewer says is written into containers.
+                if stream.peer_cred()?.pid() == Some(self.pid) {
+                    return stream.into_std();
+                }
+            }
+        };
+        let stream = timeout(CONNECT, accept).await??;
+        stream.set_nonblocking(false)?;
+        stream.set_read_timeout(Some(ANSWER))?;
+        stream.set_write_timeout(Some(ANSWER))?;
+        Viewed::claim(stream)
+    }
+}
+
+fn name(begun: &Begun) -> String {
+    format!("longshore.{}.view", begun.duty.worker)
+}
+
+async fn start(api: &Api, begun: &Begun, layers: &Path) -> Result<Running, EngineError> {
+    let name = name(begun);
+    // An earlier one may not be gone yet, or was never started.
+    containers::remove(api, &name).await?;
+    ensure_empty_image(api).await?;
+    let listener = begun.listen(&name, Files::install_viewer).await?;
+    containers::create(api, &name, body(&begun.files.dir(&name), layers)).await?;
+    api.limited("start", START, api.client().start_container(&name, None)).await?;
+    let pid = api.inspect(&name).await?.state.and_then(|state| i32::try_from(state.pid?).ok());
+    let pid = pid.filter(|pid| *pid > 0).ok_or_else(|| broken(&name, "it ended at once"))?;
+    Ok(Running { listener, pid })
+}
+
+fn body(own: &Path, layers: &Path) -> ContainerCreateBody {
+    let mount = |source: &Path, target: &Path| Mount {
+        typ: Some(MountType::BIND),
+        source: Some(source.display().to_string()),
+        target: Some(target.display().to_string()),
+        read_only: Some(true),
+        // The roots of running containers are mounted below the layers. It must not keep them busy.
+        bind_options: Some(MountBindOptions { non_recursive: Some(true), ..Default::default() }),
+        ..Default::default()
+    };
+    ContainerCreateBody {
+        image: Some(EMPTY_IMAGE.to_owned()),
+        entrypoint: Some(["viewer", "sock"].map(|file| format!("{MOUNTED_AT}/{file}")).to_vec()),
+        host_config: Some(HostConfig {
+            mounts: Some(vec![mount(own, Path::new(MOUNTED_AT)), mount(layers, layers)]),
+            cap_add: Some(CAPABILITIES.map(str::to_owned).to_vec()),
+            network_mode: Some("none".to_owned()),
+            readonly_rootfs: Some(true),
+            auto_remove: Some(true), // also after a worker that was killed
+            ..containers::host_config(&Resources::default())
+        }),
+        ..Default::default()
+    }
+}

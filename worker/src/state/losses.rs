@@ -1,0 +1,38 @@
+//! The containers that did not come back to their fork. Each explains the new container of one later sibling.
+
+use std::collections::VecDeque;
+
+use longshore_protocol::reuse::ContainerUse;
+use parking_lot::Mutex;
+
+use super::pool::Fork;
+
+/// A fork has about one for each slot at a time. The rest belong to forks that have ended.
+const LOSSES_MAX: usize = 256;
+
+/// Oldest first.
+#[derive(Default)]
+pub(crate) struct Losses(Mutex<VecDeque<(Fork, ContainerUse)>>);
+
+impl Losses {
+    pub(crate) fn add(&self, fork: Fork, why: ContainerUse) {
+        let mut losses = self.0.lock();
+        if losses.len() == LOSSES_MAX {
+            losses.pop_front();
+        }
+        losses.push_back((fork, why));
+    }
+
+    pub(crate) fn extend(&self, loss: Option<(Fork, ContainerUse)>) {
+        if let Some((fork, why)) = loss {
+            self.add(fork, why);
+        }
+    }
+
+    /// Why a sibling finds no container. `None` if none was lost: all are in use, or there never was one.
+    pub(crate) fn take(&self, fork: &Fork) -> Option<ContainerUse> {
+        let mut losses = self.0.lock();
+        let oldest = losses.iter().position(|(other, _)| other == fork)?;
+        losses.remove(oldest).map(|(_, why)| why)
+    }
+}

@@ -1,0 +1,132 @@
+//! Lets siblings take turns in one container (`docs/internals/decisions/siblings.md`), and says why one got a new one.
+
+use std::io;
+use std::time::Duration;
+
+use longshore_engine::Engine;
+use longshore_engine::clock::now_ms;
+use longshore_protocol::SnapshotId;
+use longshore_protocol::job::Job;
+use longshore_protocol::reuse::ContainerUse;
+use tokio::time::timeout;
+
+use super::{Workspace, container};
+use crate::disk::records::ParkedContainer;
+use crate::policy::{self, Kind};
+use crate::state::context::Context;
+use crate::state::handle::AttemptHandle;
+use crate::state::pool::{Fork, Next, Spare};
+
+/// How long a step waits for a container that is being reset: about what a new one takes.
+const RESET_WAIT: Duration = Duration::from_millis(150);
+
+impl Workspace {
+    /// The fork of a row that starts from an image. Other steps without a parent have no siblings.
+    pub(crate) fn fork_of_image(&self, job: &Job, image: &str) -> Option<Fork> {
+        let (snapshot, made_with) = (SnapshotId(image.to_owned()), self.made_with.clone());
+        job.spec.features.row.is_some().then_some(Fork { parent: None, snapshot, made_with })
+    }
+
+    /// Continues in a spare container. `false` if the fork has none for this step.
+    pub(crate) async fn take_spare<E: Engine>(
+        &mut self,
+        context: &Context<E>,
+        child: &AttemptHandle,
+        job: &Job,
+        fork: &Fork,
+    ) -> io::Result<bool> {
+        if fork.made_with.misfit(&job.tenant, &job.spec).is_some() {
+            return Ok(false);
+        }
+        let Ok(Some(spare)) = timeout(RESET_WAIT, context.pool.take_spare(fork)).await else { return Ok(false) };
+        if let Err(why) = fit(context, job, &spare).await {
+            context.pool.losses.add(spare.fork, why);
+            container::remove(context, &spare.container).await;
+            return Ok(false);
+        }
+        // P19: recorded like a parked container, so a restart adopts it in the same way.
+        let taken = ParkedContainer {
+            // Not the parent's: the entry ends the record of that claim's parked container.
+            claim: child.claim.clone(),
+            container: spare.container.clone(),
+            made_with: fork.made_with.clone(),
+            chain: spare.chain,
+            committed: fork.parent.map(|_| fork.snapshot.clone()),
+            committing: false,
+            since_ms: now_ms(),
+        };
+        // First, so that the attempt's end removes the container after an error.
+        self.continue_in(&taken);
+        context.attempts.take_container(&child.claim, &taken).await?;
+        self.pass_on(context, job, Next::Reset(spare));
+        Ok(true)
+    }
+
+    /// Call when it has a new container with exactly the files of the fork's parent: before sources are injected.
+    pub(crate) async fn join<E: Engine>(&mut self, context: &Context<E>, job: &Job, fork: Fork) {
+        let lost = context.pool.losses.take(&fork);
+        if lost.is_some() {
+            context.engine.expect_resets();
+        }
+        let has_baseline = self.set_baseline(context, job, fork).await;
+        self.origin = Some(match lost {
+            _ if job.spec.features.fresh => ContainerUse::Fresh,
+            _ if self.made_with.misfit(&job.tenant, &job.spec).is_some() => ContainerUse::Unshared,
+            _ if !self.may_share(context) => ContainerUse::Disabled,
+            // The Engine had only not expected a reset yet.
+            Some(ContainerUse::NoLayers) if has_baseline => ContainerUse::NoneWaiting,
+            lost => lost.unwrap_or(ContainerUse::NoneWaiting),
+        });
+    }
+
+    /// Lets it return to the files that it has now, for a sibling. Returns whether it can.
+    pub(super) async fn set_baseline<E: Engine>(&mut self, context: &Context<E>, job: &Job, fork: Fork) -> bool {
+        let spare = Spare { fork, container: self.container.clone(), chain: self.chain, commits_exactly: true };
+        self.pass_on(context, job, Next::Reset(spare));
+        if !matches!(self.next, Some(Next::Reset(_))) {
+            return false;
+        }
+        match context.engine.set_baseline(&self.container).await {
+            Ok(true) => return true,
+            Ok(false) => self.lose(ContainerUse::NoLayers),
+            Err(error) => {
+                tracing::info!(container = %self.container, %error, "cannot note a container's files");
+                self.lose(ContainerUse::ResetFailed);
+            }
+        }
+        false
+    }
+
+    /// Takes over what becomes of the container, as far as this step allows.
+    pub(super) fn pass_on<E: Engine>(&mut self, context: &Context<E>, job: &Job, next: Next) {
+        self.next = self.may_share(context).then_some(next);
+        if !policy::leaves_container_to_sibling(job) {
+            self.lose(ContainerUse::FilesKept);
+        }
+    }
+
+    /// It will not be reset.
+    pub(super) fn lose(&mut self, why: ContainerUse) {
+        self.next = self.next.take().map(|next| next.lost(why)).map(|(fork, why)| Next::Lost(fork, why));
+    }
+
+    fn may_share<E: Engine>(&self, context: &Context<E>) -> bool {
+        self.supervised && context.limit(Kind::Spare).admits_any()
+    }
+}
+
+/// Prepares a spare container for a step, or says why the step cannot have it.
+async fn fit<E: Engine>(context: &Context<E>, job: &Job, spare: &Spare) -> Result<(), ContainerUse> {
+    if policy::may_be_committed(job) && !spare.commits_exactly {
+        return Err(ContainerUse::FilesKept);
+    }
+    let fit = async {
+        // A restart of the Engine ends all spare containers. Each would cost the step one of its attempts.
+        context.engine.ping(&spare.container).await?;
+        context.engine.set_limits(&spare.container, &job.spec.resources).await
+    };
+    fit.await.map_err(|error| {
+        tracing::info!(container = %spare.container, %error, "cannot use a spare container");
+        ContainerUse::ResetFailed
+    })
+}
