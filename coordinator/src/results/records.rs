@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 
+use longshore_core::journal::short_fields;
 use longshore_core::view::{RowView, Verdict};
 use longshore_pipeline::RowId;
 use serde_json::Value;
@@ -125,16 +126,4 @@ impl Records {
             _ => drop(self.lines.pop_front()),
         }
     }
-}
-
-fn short_fields(json: &str) -> BTreeMap<String, Value> {
-    const FIELDS_MAX: usize = 32;
-    const FIELD_BYTES_MAX: usize = 200;
-    let object: serde_json::Map<String, Value> = serde_json::from_str(json).unwrap_or_default();
-    let is_short = |(name, value): &(String, Value)| match value {
-        Value::String(text) => name.len().max(text.len()) <= FIELD_BYTES_MAX,
-        Value::Null | Value::Bool(_) | Value::Number(_) => name.len() <= FIELD_BYTES_MAX,
-        Value::Array(_) | Value::Object(_) => false,
-    };
-    object.into_iter().filter(is_short).take(FIELDS_MAX).collect()
 }

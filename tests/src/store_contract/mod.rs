@@ -3,7 +3,7 @@
 //! * [`leading`]: one process leads, by the store's own clock, and nobody else writes (P21);
 //! * [`writing`]: a batch is saved whole or not at all, and survives a crash (P3);
 //! * [`recovering`]: what a new leader reads; [`archiving`]: what leaves the journal with a row (P32);
-//! * [`reading`]: what the API reads about runs; [`logs`]: about logs;
+//! * [`reading`]: what the API reads about runs; [`logs`]: about logs; [`results`]: about rows;
 //! * [`keeping`]: cache records, secrets, documents, pins, and the deletion of runs.
 //!
 //! [`store_contract!`](crate::store_contract) makes a test of each rule.
@@ -16,6 +16,7 @@ pub mod leading;
 pub mod logs;
 pub mod reading;
 pub mod recovering;
+pub mod results;
 pub mod rows;
 pub mod writing;
 
@@ -74,6 +75,8 @@ macro_rules! store_contract {
             logs::p14_log_rows_of_a_run_are_returned_in_storage_order,
             logs::p14_a_sealed_chunk_replaces_its_rows,
             logs::a_log_row_is_found_by_its_line_number,
+            results::results_are_read_page_by_page_in_every_order,
+            results::the_logs_of_a_run_lack_those_of_its_rows,
             keeping::p25_a_key_leads_to_its_newest_record,
             keeping::p29_a_tenant_has_its_own_secrets,
             keeping::documents_are_read_by_range_until_they_are_removed_or_expire,

@@ -8,6 +8,7 @@ mod evaluation;
 mod input;
 mod outcome;
 mod row_counts;
+mod row_fields;
 mod rows;
 
 pub use attempt::{CacheLook, End, JournaledBase, LogGap, RetryCause};
@@ -19,6 +20,7 @@ pub use evaluation::{Evaluation, PlannedInstance, Rendered, Runs};
 pub use input::{Input, Millis};
 pub use outcome::{NotPassed, RunOutcome};
 pub use row_counts::{Counted, RowCounts, Verdict};
+pub use row_fields::short_fields;
 pub use rows::{
     Checkpoint, Earlier, OpenedRow, RowCursor, RowStep, RowsAnswer, RowsAsker, RowsQuestion, RowsWanted, StoredRow,
 };

@@ -15,11 +15,7 @@ use super::compact::CompactStep;
 use super::evaluated::hash_of;
 use super::steps::{in_same_row, is_of_row, member_of, of_opening};
 use super::{Graph, Run, Stage, State, Step};
-use crate::journal::{Checkpoint, Earlier, Millis, OpenedRow, RowCounts, RowStep, Verdict};
-
-/// Fields that a result keeps of its row, and the longest text among them: enough to group by, and no copy of the data.
-const FIELDS_MAX: usize = 32;
-const FIELD_BYTES_MAX: usize = 200;
+use crate::journal::{Checkpoint, Earlier, Millis, OpenedRow, RowCounts, RowStep, Verdict, short_fields};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Rows {
@@ -250,17 +246,11 @@ impl Run {
 impl OpenRow {
     fn new(opened: &OpenedRow) -> Self {
         let OpenedRow { row, repeat, steps, cursor: _ } = opened;
-        let object: serde_json::Map<String, Value> = serde_json::from_str(&row.json).unwrap_or_default();
-        let is_short = |(name, value): &(String, Value)| match value {
-            Value::String(text) => name.len().max(text.len()) <= FIELD_BYTES_MAX,
-            Value::Null | Value::Bool(_) | Value::Number(_) => name.len() <= FIELD_BYTES_MAX,
-            Value::Array(_) | Value::Object(_) => false,
-        };
         Self {
             id: opened.id(),
             row: Row { key: row.key.clone(), repeat: *repeat, json: row.json.clone() },
             offset: row.offset,
-            fields: object.into_iter().filter(is_short).take(FIELDS_MAX).collect(),
+            fields: short_fields(&row.json),
             hash: hash_of(&(&row.json, repeat)),
             earlier: steps.iter().map(|step| step.earlier).collect(),
             is_closed: false,
