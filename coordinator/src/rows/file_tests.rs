@@ -94,6 +94,7 @@ fn what_looks_like_another_layout_is_read_as_it_is_meant() {
         ("id\na;b\nc;d\n", with_key, r#"{"id":"a;b"}"#),
         ("id\n\"a,b\"\nc\n", "for_each: t", r#"{"id":"a,b"}"#),
         ("[draft] Tasks\nid,size\na, 5\" \n", with_key, r#"{"id":"a","size":" 5\" "}"#),
+        ("id,n\ntotal,n/a\nb,1\ntotal ,x\n", with_key, r#"{"id":"total","n":"n/a"}"#),
         (",id\n0,a\n", with_key, r#"{"":"0","id":"a"}"#),
         (
             "{\"id\": 1.10, \"big\": 123456789012345678901234567890}",
@@ -146,6 +147,8 @@ fn what_is_wrong_is_refused_with_its_line() {
         ("t", b"a,b\n1,2\n3,4\n5,x,y\n", plain, "line 4: the row has 3 cells, and the header only 2"),
         ("t", b"a,b\n1,2\n3\n", plain, "line 3: the row has only 1 of the header's 2 cells"),
         ("t", b"a,b\n1,2\na,b\n", plain, "line 3: the header stands here again"),
+        ("t", b"id,time\n,s\nx,1.5\n", plain, "line 2: this looks like a row of units"),
+        ("t", b"id;time\nx;1,5\nTotal:;1,5\n", keyed, "line 3: this looks like a row of totals"),
         ("t", b"a,,b\n1,2,3\n", plain, "line 2: cell 2 is in a column that has no name"),
         ("t", b"a,a\n1,2\n", plain, "line 1: two columns are called `a`"),
         ("t", b"ID,b\n1,2\n", keyed, "line 1: the header has no column `id`, only `ID`, `b`"),

@@ -33,12 +33,43 @@ pub(super) fn read(text: &mut Text<'_>, extension: &str, writer: &mut Writer<'_>
     let mut lines = Rest { sample: sample.into(), text };
     let Some(header) = dialect.next_record(&mut lines)? else { return Ok(()) };
     let columns = Columns::of(&header, &wanted)?;
+    let (mut last, mut count) = (None, 0);
     while let Some(record) = dialect.next_record(&mut lines)? {
         if record.width() > 0 {
             writer.add(record.line, &columns.object(&record)?)?;
+            count += 1;
+            if let Some(first) = last.as_ref().filter(|first| count == 2 && has_units(first, &record)) {
+                let reason = "this looks like a row of units; remove it, or if it is a row, move it down";
+                return Err(RowsError::at(first.line, reason));
+            }
+            last = Some(record);
         }
     }
-    Ok(())
+    match last.filter(|last| count > 1 && has_totals(last)) {
+        Some(last) => {
+            Err(RowsError::at(last.line, "this looks like a row of totals; remove it, or if it is a row, move it up"))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Whether the first row begins later than the second, and has words where that has numbers.
+fn has_units(first: &Record, second: &Record) -> bool {
+    let start = |record: &Record| record.names().position(|cell| !cell.is_empty());
+    let is_unit = |(own, below): (&str, &str)| !own.is_empty() && !is_amount(own) && is_amount(below);
+    start(first) > start(second) && first.names().zip(second.names()).any(is_unit)
+}
+
+/// Whether a row is the word for a total, and numbers.
+fn has_totals(record: &Record) -> bool {
+    let mut filled = record.names().filter(|cell| !cell.is_empty());
+    let label = filled.next().unwrap_or_default().trim_end_matches(':').to_lowercase();
+    record.cells.len() > 1 && matches!(&*label, "total" | "totals" | "grand total") && filled.all(is_amount)
+}
+
+/// A number as spreadsheets show it in any country.
+fn is_amount(cell: &str) -> bool {
+    cell.contains(|c: char| c.is_ascii_digit()) && !cell.contains(char::is_alphabetic)
 }
 
 /// The lines from the header on.
