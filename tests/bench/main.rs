@@ -22,6 +22,7 @@ mod registry;
 mod report;
 mod rows;
 mod testbed;
+mod xargs;
 
 use std::process::ExitCode;
 use std::time::Instant;

@@ -1,5 +1,6 @@
 //! The rows, one file each. The `FIGURES` of a row say what it measures and what it is compared with.
 
+mod batch;
 mod chain;
 mod commit;
 mod commits;
@@ -55,6 +56,7 @@ pub(crate) enum Name {
     Page,
     Followers,
     Submits,
+    Batch,
 }
 
 impl Name {
@@ -96,6 +98,7 @@ impl Name {
             Self::Page => page::Page::FIGURES,
             Self::Followers => followers::Followers::FIGURES,
             Self::Submits => submits::Submits::FIGURES,
+            Self::Batch => batch::Batch::FIGURES,
         }
     }
 
@@ -125,6 +128,7 @@ impl Name {
             Self::Page => measure::<page::Page>(testbed, runs).await,
             Self::Followers => measure::<followers::Followers>(testbed, runs).await,
             Self::Submits => measure::<submits::Submits>(testbed, runs).await,
+            Self::Batch => measure::<batch::Batch>(testbed, runs).await,
         }
     }
 }

@@ -1,0 +1,134 @@
+//! A thousand rows of a data file, from one snapshot: `longshore run` as root, and as an ordinary user.
+
+use std::os::unix::fs::{MetadataExt as _, chown};
+use std::path::PathBuf;
+use std::time::Instant;
+
+use tempfile::TempDir;
+use tokio::process::Command;
+
+use crate::failure::Result;
+use crate::figure::{Figure, Goal};
+use crate::measure::Row;
+use crate::testbed::{self, Testbed, path_str};
+use crate::xargs::Xargs;
+
+const ROWS: usize = 1_000;
+
+/// The baseline's rate does not depend on their number, and a thousand would take it minutes in each run.
+const CONTAINERS: usize = 100;
+
+/// Busybox and this machine's Python; and the same with the parent's files, for the baseline.
+const PYTHON: &str = "longshore-bench/python:latest";
+const PREPARED: &str = "longshore-bench/prepared:latest";
+
+/// A small project. Each row must find it like this.
+const PREPARE: &str = "mkdir /repo; cd /repo; for n in $(seq 100); do echo value = 0 > m$n.py; done";
+
+/// Like a patch and its test. It fails if an earlier row has left a trace.
+const PATCH: &str = "cd /repo; [ ! -e new.py ]; read line < m1.py; [ \"$line\" = 'value = 0' ]; echo value = 1 > m1.py; \
+                     echo value = 2 > new.py; rm m2.py; python3 -c 'import m1, m3, new; assert m1.value + new.value == 3'";
+const TOUCH: &str = "touch /repo/m1.py";
+
+/// `nobody`, who is given the group of the Engine's socket.
+const USER: u32 = 65_534;
+
+pub(crate) struct Batch {
+    testbed: Testbed,
+    xargs: Xargs,
+    /// Has the program, its files and both state directories. The user may not be able to enter the checkout.
+    dir: TempDir,
+}
+
+impl Batch {
+    /// Returns rows a second.
+    async fn rows(&self, file: &str, as_user: bool) -> Result<f64> {
+        let program = self.dir.path().join("longshore");
+        let mut command = Command::new(if as_user { PathBuf::from("setpriv") } else { program.clone() });
+        if as_user {
+            let group = std::fs::metadata(self.testbed.engine.trim_start_matches("unix://"))?.gid();
+            command
+                .args([format!("--reuid={USER}"), format!("--regid={USER}"), format!("--groups={group}")])
+                .arg(program);
+        }
+        let home = self.dir.path().join(if as_user { "user" } else { "root" });
+        command.args(["run", file, "--docker", &self.testbed.engine]).current_dir(self.dir.path());
+        command.env("LONGSHORE_STATE", home.join("state")).env("HOME", &home).env("TMPDIR", &home);
+        let began = Instant::now();
+        // It passes only if every row does.
+        testbed::output_of(&mut command).await?;
+        Ok(ROWS as f64 / began.elapsed().as_secs_f64())
+    }
+}
+
+const fn figure(name: &'static str, title: &'static str, least: f64) -> Figure {
+    let baseline = "docker run --rm --network none under xargs";
+    Figure { name, title, unit: "rows/s", baseline, goal: Goal::RatioAtLeast(least), limit: None }
+}
+
+impl Row for Batch {
+    const FIGURES: &'static [Figure] = &[
+        figure(
+            "rows-patch",
+            "1,000 rows that overwrite, add and delete files of their parent and run Python, as root",
+            12.0,
+        ),
+        figure("rows-patch-user", "the same rows as an ordinary user who may use Docker", 12.0),
+        figure("rows-touch", "1,000 rows that only touch a file of their parent, as root", 25.0),
+    ];
+
+    async fn set_up(testbed: &Testbed) -> Result<Self> {
+        let mut image = Command::new(longshore_tests::services::root().join("scripts/base-image.sh"));
+        testbed::output_of(image.args(["python", PYTHON]).env("DOCKER_HOST", &testbed.engine)).await?;
+        let context = testbed.work_dir("batch")?;
+        std::fs::write(context.join("Dockerfile"), format!("FROM {PYTHON}\nRUN {PREPARE}\n"))?;
+        testbed
+            .docker_output(&["build", "--quiet", "--network", "none", "--tag", PREPARED, path_str(&context)?])
+            .await?;
+
+        // On a disk, like the other rows' state: /tmp may be in memory.
+        let dir = tempfile::Builder::new().prefix("longshore-bench-").tempdir_in("/var/tmp")?;
+        let at = |name: &str| dir.path().join(name);
+        std::fs::copy(longshore_tests::binary::longshore(), at("longshore"))?;
+        let tasks: Vec<String> = (0..ROWS).map(|n| format!("{{\"task_id\": \"task-{n}\"}}\n")).collect();
+        std::fs::write(at("tasks.jsonl"), tasks.concat())?;
+        for (file, script) in [("patch.yaml", PATCH), ("touch.yaml", TOUCH)] {
+            let steps = serde_json::json!([
+                {"name": "prepare", "image": PYTHON, "run": PREPARE},
+                {"name": "solve", "from": "prepare", "for_each": {"file": "tasks.jsonl", "key": "task_id"}, "run": script},
+            ]);
+            std::fs::write(at(file), serde_json::json!({"name": "batch", "steps": steps}).to_string())?;
+        }
+        for home in ["root", "user"] {
+            std::fs::create_dir(at(home))?;
+        }
+        for path in [dir.path(), &at("user")] {
+            chown(path, Some(USER), Some(USER))?;
+        }
+        let xargs = Xargs::tune(testbed, PREPARED, &["sh", "-ec", PATCH]).await?;
+        Ok(Self { testbed: testbed.clone(), xargs, dir })
+    }
+
+    async fn ours(&mut self) -> Result<Vec<f64>> {
+        let (patch, touch) = ("patch.yaml", "touch.yaml");
+        Ok(vec![self.rows(patch, false).await?, self.rows(patch, true).await?, self.rows(touch, false).await?])
+    }
+
+    async fn baseline(&mut self) -> Result<Vec<f64>> {
+        // The Engine does the same for every user.
+        let patch = self.xargs.rate(CONTAINERS, &["sh", "-ec", PATCH]).await?;
+        Ok(vec![patch, patch, self.xargs.rate(CONTAINERS, &["sh", "-ec", TOUCH]).await?])
+    }
+
+    fn settings(&self) -> String {
+        format!(
+            "{CONTAINERS} containers from an image with the parent's files, {}; the whole `longshore run`, its parent \
+             step included, with the default slots",
+            self.xargs.settings()
+        )
+    }
+
+    async fn finish(self) -> Result<()> {
+        Ok(self.dir.close()?)
+    }
+}
