@@ -48,6 +48,7 @@ fn repeats() -> clap::builder::RangedI64ValueParser<u32> {
 #[command(after_help = "The command finds its row as JSON in the file $LONGSHORE_ROW. ${{ row.FIELD }} works in its \
     words, and in --image, --env, --timeout, --memory, --cpus and --gpus. Lines of NAME=VALUE that it appends to the file \
     $LONGSHORE_OUTPUT are the row's values.")]
+#[command(mut_arg("coordinator", |arg| arg.help("Address of the fleet's coordinator [default: run on this machine]")))]
 pub(crate) struct BatchArgs {
     /// The rows: JSON lines, a JSON array, CSV or TSV, gzipped or not; - for stdin
     pub(crate) file: String,
