@@ -1,10 +1,11 @@
-//! The checker that every end-to-end test ends with: each run settled once, no line missing, no process left, and
+//! The checker that every end-to-end test ends with: each run settled once, one result for each row, no line missing, no process left, and
 //! no container but the stopped ones of failed steps, until their worker stops.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use longshore_core::view::{AttemptView, RunView, StepPhase};
+use longshore_core::view::{AttemptView, RunView, StepPhase, StepView};
+use longshore_protocol::http::percent_encoded;
 use longshore_protocol::{Outcome, RunId, WorkerId};
 
 use crate::engine::{containers, only_holds_namespace, running_containers};
@@ -54,7 +55,25 @@ impl Fleet {
         let view: RunView = self.get(&format!("/v1/runs/{run}")).await;
         assert!(view.summary.outcome.is_some(), "{run} is not settled");
         settled_once(&self.entry_counts(&run.to_string()).await, &view);
-        self.no_line_missing(&view).await;
+        self.no_line_missing(&self.with_rows(view).await).await;
+    }
+
+    /// Adds the rows that have begun to a run's steps. Checks that each row of a settled step has exactly one result.
+    async fn with_rows(&self, mut view: RunView) -> RunView {
+        let (run, mut begun) = (view.summary.run, Vec::new());
+        for (step, total) in view.steps.iter().filter_map(|step| Some((step, step.rows.as_ref()?.total?))) {
+            let records = self.run(run).results(step.step.as_str()).await;
+            let names: BTreeSet<_> = records.iter().filter_map(|record| record["name"].as_str()).collect();
+            if step.outcome.is_some() {
+                assert_eq!((records.len() as u64, names.len() as u64), (total, total), "results of {}", step.step);
+            }
+            for record in records.iter().filter(|record| record["attempts"] != 0) {
+                let name = percent_encoded(record["name"].as_str().expect("a name"));
+                begun.push(self.get::<StepView>(&format!("/v1/runs/{run}/steps/{name}")).await);
+            }
+        }
+        view.steps.extend(begun);
+        view
     }
 
     async fn stop_and_check_worker(&mut self, name: &str, id: &WorkerId) {
@@ -103,7 +122,7 @@ impl Fleet {
         let mut failed = BTreeSet::new();
         let has_failed = |attempt: &&AttemptView| attempt.outcome.as_ref().is_some_and(Outcome::is_users_failure);
         for run in self.runs() {
-            let view: RunView = self.get(&format!("/v1/runs/{run}")).await;
+            let view = self.with_rows(self.get(&format!("/v1/runs/{run}")).await).await;
             failed.extend(all_attempts(&view).filter(has_failed).filter_map(|attempt| attempt.container.clone()));
             for step in view.steps.iter().filter(|step| step.attempts.iter().any(|attempt| has_failed(&attempt))) {
                 // A step that fails may also have done so on a worker whose lease had ended: that attempt is `infra`.
@@ -144,8 +163,8 @@ fn settled_once(journal: &EntryCounts, view: &RunView) {
         let retries = count(STEP_RETRIED, &execution).unwrap_or(0);
         assert_eq!(count("settled", &execution), Some(1 + retries), "{}: {journal:?}", step.step);
         assert_eq!(step.phase, StepPhase::Settled, "{}", step.step);
-        if count(EXPANDED, &execution).is_some() {
-            assert!(step.attempts.is_empty(), "{} only stands for its instances, but ran", step.step);
+        if count(EXPANDED, &execution).is_some() || step.rows.is_some() {
+            assert!(step.attempts.is_empty(), "{} only stands for its instances or rows, but ran", step.step);
         } else if step.outcome == Some(Outcome::Passed) {
             // Promise 2: a step that passed has an attempt whose worker reported that it passed.
             let reported = step.attempts.last().and_then(|attempt| attempt.outcome.clone());

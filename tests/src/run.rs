@@ -6,7 +6,7 @@ use longshore_coordinator::api::types::LogLine;
 use longshore_core::view::{AttemptView, RunOutcome, RunView, StepPhase, StepView};
 use longshore_core::why::Why;
 use longshore_protocol::{Attempt, Outcome, RunId};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::engine::try_docker;
 use crate::fleet::Fleet;
@@ -125,6 +125,13 @@ impl<'a> Run<'a> {
     /// Why a step is in its state.
     pub async fn why(&self, step: &str) -> Why {
         self.fleet.get(&format!("/v1/runs/{}/steps/{step}/why", self.id)).await
+    }
+
+    /// The records of a step's rows, as `longshore results --format jsonl` prints them.
+    pub async fn results(&self, step: &str) -> Vec<Value> {
+        let printed = self.fleet.cli(&["results", &self.id.to_string(), step, "--format", "jsonl"]).await;
+        let records = printed.lines().filter(|line| !line.starts_with("longshore: the run goes on"));
+        records.map(|line| serde_json::from_str(line).unwrap_or_else(|e| panic!("{e}: {line}"))).collect()
     }
 
     /// Cancels it.

@@ -15,4 +15,5 @@ mod fleet;
 mod images;
 mod jobs;
 mod released;
+mod rows;
 mod tls;

@@ -18,5 +18,6 @@ mod outputs;
 mod pipelines;
 mod rebuilds;
 mod released;
+mod rows;
 mod store;
 mod worker_restarts;
