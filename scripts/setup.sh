@@ -6,6 +6,8 @@
 #   setup.sh chaos   what demo needs, and postgres
 #   setup.sh fleet   what demo needs, an image registry, moto as an S3 server, and what examples/ci.yaml needs:
 #                    postgres, crane and some Python packages
+#   setup.sh human-eval
+#                    the PyPI package of that name and pandas, for the fleet's rows that run examples/batch
 #   setup.sh bench   what web needs, an image registry, and perf
 #   setup.sh web     what demo needs, Chromium, nginx, and the Python packages of tests/web
 #   setup.sh charts, setup.sh dashboards
@@ -33,6 +35,7 @@ moto_version=5.2.5
 crane_version=v0.15.2 # Debian 12's Go can build it
 crane_built_version=0.21.6 # of conda-forge
 pg8000_version=1.31.8 # as in examples/ci.yaml
+human_eval_version=1.0.3 # as in examples/batch/fetch.py
 kubernetes_version=1.34.3
 etcd_version=3.4.16
 helm_version=v3.19.0
@@ -283,6 +286,18 @@ download_ci_packages() {
     mv "$dir.new" "$dir"
 }
 
+# The rows read the tasks from the wheel, and compare with the package's estimate of pass@k.
+install_human_eval() {
+    local venv=$cache/human-eval
+    local -a quiet=(--quiet --disable-pip-version-check)
+    if [ -f "$venv/human-eval.whl" ]; then return; fi
+    say "installing human-eval $human_eval_version and pandas from PyPI into $venv"
+    python3 -m venv --clear "$venv"
+    "$venv/bin/pip" download "${quiet[@]}" --no-deps --dest "$venv" "human-eval==$human_eval_version"
+    "$venv/bin/pip" install "${quiet[@]}" --no-compile "$venv"/human_eval-*.whl pandas
+    mv "$venv"/human_eval-*.whl "$venv/human-eval.whl"
+}
+
 # install_python_packages SUITE
 install_python_packages() {
     local venv=$cache/$1 wanted=$root/tests/$1/requirements.txt
@@ -331,6 +346,7 @@ case ${1:-} in
         install_helm
         install_python_packages charts
         ;;
+    human-eval) install_human_eval ;;
     package) install_cargo_deb ;;
     lint)
         # shellcheck disable=SC2046

@@ -43,7 +43,8 @@ inside() {
     # The fleets' state and spools must be on a disk, and /tmp may be in memory.
     mkdir -p "$fleet/tmp"
     in_group env RUST_BACKTRACE=0 "TMPDIR=$fleet/tmp" "LONGSHORE_TEST_BINARY=$binary" \
-        "LONGSHORE_FLEET_PACKAGES=$cache/ci-packages" "LONGSHORE_FLEET_ROWS=$2" "$1"
+        "LONGSHORE_FLEET_PACKAGES=$cache/ci-packages" "LONGSHORE_FLEET_EVAL=$cache/human-eval" \
+        "LONGSHORE_FLEET_ROWS=$2" "$1"
 }
 
 # ---- command line -----------------------------------------------------------------------
@@ -57,6 +58,7 @@ esac
 "$root/scripts/setup.sh" fleet
 # The rows have no network to download it from.
 case ,${1:-all}, in ,all, | *,docker,*) "$root/scripts/newer-dockerd.sh" >/dev/null ;; esac
+case ,${1:-all}, in ,all, | *,human-eval*) "$root/scripts/setup.sh" human-eval ;; esac
 mkdir -p "$fleet"
 only_one "$fleet/lock" "make test-fleet"
 binary=$(test_binary)

@@ -4,6 +4,7 @@ mod ci;
 mod disks;
 mod docker;
 mod equal;
+mod human_eval;
 mod killed;
 mod registry;
 mod removed;
@@ -30,6 +31,8 @@ pub(crate) const ROWS: &[Row] = &[
     row("ci-local", "examples/ci.yaml under `longshore run`", || Box::pin(ci::locally())),
     row("ci", "examples/ci.yaml on two hosts", || Box::pin(ci::on_a_fleet())).short(),
     row("docker", "examples/docker.yaml on two hosts", || Box::pin(docker::in_a_step())),
+    row("human-eval", "examples/batch on two hosts", || Box::pin(human_eval::scores())),
+    row("human-eval-kills", "the same; worker, coordinator, broker, Engine die", || Box::pin(human_eval::kills())),
     row("share", "164 children of 1 s on two hosts of 2 slots", || Box::pin(travel::share())).short(),
     row("fan-out", "1 → 30 on three hosts, through the blob store", || Box::pin(travel::fan_out())).short(),
     row("fan-out-registry", "1 → 30 through a registry with a login", || Box::pin(registry::fan_out())).short(),

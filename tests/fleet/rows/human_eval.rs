@@ -1,0 +1,175 @@
+//! `examples/batch/`, unchanged: the 164 tasks of `human-eval` on two hosts.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use longshore_core::view::{RunOutcome, RunView};
+use longshore_protocol::RunId;
+use longshore_tests::FleetBuilder;
+use longshore_tests::engine::docker;
+use longshore_tests::examples::make_image;
+use longshore_tests::host::run_command;
+use longshore_tests::private_services::PrivateServices;
+use serde_json::{Value, json};
+
+use crate::engines;
+use crate::scenario::{HOSTS, Scenario, hosts_beside};
+
+const TASKS: u64 = 164;
+
+/// Three samples of each task take some minutes on two processors.
+const PATIENCE: Duration = Duration::from_mins(15);
+
+/// Prints pass@1 and pass@3 as the package computes them, after it has checked that pandas reads the same from both
+/// files.
+const ESTIMATE: &str = r#"
+import json, sys
+import pandas
+from human_eval.evaluation import estimate_pass_at_k
+lines, table = pandas.read_json(sys.argv[1], lines=True), pandas.read_csv(sys.argv[2])
+columns = ["key", "repeat", "outcome", "exit", "attempts"]
+pandas.testing.assert_frame_equal(lines[columns], table[columns])
+tasks = (table.outcome == "passed").groupby(table.key)
+print(json.dumps([estimate_pass_at_k(tasks.count().values, tasks.sum().values, k).mean() for k in (1, 3)]))
+"#;
+
+pub(super) async fn scores() -> String {
+    let eval = Eval::start(&engines::shared()[..2], None).await;
+    let right = eval.passes(eval.submit("right", 1).await).await;
+    assert_eq!(failed(&right), BTreeSet::new());
+    for host in &HOSTS[..2] {
+        let attempts = eval.scenario.fleet.worker_metric(host, "longshore_worker_steps_total").await;
+        assert!(attempts > 1.0, "{host} has run no row");
+    }
+
+    let broken = eval.passes(eval.submit("broken", 1).await).await;
+    assert_eq!(failed(&broken), every_third());
+
+    let run = eval.submit("sampled", 3).await;
+    eval.passes(run).await;
+    let (ours, theirs) = (eval.pass_at_1_and_3(run).await, eval.estimate_of_the_package(run).await);
+    for (estimate, expected) in [(ours, theirs), (theirs, [0.5, 0.75])] {
+        assert!(estimate.iter().zip(expected).all(|(a, b)| (a - b).abs() < 1e-9), "{estimate:?}, not {expected:?}");
+    }
+    let evidence = format!("{TASKS} right answers pass, the 55 broken ones fail; pass@1 and pass@3 are {ours:?}");
+    eval.scenario.finish(format!("{evidence}, as the package says; pandas reads both formats")).await
+}
+
+pub(super) async fn kills() -> String {
+    // The other rows share their broker and Engines.
+    let own = PrivateServices::new("human-eval");
+    own.start("rabbitmq,docker-1");
+    let engines = [own.env("LONGSHORE_TEST_DOCKER_1"), engines::shared()[1].clone()];
+    let mut eval = Eval::start(&engines, Some(&own.env("LONGSHORE_TEST_AMQP"))).await;
+    let undisturbed = eval.passes(eval.submit("broken", 1).await).await;
+
+    let run = eval.submit("broken", 1).await;
+    let mut finished = eval.until_results(run, 15).await;
+    eval.scenario.fleet.kill_worker("two").await;
+    eval.scenario.join(&["two"]).await;
+    finished.extend(eval.until_results(run, 40).await);
+    eval.scenario.fleet.kill_coordinator().await;
+    eval.scenario.fleet.start_coordinator().await;
+    for (service, results) in [("rabbitmq", 65), ("docker-1", 90)] {
+        finished.extend(eval.until_results(run, results).await);
+        own.kill(service);
+        own.restart(service);
+    }
+    let disturbed = eval.passes(run).await;
+
+    let result = |record: &Value| json!([record["key"], record["outcome"], record["exit"], record["values"]]);
+    assert_eq!(disturbed.iter().map(result).collect::<Vec<_>>(), undisturbed.iter().map(result).collect::<Vec<_>>());
+    assert_eq!(failed(&disturbed), every_third());
+    for record in &finished {
+        assert!(disturbed.contains(record), "a finished row has changed: {record}");
+    }
+    eval.scenario.finish(format!("the same {TASKS} results; no finished row ran again")).await
+}
+
+fn failed(records: &[Value]) -> BTreeSet<String> {
+    let not_passed = records.iter().filter(|record| record["outcome"] != "passed");
+    let key = |record: &Value| {
+        assert_eq!((&record["outcome"], &record["exit"]), (&json!("failed"), &json!(1)), "{record}");
+        record["key"].as_str().expect("a text").to_owned()
+    };
+    not_passed.map(key).collect()
+}
+
+fn every_third() -> BTreeSet<String> {
+    (0..TASKS).step_by(3).map(|number| format!("HumanEval/{number}")).collect()
+}
+
+/// Two hosts with Python, and a copy of the example with its data.
+struct Eval {
+    scenario: Scenario,
+    /// The virtual environment of `scripts/setup.sh fleet`, with pandas and the package.
+    tools: PathBuf,
+}
+
+impl Eval {
+    async fn start(engines: &[String], amqp: Option<&str>) -> Self {
+        let fleet = hosts_beside(engines, &["default"; 2], &[]);
+        let fleet = amqp.into_iter().fold(fleet, FleetBuilder::amqp).prepare();
+        let tools = PathBuf::from(std::env::var("LONGSHORE_FLEET_EVAL").expect("set by scripts/test-fleet.sh"));
+        let (dir, wheel) = (fleet.dir().display().to_string(), tools.join("human-eval.whl"));
+        run_command("cp", &["-r", "examples/batch", &dir]);
+        run_command(&format!("{dir}/batch/fetch.py"), &[&wheel.display().to_string()]);
+        // As after a pull, both hosts have the same image.
+        make_image(&engines[0], "python");
+        docker(&engines[0], &["save", "--output", &format!("{dir}/python.tar"), "python:3.11-slim"]);
+        docker(&engines[1], &["load", "--input", &format!("{dir}/python.tar")]);
+        Self { scenario: Scenario::start(fleet, &HOSTS[..2]).await, tools }
+    }
+
+    async fn submit(&self, model: &str, samples: u32) -> RunId {
+        let (fleet, set) = (&self.scenario.fleet, [format!("--set=model={model}"), format!("--set=samples={samples}")]);
+        let (run, submit) = fleet.submit_by_command(&fleet.dir().join("batch/human-eval.yaml"), &[&set[0], &set[1]]);
+        let (code, output) = submit.exits().await;
+        assert_eq!(code, 0, "longshore submit: {output:?}");
+        run
+    }
+
+    /// Waits for the run's end, and returns the records of `test`.
+    async fn passes(&self, run: RunId) -> Vec<Value> {
+        let run = self.scenario.fleet.run(run);
+        run.settles_within(PATIENCE, RunOutcome::Passed).await;
+        let records = run.results("test").await;
+        assert_eq!(records.iter().filter(|record| record["repeat"] == 1).count() as u64, TASKS);
+        records
+    }
+
+    /// Waits until `test` has so many results, and returns them. Others must still be missing.
+    async fn until_results(&self, run: RunId, count: u64) -> Vec<Value> {
+        let has = |view: &RunView| view.steps[2].rows.as_ref().is_some_and(|rows| rows.counts.results() >= count);
+        let run = self.scenario.fleet.run(run);
+        run.until(&format!("{count} results"), has).await;
+        let records = run.results("test").await;
+        assert!((records.len() as u64) < TASKS, "the run has ended before the fault");
+        records
+    }
+
+    async fn pass_at_1_and_3(&self, run: RunId) -> [f64; 2] {
+        let summary = self.scenario.fleet.cli(&["results", &run.to_string(), "test", "--output", "json"]).await;
+        let summary: Value = serde_json::from_str(&summary).expect("one object");
+        let all = summary["scores"]["pass_at_k"].as_array().unwrap_or_else(|| panic!("no pass@k in {summary}"));
+        [1, 3].map(|k| {
+            let estimate =
+                all.iter().find(|estimate| estimate["k"] == k).and_then(|estimate| estimate["rate"].as_f64());
+            estimate.unwrap_or_else(|| panic!("no pass@{k} in {summary}"))
+        })
+    }
+
+    async fn estimate_of_the_package(&self, run: RunId) -> [f64; 2] {
+        let (fleet, mut args) = (&self.scenario.fleet, vec!["-c".to_owned(), ESTIMATE.to_owned()]);
+        for format in ["jsonl", "csv"] {
+            let file = fleet.dir().join(format!("results.{format}"));
+            let records = fleet.cli(&["results", &run.to_string(), "test", "--format", format]).await;
+            std::fs::write(&file, records).expect("writable");
+            args.push(file.display().to_string());
+        }
+        let python = self.tools.join("bin/python").display().to_string();
+        let printed = run_command(&python, &args.iter().map(String::as_str).collect::<Vec<_>>());
+        serde_json::from_str(&printed).expect("two numbers")
+    }
+}
