@@ -11,6 +11,7 @@ mod handover;
 mod idle;
 mod inject;
 mod logs;
+mod million;
 mod moves;
 mod noisy;
 pub(crate) mod noop;
@@ -53,6 +54,7 @@ pub(crate) enum Name {
     Idle,
     Core,
     Scale,
+    Million,
     Page,
     Followers,
     Submits,
@@ -95,6 +97,7 @@ impl Name {
             Self::Idle => idle::Idle::FIGURES,
             Self::Core => core_scale::Core::FIGURES,
             Self::Scale => scale::Scale::FIGURES,
+            Self::Million => million::Million::FIGURES,
             Self::Page => page::Page::FIGURES,
             Self::Followers => followers::Followers::FIGURES,
             Self::Submits => submits::Submits::FIGURES,
@@ -125,6 +128,7 @@ impl Name {
             Self::Idle => measure::<idle::Idle>(testbed, runs).await,
             Self::Core => measure::<core_scale::Core>(testbed, runs).await,
             Self::Scale => measure::<scale::Scale>(testbed, runs).await,
+            Self::Million => measure::<million::Million>(testbed, runs).await,
             Self::Page => measure::<page::Page>(testbed, runs).await,
             Self::Followers => measure::<followers::Followers>(testbed, runs).await,
             Self::Submits => measure::<submits::Submits>(testbed, runs).await,

@@ -77,7 +77,6 @@ impl Row for Noop {
         let celery = Celery::start(testbed, u32::try_from(best + 1)?, PREFETCH).await?;
         let fleet = testbed.start_coordinator().await;
         let workers = start_workers(testbed, &fleet).await?;
-        fleet.until_workers("every worker", |seen| seen.iter().filter(|w| w.alive).count() == WORKERS).await;
         Ok(Self { fleet, workers, celery, tried })
     }
 
@@ -113,16 +112,14 @@ impl Row for Noop {
     }
 
     async fn finish(mut self) -> Result<()> {
-        // They stop when their stdin is closed.
-        drop(self.workers.stdin.take());
-        self.workers.wait().await?;
+        stop_workers(self.workers).await?;
         self.celery.stop().await?;
         self.fleet.kill_coordinator().await;
         Ok(())
     }
 }
 
-async fn start_workers(testbed: &Testbed, fleet: &Fleet) -> Result<Child> {
+pub(super) async fn start_workers(testbed: &Testbed, fleet: &Fleet) -> Result<Child> {
     let dir = testbed.work_dir("noop")?;
     let mut child = Command::new(std::env::current_exe()?)
         .args([WORKERS_COMMAND, fleet.amqp(), fleet.prefix(), &fleet.url(""), path_str(&dir)?])
@@ -132,7 +129,18 @@ async fn start_workers(testbed: &Testbed, fleet: &Fleet) -> Result<Child> {
         .spawn()?;
     let stdout = child.stdout.take().ok_or_else(|| Failure::new("the workers' output is piped"))?;
     let ready = BufReader::new(stdout).lines().next_line().await?;
-    if ready.as_deref() == Some("ready") { Ok(child) } else { Err(Failure::new("the workers did not start")) }
+    if ready.as_deref() != Some("ready") {
+        return Err(Failure::new("the workers did not start"));
+    }
+    fleet.until_workers("every worker", |seen| seen.iter().filter(|w| w.alive).count() == WORKERS).await;
+    Ok(child)
+}
+
+/// They stop when their stdin is closed.
+pub(super) async fn stop_workers(mut workers: Child) -> Result<()> {
+    drop(workers.stdin.take());
+    workers.wait().await?;
+    Ok(())
 }
 
 /// The hidden command with which this program starts itself for [`workers`].

@@ -1,0 +1,138 @@
+//! A million rows that do nothing, with a restart of the coordinator in the middle. As in [`noop`], only the Engines are fake.
+
+use std::time::{Duration, Instant};
+
+use longshore_core::view::{StepView, Verdict};
+use longshore_protocol::RunId;
+use longshore_tests::Fleet;
+
+use super::noop;
+use crate::client;
+use crate::failure::{Failure, Result};
+use crate::figure::{Figure, Goal};
+use crate::measure::Row;
+use crate::proc::peak_mib;
+use crate::testbed::Testbed;
+
+const MANY: u64 = 1_000_000;
+const FEW: u64 = 10_000;
+
+/// How often the run is looked at: a tenth of the few rows takes about half a second.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+/// For four tenths of the rows.
+const PATIENCE: Duration = Duration::from_mins(30);
+
+pub(crate) struct Million {
+    testbed: Testbed,
+    /// Of the last run with many rows, in their first tenth.
+    rows_per_second: f64,
+}
+
+impl Row for Million {
+    const FIGURES: &'static [Figure] = &[
+        Figure {
+            name: "million-memory",
+            title: "largest memory of the coordinator during 1,000,000 rows, with a fake Engine",
+            unit: "MiB",
+            baseline: "10,000 rows",
+            goal: Goal::RatioAtMost(1.5),
+            limit: None,
+        },
+        Figure {
+            name: "million-rate",
+            title: "rate of the last tenth of those rows, divided by that of the first",
+            unit: "",
+            baseline: "10,000 rows",
+            goal: Goal::AtLeast(0.9),
+            limit: None,
+        },
+        Figure {
+            name: "million-restart",
+            title: "from a kill of the coordinator in their middle until rows get results again",
+            unit: "s",
+            baseline: "10,000 rows",
+            goal: Goal::AtMost(5.0),
+            limit: None,
+        },
+    ];
+
+    async fn set_up(testbed: &Testbed) -> Result<Self> {
+        Ok(Self { testbed: testbed.clone(), rows_per_second: 0.0 })
+    }
+
+    async fn ours(&mut self) -> Result<Vec<f64>> {
+        let (figures, rate) = run(&self.testbed, MANY).await?;
+        self.rows_per_second = rate;
+        Ok(figures)
+    }
+
+    async fn baseline(&mut self) -> Result<Vec<f64>> {
+        Ok(run(&self.testbed, FEW).await?.0)
+    }
+
+    fn settings(&self) -> String {
+        format!(
+            "a new coordinator and store for each; every row must have one passed result; {:.0} rows a second at first",
+            self.rows_per_second
+        )
+    }
+
+    async fn finish(self) -> Result<()> {
+        Ok(())
+    }
+}
+
+/// The figures, and the rate of the first tenth.
+async fn run(testbed: &Testbed, rows: u64) -> Result<(Vec<f64>, f64)> {
+    let mut fleet = testbed.start_coordinator().await;
+    let workers = noop::start_workers(testbed, &fleet).await?;
+    let pipeline =
+        format!("name: rows\nsteps: [{{name: s, image: nothing, for_each: {{range: {rows}}}, command: ['true']}}]");
+    let run = client::prepare(&pipeline)?.send(&fleet).await?;
+    let first = rate(&fleet, run, 1, rows / 10).await?;
+    let (half, _) = passed(&fleet, run, rows / 2).await?;
+    let peak_before = peak_mib(fleet.coordinator().pid())?;
+
+    let killed = Instant::now();
+    fleet.kill_coordinator().await;
+    fleet.start_coordinator().await;
+    let (saved, _) = passed(&fleet, run, half).await?;
+    let (_, serves) = passed(&fleet, run, saved + 1).await?;
+
+    let last = rate(&fleet, run, rows - rows / 10, rows).await?;
+    let peak = peak_mib(fleet.coordinator().pid())?.max(peak_before);
+    let records = count_records(&fleet, run).await?;
+    noop::stop_workers(workers).await?;
+    fleet.kill_coordinator().await;
+    if records != rows {
+        return Err(Failure::new(format!("{rows} rows have {records} results")));
+    }
+    Ok((vec![peak, last / first, (serves - killed).as_secs_f64()], first))
+}
+
+/// Waits until at least so many rows have passed. Returns how many had, and when.
+async fn passed(fleet: &Fleet, run: RunId, least: u64) -> Result<(u64, Instant)> {
+    let (http, url) = (client::http()?, fleet.url(&format!("/v1/runs/{run}/steps/s")));
+    client::until("rows pass", LOOK_EVERY, PATIENCE, async || {
+        let step: StepView = http.get(&url).send().await?.json().await?;
+        let passed = step.rows.map_or(0, |rows| rows.counts.of(Verdict::Passed));
+        Ok((passed >= least).then(|| (passed, Instant::now())))
+    })
+    .await
+}
+
+/// Rows per second between two counts.
+async fn rate(fleet: &Fleet, run: RunId, from: u64, to: u64) -> Result<f64> {
+    let ((before, began), (after, ended)) = (passed(fleet, run, from).await?, passed(fleet, run, to).await?);
+    Ok((after - before) as f64 / (ended - began).as_secs_f64())
+}
+
+async fn count_records(fleet: &Fleet, run: RunId) -> Result<u64> {
+    let answer = client::http()?.get(fleet.url(&format!("/v1/runs/{run}/results"))).send().await?;
+    let (mut answer, mut lines) = (answer.error_for_status()?, 0);
+    while let Some(piece) = answer.chunk().await? {
+        lines += piece.split(|byte| *byte == b'\n').count() as u64 - 1;
+    }
+    Ok(lines)
+}
