@@ -100,6 +100,22 @@ fn a_run_of_longshore_up_has_its_pin_its_output_and_its_log_in_its_own_blobs_and
 }
 
 #[test]
+fn a_run_with_rows_has_its_results_and_the_journal_log_and_outputs_of_each_row() {
+    let sandbox = opened("format-7");
+    // Only the packed journals of closed rows name their outputs.
+    printed(&sandbox, &["pin", "last"]);
+    assert!(printed(&sandbox, &["gc", "--keep", "0s"]).ends_with("nothing to delete\n"));
+    let records = printed(&sandbox, &["results", "last", "check", "--format", "csv"]);
+    let verdicts: Vec<_> = records.lines().map(|line| line.split(',').nth(6).unwrap()).collect();
+    assert_eq!(verdicts, ["verdict", "passed", "failed", "passed"]);
+    assert!(printed(&sandbox, &["why", "last", "check", "--row", "b"]).contains("it failed with exit status 1"));
+    assert_eq!(printed(&sandbox, &["logs", "last", "check#2"]), "2\n");
+    printed(&sandbox, &["get", "last", "answer", "--row", "b"]);
+    assert_eq!(std::fs::read_to_string(sandbox.path("answer")).unwrap(), "2\n");
+    assert!(printed(&sandbox, &["replay", "last"]).contains("rows  same"));
+}
+
+#[test]
 fn a_missing_damaged_or_outdated_index_is_made_again() {
     let sandbox = opened("format-5");
     let (listed, index) = (printed(&sandbox, &["ls"]), sandbox.state().join("index.json"));
