@@ -39,7 +39,11 @@ pub async fn p32_a_closed_row_leaves_the_journal_with_its_result(database: &impl
     let store = database.open().await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
     let (run, step) = (RunId::new(), StepName::from("s"));
+    let mut like_row = step_row(2, run, 0, StepPhase::Waiting);
+    like_row.view.step = "fix #12".into();
+    let named = like_row.view.clone();
     let opened = Batch {
+        steps: vec![like_row],
         runs: vec![run_row(1, run, false)],
         results: vec![result(run, 7, None)],
         ..entries(vec![settled(1, run), settled(2, run)])
@@ -47,6 +51,7 @@ pub async fn p32_a_closed_row_leaves_the_journal_with_its_result(database: &impl
     store.save(epoch, &opened).await.unwrap();
     assert_eq!(store.step(run, &"s#7".into()).await.unwrap(), Some(result(run, 7, None).view.view));
     assert_eq!(store.step(run, &"s#8".into()).await.unwrap(), None);
+    assert_eq!(store.step(run, &named.step).await.unwrap(), Some(named), "a step's own name comes first");
 
     let own = [JournalRow { seq: 2, at_ms: 2, entry: settled(2, run).entry }];
     let journal = RowJournal::of(&own);

@@ -100,15 +100,17 @@ impl SqlStore {
         if step.as_str().contains('\0') {
             return Ok(None); // Postgres rejects such a text
         }
-        if let Some((member, id)) = RowId::of_name(step.as_str()) {
-            return self.step_of_row(run, &member, id).await;
-        }
         let row: Option<(String,)> = sqlx::query_as("SELECT view FROM steps WHERE run = $1 AND step = $2")
             .bind(run.to_string())
             .bind(step.as_str())
             .fetch_optional(&self.readers)
             .await?;
-        row.map(|(view,)| from_json("a step", &view)).transpose()
+        // In a pipeline without rows, a step may be called `fix #12`.
+        match (row, RowId::of_name(step.as_str())) {
+            (Some((view,)), _) => from_json("a step", &view).map(Some),
+            (None, Some((member, id))) => self.step_of_row(run, &member, id).await,
+            (None, None) => Ok(None),
+        }
     }
 
     pub(super) async fn changes_after(

@@ -342,10 +342,11 @@ impl Tables {
     }
 
     pub fn step(&self, run: RunId, step: &StepName) -> Option<StepView> {
-        if let Some((member, id)) = RowId::of_name(step.as_str()) {
-            return self.results.get(&(run, member, id)).map(|(stored, _)| stored.view.view.clone());
-        }
-        self.steps_of(run).map(|(_, _, view)| view).find(|view| view.step == *step).cloned()
+        let of_row = || {
+            let (member, id) = RowId::of_name(step.as_str())?;
+            Some(&self.results.get(&(run, member, id))?.0.view.view)
+        };
+        self.steps_of(run).map(|(_, _, view)| view).find(|view| view.step == *step).or_else(of_row).cloned()
     }
 
     pub fn changes_after(&self, run: RunId, after: u64) -> (Vec<(u64, Changed)>, bool) {
