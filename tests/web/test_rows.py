@@ -118,6 +118,8 @@ def test_models_and_tasks_are_a_grid_and_each_model_a_table(page, runs):
     expect(page.locator(".grid .cell.is-failed")).to_have_count(sum(len(failing(model)) for model in MODELS))
     expect(page.locator(".grid").first.get_by_role("columnheader")).to_have_text([f"model={it}" for it in MODELS])
     picture(page, "grid")
+    page.goto(f"/runs/{run}/matrices/solve?cursor=4")
+    expect(page.get_by_role("rowheader").first).to_have_text("Task/4")
     page.get_by_role("link", name="Task/5 model=medium: failed").press("Enter")
     expect(page.locator("h1")).to_contain_text("solve[model=medium] / Task/5 failed")
     expect(page.locator(".row.stderr")).to_contain_text("NameError")
@@ -194,6 +196,24 @@ def test_a_live_step_is_watched_and_every_row_has_one_record_after_a_cancel(page
     assert [(it["number"], it["repeat"], it["verdict"], it["fields"]) for it in records(up, run)] == [
         (n + 1, repeat, "passed" if n < 2 else "cancelled", {"n": n}) for n in range(1200) for repeat in [1, 2]
     ]
+
+
+def test_a_row_counts_as_its_parent_does_and_is_retried_though_the_run_passed(page, up):
+    answer = {"name": "answer", "for_each": {"file": "two.jsonl", "min_passed": "0%"}, "env": {"N": "${{ row.n }}"}}
+    answer["run"] = "[ $N = 0 ] || { echo no answer; exit 1; }"
+    run = submit(up, "two", [{"n": n} for n in range(3)], [answer, {"name": "check", "from": "answer", "run": "true"}])
+    assert up.settled(run)["outcome"] == "passed"
+    assert [(it["outcome"], it["verdict"]) for it in records(up, run, step="check")] == [
+        ("passed", "passed"),
+        *[("skipped", "failed")] * 2,
+    ]
+    page.goto(f"/runs/{run}/steps/check")
+    expect(page.locator(".kinds li")).to_have_text([re.compile(r"^2failed skipped because of answer")])
+    page.goto(f"/runs/{run}")
+    page.get_by_role("button", name="Retry").click()
+    expect(page.locator("#head")).to_contain_text("retried 1×")
+    up.settled(run)
+    assert [it["attempts"] for it in records(up, run, step="answer")] == [1, 2, 2]
 
 
 def test_equal_failures_of_a_matrix_are_one_card_and_its_instances_a_table(page, up):

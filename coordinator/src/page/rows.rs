@@ -1,7 +1,7 @@
 //! A step with rows: its counts, its failures, its durations, a comparison, and a table of the rows. What it reads does
 //! not depend on their number.
 
-use longshore_core::view::{RunSummary, StepView};
+use longshore_core::view::StepView;
 use longshore_protocol::{RunId, StepName};
 use serde::Serialize;
 use serde_json::json;
@@ -9,7 +9,6 @@ use serde_json::json;
 use super::failures::Failures;
 use super::progress::{Progress, histogram};
 use super::render::{Answer, page};
-use super::status::Status;
 use super::step::earlier;
 use super::table::{Asked, LINES, Line, Table, filled};
 use crate::api::auth::Caller;
@@ -66,11 +65,7 @@ pub(super) async fn show(
         summary = Some(of_all);
     }
     let earlier = earlier(state, &found.summary, &member.step).await?;
-    let earlier: Vec<(RunSummary, Status)> = earlier
-        .into_iter()
-        .filter(|(_, step)| step.rows.is_some())
-        .map(|(run, it)| (run, Status::of_step(&it)))
-        .collect();
+    let earlier: Vec<_> = earlier.into_iter().filter(|(_, step)| step.rows.is_some()).map(|(run, _)| run).collect();
     let containers = member.rows.counts.containers.iter().map(|(from, count)| (count, from.why_new()));
     let shown = json!({
         "run": found.summary,

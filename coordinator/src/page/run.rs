@@ -8,7 +8,7 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect};
 use indexmap::IndexMap;
 use longshore_core::journal::Entry;
-use longshore_core::view::StepView;
+use longshore_core::view::{StepView, Verdict};
 use longshore_protocol::RunId;
 use longshore_protocol::process::wall_ms;
 use serde_json::json;
@@ -75,6 +75,7 @@ pub(super) async fn show(
         "is_own": found.is_own,
         "failures": failures,
         "with_rows": with_rows,
+        "has_rows_to_retry": view.steps.iter().any(has_rows_to_retry),
         "summaries": summaries,
         "graph": Graph::of(&pipeline, &groups),
         "timeline": Timeline::of(&pipeline, view, rows.into_iter(), wall_ms()),
@@ -102,6 +103,12 @@ pub(super) async fn retry(
     caller.require(Scope::Submit)?;
     let run = state.retry(&caller, run?.0, Vec::new()).await?.run;
     Ok(Redirect::to(&format!("/runs/{run}")).into_response())
+}
+
+/// A step may pass though some of its rows did not.
+fn has_rows_to_retry(step: &StepView) -> bool {
+    let mut verdicts = step.rows.iter().flat_map(|rows| rows.counts.verdicts.keys());
+    verdicts.any(|verdict| !matches!(verdict, Verdict::Passed | Verdict::Skipped))
 }
 
 /// The instances of each step of the file. Those of a computed matrix take the place of their placeholder.
