@@ -105,6 +105,12 @@ pools:
   - name: default
     # How many steps a worker runs at once.
     slots: 4
+    # What the `memory` of a worker's steps may add up to, such as `60GiB`. Empty: all of the node's, also what pods use.
+    hostMemory: ""
+    # What their `cpus` may add up to. 0: the node's cores.
+    hostCpus: 0
+    # The devices of each node, for steps with `gpus`: CDI names, indices or UUIDs. Kubernetes must not give them to pods.
+    gpus: []
     # Lets pipelines start privileged services, such as a Docker Engine. Whoever can submit a run is then root on these
     # nodes.
     allowPrivileged: false

@@ -11,6 +11,8 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 use strum::VariantArray;
 
+use crate::capacity::Capacity;
+
 /// One thing that a worker can do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, VariantArray)]
 #[serde(rename_all = "snake_case")]
@@ -25,7 +27,7 @@ pub enum Capability {
     Rows,
     /// It knows `fresh`. Since 0.3.0.
     Fresh,
-    /// It has devices for `resources.gpus`. Since 0.3.0.
+    /// It has devices for `resources.gpus`. Since 0.3.0. Only the steps that use them need it, not their whole run.
     Gpus,
     /// A name from a later version. No worker of this one has it.
     #[serde(other)]
@@ -59,6 +61,11 @@ impl Capabilities {
     /// What a worker of this version can do.
     pub fn of_this_version() -> Self {
         Capability::VARIANTS.iter().copied().filter(|it| *it != Capability::Unknown).collect()
+    }
+
+    /// What a worker of this version can do with this capacity.
+    pub fn of_worker(capacity: Capacity) -> Self {
+        Self::of_this_version().without(Self::NONE.with_if(capacity.gpus == 0, Capability::Gpus))
     }
 
     /// What a worker of 0.2.0 can do. The pool's second queue is for jobs that need no more.

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 pub use crate::ids::AttemptId;
 
 use crate::capabilities::{Capabilities, Capability};
+use crate::capacity::Capacity;
 use crate::features::{ImageContents, Outputs};
 use crate::hashes::ImageHash;
 use crate::ids::{EngineId, Incarnation, PoolName, RunId, WorkerId};
@@ -89,6 +90,9 @@ pub struct Hello {
     /// What it can do (P28). Workers before 0.3.0 send no list.
     #[serde(default, skip_serializing_if = "Capabilities::is_empty")]
     pub capabilities: Capabilities,
+    /// What it has for its steps. Workers before 0.3.0 send none.
+    #[serde(default, skip_serializing_if = "Capacity::is_unknown")]
+    pub capacity: Capacity,
     /// The attempts that it adopted from its last incarnation, and those that had ended but were not settled.
     pub records: Vec<AttemptRecord>,
 }

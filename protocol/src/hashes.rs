@@ -80,6 +80,11 @@ impl ImageHash {
         Self(Uuid::from_slice(&hash.as_bytes()[..16]).expect("a UUID has 16 bytes"))
     }
 
+    /// Reads it as it is displayed.
+    pub fn from_hex(text: &str) -> Option<Self> {
+        Uuid::try_parse(text).ok().map(Self)
+    }
+
     /// Stands for an image that can no longer be determined. Equal to no other.
     pub fn unknown(fence: &Fence) -> Self {
         Self::of(format!("unknown {fence}").as_bytes())

@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::capabilities::Capabilities;
+use crate::capacity::Capacity;
 use crate::event::AttemptRecord;
 use crate::ids::{AttemptId, EngineId, Epoch, Incarnation, PoolName, WorkerId};
 use crate::secret::PublicKey;
@@ -88,6 +89,12 @@ pub struct Heartbeat {
     /// Likewise.
     #[serde(default, skip_serializing_if = "Capabilities::is_empty")]
     pub capabilities: Capabilities,
+    /// Likewise.
+    #[serde(default, skip_serializing_if = "Capacity::is_unknown")]
+    pub capacity: Capacity,
+    /// Attempts that wait until others leave memory, processors or devices.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub needs_room: Vec<AttemptId>,
     /// Attempts whose secrets it lacks. The coordinator sends them (again) (P29).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub needs_secrets: Vec<AttemptId>,

@@ -28,6 +28,7 @@
 pub mod broker;
 pub mod cache;
 pub mod capabilities;
+pub mod capacity;
 pub mod control;
 pub mod debug;
 pub mod dockerfile;

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use longshore_protocol::broker::amqp::AmqpBroker;
 use longshore_protocol::broker::{Broker, Consumer, Outgoing};
 use longshore_protocol::capabilities::Capabilities;
+use longshore_protocol::capacity::Capacity;
 use longshore_protocol::control::{Control, ControlMessage};
 use longshore_protocol::event::{AttemptId, AttemptRecord, AttemptResult, Event, EventMessage, Finished, Hello, Phase};
 use longshore_protocol::heartbeat::{Heartbeat, HeartbeatMessage};
@@ -61,6 +62,7 @@ impl Probe {
             key: None,
             transfers: false,
             capabilities: Capabilities::NONE,
+            capacity: Capacity::default(),
             engine: EngineId::from("none"),
             pool,
             slots: 1,
@@ -114,6 +116,7 @@ impl Probe {
     async fn beat(&self, stamp_ms: u64) -> Result<()> {
         let heartbeat = Heartbeat {
             key: None,
+            needs_room: Vec::new(),
             needs_secrets: Vec::new(),
             disk_full: false,
             token_refused: false,
@@ -121,6 +124,7 @@ impl Probe {
             evictable: Vec::new(),
             transfers: false,
             capabilities: Capabilities::NONE,
+            capacity: Capacity::default(),
             worker: self.worker.clone(),
             incarnation: self.incarnation,
             engine: EngineId::from("none"),

@@ -63,6 +63,12 @@ pub struct Config {
     pub pool: PoolName,
     /// How many steps run at once; at least 1.
     pub slots: u32,
+    /// How much memory the limits of its steps may add up to. `None`: all that the Engine's host has.
+    pub memory_bytes: Option<u64>,
+    /// Likewise their processors, in thousandths of a core.
+    pub millicpus: Option<u64>,
+    /// The devices for `resources.gpus`, as [`parse_devices`](longshore_engine::parse_devices) returns them.
+    pub gpus: Vec<String>,
     /// Holds what must survive the process: the worker's id, its attempts and their output. One process uses it at a
     /// time.
     pub state_dir: PathBuf,
@@ -136,6 +142,9 @@ impl Config {
             prefix: prefix.into(),
             pool: PoolName::default(),
             slots: 1,
+            memory_bytes: None,
+            millicpus: None,
+            gpus: Vec::new(),
             state_dir: state_dir.into(),
             heartbeat: HEARTBEAT,
             lease: LEASE,

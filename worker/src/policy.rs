@@ -2,7 +2,7 @@
 //!
 //! | question | answer |
 //! |---|---|
-//! | May a step reuse it? | A child its parent's parked one, or a spare one that [a sibling](leaves_container_to_sibling) has left; either only without a [misfit](longshore_protocol::fit::MadeWith::misfit) in tenant, network, mounts, services, entrypoint or `fresh` |
+//! | May a step reuse it? | A child its parent's parked one, or a spare one that [a sibling](leaves_container_to_sibling) has left; either only without a [misfit](longshore_protocol::fit::MadeWith::misfit) in tenant, network, mounts, devices, services, entrypoint or `fresh` |
 //! | Is it committed after its command? | [`commit_cause`], by the job's [`Handover`] |
 //! | Does it wait for another step then, or is it removed? | [`fate`] |
 //! | How many wait, and for how long? | [`limit`], by `--parked`, `--parked-for` and `--failed-for` |
@@ -13,7 +13,7 @@
 //! |---|---|---|
 //! | has no child, or caches only its result | `Nothing` | no |
 //! | has one child, which fits the container, is in the same pool and has no `retry` | `Live` | only when needed |
-//! | has any other child (a placeholder too) or several, or has services, or is exclusive | `Snapshot` | at once |
+//! | has any other child (a placeholder too) or several, or has services or GPUs, or is exclusive | `Snapshot` | at once |
 //! | caches its files, or has `snapshot: always` | `Cached`, `Always` | at once |
 //!
 //! These hold if the step ended in order. A container in which something may still run, or whose attempt was abandoned,

@@ -55,6 +55,15 @@ spec:
         - --state={{ $worker.stateHostPath }}/{{ $root.Release.Name }}-{{ $pool.name }}
         - --pool={{ $pool.name }}
         - --slots={{ $pool.slots }}
+        {{- with $pool.hostMemory }}
+        - --host-memory={{ . }}
+        {{- end }}
+        {{- with $pool.hostCpus }}
+        - --host-cpus={{ . }}
+        {{- end }}
+        {{- with $pool.gpus }}
+        - --gpus={{ join "," . }}
+        {{- end }}
         {{- if $pool.allowPrivileged }}
         - --allow-privileged
         {{- end }}

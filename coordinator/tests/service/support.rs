@@ -22,6 +22,7 @@ use longshore_pipeline::{Pipeline, parse};
 use longshore_protocol::broker::memory::MemoryBroker;
 use longshore_protocol::broker::{Broker, Consumer, Outgoing};
 use longshore_protocol::capabilities::Capabilities;
+use longshore_protocol::capacity::Capacity;
 use longshore_protocol::control::{Control, ControlMessage};
 use longshore_protocol::event::{AttemptId, AttemptResult, Event, EventMessage, Finished, Hello, Phases, Started};
 use longshore_protocol::job::{Base, Handover, Job};
@@ -227,6 +228,7 @@ impl Fleet {
             records: vec![],
             transfers: false,
             capabilities: Capabilities::NONE,
+            capacity: Capacity::default(),
             key: None,
         });
         let incarnation = Incarnation { start: 1, nonce: 7 };
@@ -351,6 +353,7 @@ impl<B: Broker> ScriptedWorker<B> {
                 records: vec![],
                 transfers: false,
                 capabilities: Capabilities::NONE,
+                capacity: Capacity::default(),
                 key: Some(worker_key().public()),
             }))
             .await;

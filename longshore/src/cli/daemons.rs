@@ -9,6 +9,8 @@ use longshore_pipeline::{duration_ms, size_bytes};
 use longshore_protocol::PoolName;
 use longshore_worker::config::{DISK_HIGH, DRAIN, FAILED_FOR, ORPHAN, PARKED_FOR};
 
+use super::capacity::{CapacityArgs, plain_gpus};
+
 /// With more containers a host reaches the kernel's limits on networks and processes first.
 pub(super) const SLOTS_MAX: i64 = 1_000;
 
@@ -155,6 +157,7 @@ pub(crate) struct CoordinatorArgs {
 const SPOOL_MIB_MAX: u64 = 1 << 30;
 
 #[derive(Args, Debug)]
+#[command(mut_arg("host_gpus", plain_gpus))]
 pub(crate) struct WorkerArgs {
     #[command(flatten)]
     pub(crate) fleet: FleetArgs,
@@ -180,6 +183,9 @@ pub(crate) struct WorkerArgs {
     /// How many steps run at the same time [default: number of cores]
     #[arg(long, env = "LONGSHORE_SLOTS", value_parser = clap::value_parser!(u32).range(1..=SLOTS_MAX))]
     pub(crate) slots: Option<u32>,
+
+    #[command(flatten)]
+    pub(crate) capacity: CapacityArgs,
 
     /// Pool whose jobs the worker takes
     #[arg(long, env = "LONGSHORE_POOL", default_value = "default")]
@@ -210,7 +216,7 @@ pub(crate) struct WorkerArgs {
     #[arg(long, env = "LONGSHORE_REGISTRY", value_name = "HOST/REPOSITORY")]
     pub(crate) registry: Option<String>,
 
-    /// Above this use of the Engine's disk, remove the snapshots that were used least recently
+    /// Above this use of the Engine's disk, remove the snapshots and the pulled images that were used least recently
     #[arg(long, env = "LONGSHORE_DISK_HIGH", value_name = "PERCENT", default_value_t = DISK_HIGH, value_parser = clap::value_parser!(u8).range(1..=100))]
     pub(crate) disk_high: u8,
 

@@ -4,6 +4,7 @@
 #![allow(clippy::doc_markdown)]
 
 mod backup;
+mod capacity;
 mod cleanup;
 mod daemons;
 mod rows;
@@ -18,6 +19,8 @@ use clap::{ArgGroup, Args, Parser, Subcommand, ValueEnum};
 use longshore_protocol::RunId;
 
 pub(crate) use self::backup::{BackupArgs, RestoreArgs};
+pub(crate) use self::capacity::CapacityArgs;
+use self::capacity::plain_gpus;
 pub(crate) use self::cleanup::{GcArgs, KeepArgs, PinArgs, SnapshotsArgs};
 use self::daemons::SLOTS_MAX;
 pub(crate) use self::daemons::{CoordinatorArgs, FleetArgs, HealthArgs, LogFormat, PlaceArgs, WorkerArgs};
@@ -159,6 +162,9 @@ pub(crate) struct GrantArgs {
     /// On this machine: start privileged services, which have all rights on the Engine's host
     #[arg(long, env = "LONGSHORE_ALLOW_PRIVILEGED", value_parser = switch)]
     pub(crate) allow_privileged: bool,
+
+    #[command(flatten)]
+    pub(crate) capacity: CapacityArgs,
 }
 
 /// For a flag that grants rights: a misspelt "no" in its variable must not turn it on.
@@ -171,6 +177,7 @@ fn switch(text: &str) -> Result<bool, &'static str> {
 }
 
 #[derive(Args, Debug)]
+#[command(mut_arg("host_gpus", plain_gpus))]
 pub(crate) struct RunArgs {
     #[command(flatten)]
     pub(crate) pipeline: PipelineArgs,
@@ -349,6 +356,7 @@ pub(crate) struct WhyArgs {
 }
 
 #[derive(Args, Debug)]
+#[command(mut_arg("host_gpus", plain_gpus))]
 pub(crate) struct RetryArgs {
     /// Id of the run, a unique prefix of it, or last
     #[arg(default_value = "last")]

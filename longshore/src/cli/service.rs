@@ -7,10 +7,12 @@ use longshore_coordinator::accounts::Scope;
 use longshore_protocol::WorkerId;
 use longshore_worker::config::FAILED_FOR;
 
+use super::capacity::{CapacityArgs, plain_gpus};
 use super::daemons::SLOTS_MAX;
 use super::{KeepArgs, Remote, RowArgs};
 
 #[derive(Args, Debug)]
+#[command(mut_arg("host_gpus", plain_gpus))]
 pub(crate) struct UpArgs {
     /// Address of the page and the API; any but loopback needs a token
     #[arg(long, env = "LONGSHORE_LISTEN", value_name = "ADDRESS", default_value = "127.0.0.1:7420")]
@@ -23,6 +25,9 @@ pub(crate) struct UpArgs {
     /// How many steps run at the same time [default: number of cores]
     #[arg(long, env = "LONGSHORE_SLOTS", value_parser = clap::value_parser!(u32).range(1..=SLOTS_MAX))]
     pub(crate) slots: Option<u32>,
+
+    #[command(flatten)]
+    pub(crate) capacity: CapacityArgs,
 
     /// Address of the Docker Engine [default: the one that the docker command uses]
     #[arg(long, env = "LONGSHORE_DOCKER", value_name = "ADDRESS")]

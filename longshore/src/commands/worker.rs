@@ -71,7 +71,7 @@ fn config(args: WorkerArgs, metrics: PrometheusHandle) -> Result<Config, Failure
     }
     let relay = Some(Relay { url: args.coordinator.clone(), token: args.token.clone().map(SecretValue) });
     let blobs = BlobSource::Http { coordinator: args.coordinator, token: args.token };
-    let defaults = Config::new(args.fleet.prefix, dir, blobs);
+    let defaults = args.capacity.apply(Config::new(args.fleet.prefix, dir, blobs));
     Ok(Config {
         pool: args.pool,
         slots: args.slots.unwrap_or_else(default_slots),

@@ -27,7 +27,7 @@ pub(crate) use self::debug::debug;
 pub(crate) use self::engine::{FoundEngine, find_engine};
 pub(crate) use self::service::Service;
 pub(crate) use self::session::{Session, still_running};
-use crate::cli::GrantArgs;
+use crate::cli::{CapacityArgs, GrantArgs};
 use crate::client::{Client, Transport};
 use crate::failure::Failure;
 use crate::secrets;
@@ -62,6 +62,7 @@ struct Part<E> {
 /// What the user chose for this session.
 pub(crate) struct Settings {
     slots: u32,
+    capacity: CapacityArgs,
     secrets: SecretSource,
     allow_privileged: bool,
 }
@@ -70,7 +71,22 @@ impl Settings {
     /// Reads the secrets that the pipeline names.
     pub(crate) fn new(slots: Option<u32>, grants: &GrantArgs, pipeline: &Pipeline) -> Result<Self, Failure> {
         let secrets = secrets::given(pipeline, grants.secrets_file.as_deref())?;
-        Ok(Self { slots: slots.unwrap_or_else(default_slots), secrets, allow_privileged: grants.allow_privileged })
+        let capacity = grants.capacity.clone();
+        // No other worker will come, so the step would wait for ever.
+        if let Some(step) = pipeline.steps.iter().find(|step| step.spec.features.shape.gpus as usize > capacity.gpus())
+        {
+            let (name, gpus, given) = (&step.name, step.spec.features.shape.gpus, capacity.gpus());
+            return Err(Failure::input(format!(
+                "step `{name}` has `gpus: {gpus}`, and this machine was given {given}"
+            ))
+            .hint("name its devices, as in `--gpus 0,1` (for `batch`: `--host-gpus`), or in LONGSHORE_GPUS"));
+        }
+        Ok(Self {
+            slots: slots.unwrap_or_else(default_slots),
+            capacity,
+            secrets,
+            allow_privileged: grants.allow_privileged,
+        })
     }
 }
 
@@ -90,14 +106,14 @@ impl Embedded {
     ) -> Result<Self, Failure> {
         let FoundEngine { engine, info } = found;
         let Session { lock, note, starts_before } = session;
-        let Settings { slots, secrets, allow_privileged } = settings;
+        let Settings { slots, capacity, secrets, allow_privileged } = settings;
         let dead = state.dead_runs(&info.id).map_err(|error| unusable(state.root(), &error))?;
         let broker = MemoryBroker::new();
         // Each has its own connection, as on a fleet: closing one does not close the other.
         let (coordinator, worker) = tokio::join!(
             Coordinator::open(coordinator_config(&state, run, secrets), Arc::new(broker.another())),
             Worker::open_knowing(
-                WorkerConfig { allow_privileged, ..worker_config(&state, run, slots, starts_before) },
+                capacity.apply(WorkerConfig { allow_privileged, ..worker_config(&state, run, slots, starts_before) }),
                 Arc::new(broker.another()),
                 engine.clone(),
                 Some(info.clone())

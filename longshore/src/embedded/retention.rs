@@ -122,6 +122,7 @@ impl Cleanup<'_> {
             match cache {
                 HostCache::Volume(name) => collected.caches.push(name),
                 HostCache::Image(name) => collected.built_images.push(name),
+                HostCache::Pulled(_) => {} // no Engine lists them
             }
         }
         Ok(collected)

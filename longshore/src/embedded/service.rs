@@ -128,7 +128,7 @@ fn shared_cleanup(state: &StateDir, args: &UpArgs) -> SharedCleanup {
 }
 
 fn worker_config(state: &StateDir, args: &UpArgs, url: &str) -> WorkerConfig {
-    WorkerConfig {
+    args.capacity.clone().apply(WorkerConfig {
         slots: args.slots.unwrap_or_else(default_slots),
         allow_privileged: args.allow_privileged,
         failed_for: Duration::from_secs(args.failed_for),
@@ -136,7 +136,7 @@ fn worker_config(state: &StateDir, args: &UpArgs, url: &str) -> WorkerConfig {
         // No other host could take its steps, and the Engine has the snapshots of `longshore run` too.
         watches_disk: false,
         ..WorkerConfig::new(PREFIX, state.up().worker(), BlobSource::Dir(state.history().blobs()))
-    }
+    })
 }
 
 /// `0.0.0.0` and `[::]` are no address to connect to.

@@ -76,7 +76,6 @@ impl Features {
             .with_if(!self.is_empty(), Capability::Features)
             .with_if(self.builds().any(|build| !build.from.is_empty()), Capability::ChainedBuilds)
             .with_if(self.fresh, Capability::Fresh)
-            .with_if(self.shape.gpus > 0, Capability::Gpus)
             .with_if(self.row.is_some(), Capability::Rows)
     }
 
@@ -104,8 +103,8 @@ impl Features {
     }
 
     /// Whether the step can run in a container that was made for another one, and the reverse. Services have their
-    /// names in the container's `/etc/hosts`.
+    /// names in the container's `/etc/hosts`, and a container keeps its devices for life.
     pub fn shares_containers(&self) -> bool {
-        self.services.is_empty()
+        self.services.is_empty() && self.shape.gpus == 0
     }
 }

@@ -200,6 +200,9 @@ spec:
         - --state=/var/lib/longshore/fleet-default
         - --pool=default
         - --slots=8
+        - --host-memory=60GiB
+        - --host-cpus=7.5
+        - --gpus=0,1
         - --drain=3575
         - --metrics=0.0.0.0:9464
         env:

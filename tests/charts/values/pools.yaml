@@ -5,6 +5,9 @@ auth: {token: the-token}
 pools:
   - name: default
     slots: 8
+    hostMemory: 60GiB
+    hostCpus: 7.5
+    gpus: [0, 1]
     nodeSelector: {example.com/pool: default}
     resources: {limits: {memory: 1Gi}}
   - name: docker

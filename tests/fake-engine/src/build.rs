@@ -38,6 +38,7 @@ impl Images for FakeEngine {
         }
         state.pulls += 1;
         let image = Image::base(&key, State::root_files(), Vec::new());
+        self.pulled.lock().push(HostCache::pulled(&key, image.hash()));
         let id = state.add_image(key, image);
         Ok(state.described(&id))
     }
@@ -89,16 +90,25 @@ impl HostCaches for FakeEngine {
         Ok(state.caches.keys().cloned().chain(state.tags.keys().filter_map(|tag| HostCache::parse(tag))).collect())
     }
 
+    fn take_pulled(&self) -> Vec<HostCache> {
+        std::mem::take(&mut self.pulled.lock())
+    }
+
     async fn remove_host_cache(&self, cache: &HostCache) -> Result<bool, EngineError> {
         let mut state = self.enter("remove_host_cache").await?;
-        let id = state.id_of(cache.name());
+        let name = match HostCache::parse_pulled(cache.name()) {
+            Some((reference, hash)) if state.image(reference).is_some_and(|image| image.hash() == hash) => reference,
+            Some(_) => return Ok(true),
+            None => cache.name(),
+        };
+        let id = state.id_of(name);
         let is_used = state.containers.values().any(|container| {
             container.caches().any(|(_, used)| used == *cache)
                 || id.is_some() && state.id_of(&container.spec.image) == id
         });
         if !is_used {
             state.caches.remove(cache);
-            if let Some((id, _)) = state.tags.remove(cache.name()) {
+            if let Some((id, _)) = state.tags.remove(name) {
                 state.images.remove(&id);
             }
         }

@@ -43,6 +43,7 @@ impl FakeEngine {
     pub fn another(&self) -> Self {
         let mut another = self.clone();
         another.cut = Arc::default();
+        another.pulled = Arc::default();
         another
     }
 
@@ -169,6 +170,11 @@ impl FakeEngine {
     /// How many images were pulled.
     pub fn pulls(&self) -> u64 {
         self.lock().pulls
+    }
+
+    /// The devices that a container was created with.
+    pub fn devices(&self, name: &ContainerName) -> Option<Vec<String>> {
+        self.lock().containers.get(name).map(|container| container.spec.command.provided.devices.clone())
     }
 
     /// The limits of a container, if it exists.

@@ -24,6 +24,7 @@ use crate::state::{Disk, OnDuty, State, conflict, gone};
 
 /// More than a step of a test asks for, unless the test is about that.
 const CPUS: u32 = 64;
+const MEMORY_BYTES: u64 = 256 << 30;
 
 /// See the [crate](crate). Clones are the same Engine, used by the same process.
 #[derive(Clone, Debug)]
@@ -33,6 +34,8 @@ pub struct FakeEngine {
     pub(crate) machine: Option<Handle>,
     /// Whether the process that uses this handle was killed.
     pub(crate) cut: Arc<AtomicBool>,
+    /// What that process has pulled, and not taken note of.
+    pub(crate) pulled: Arc<Mutex<Vec<HostCache>>>,
 }
 
 impl Default for FakeEngine {
@@ -45,7 +48,12 @@ impl FakeEngine {
     /// An empty Engine with this id.
     pub fn new(id: impl Into<String>) -> Self {
         let state = State { id: id.into(), ..State::default() };
-        Self { state: Arc::new(Mutex::new(state)), machine: Handle::try_current().ok(), cut: Arc::default() }
+        Self {
+            state: Arc::new(Mutex::new(state)),
+            machine: Handle::try_current().ok(),
+            cut: Arc::default(),
+            pulled: Arc::default(),
+        }
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
@@ -95,6 +103,7 @@ impl Host for FakeEngine {
             storage_driver: "memory".to_owned(),
             data_root: "/".to_owned(),
             cpus: Some(CPUS),
+            memory_bytes: Some(MEMORY_BYTES),
         })
     }
 

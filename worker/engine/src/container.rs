@@ -148,6 +148,9 @@ pub struct Provided {
     /// Supervised: mount points of its parent, which the Engine made for root. Each goes to the owner of the directory
     /// above it.
     pub unmounted: Vec<String>,
+    /// Names that [`parse_devices`](crate::parse_devices) has accepted. Only a container's first command can have any,
+    /// and the container keeps them.
+    pub devices: Vec<String>,
 }
 
 /// A file to which a command appends, and which the worker reads afterwards.

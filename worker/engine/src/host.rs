@@ -95,4 +95,6 @@ pub struct EngineInfo {
     pub data_root: String,
     /// How many processors its containers can use, if it says so.
     pub cpus: Option<u32>,
+    /// How much memory its host has, if it says so.
+    pub memory_bytes: Option<u64>,
 }

@@ -1,9 +1,9 @@
-//! What an Engine keeps between runs beside snapshots: cache directories, and images that were built.
+//! What an Engine keeps between runs beside snapshots: cache directories, and images that were built or pulled.
 
 use std::future::Future;
 
-use longshore_protocol::BlobHash;
 use longshore_protocol::features::Build;
+use longshore_protocol::{BlobHash, ImageHash};
 
 use super::EngineError;
 
@@ -12,17 +12,24 @@ pub trait HostCaches {
     /// All caches and built images, of every worker. An Engine does not know when they were used.
     fn host_caches(&self) -> impl Future<Output = Result<Vec<HostCache>, EngineError>> + Send;
 
-    /// Removes one, unless a container uses it. Returns whether it is gone, also if it was not here.
+    /// The images that this process has pulled since the last call. An Engine does not know who pulled an image, so
+    /// the caller must remember them.
+    fn take_pulled(&self) -> Vec<HostCache>;
+
+    /// Removes one, unless a container uses it. Returns whether it is gone, also if it was not here. A pulled image
+    /// counts as gone, and stays, if its reference names other content by now.
     fn remove_host_cache(&self, cache: &HostCache) -> impl Future<Output = Result<bool, EngineError>> + Send;
 }
 
-/// A cache or a built image.
+/// A cache, or an image that was built or pulled.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum HostCache {
     /// A cache, by the name of its volume.
     Volume(String),
     /// An image, by its [`Build::reference_on`].
     Image(String),
+    /// An image that was pulled: its hash, a space, and its reference.
+    Pulled(String),
 }
 
 impl HostCache {
@@ -32,6 +39,17 @@ impl HostCache {
     /// The cache of a tenant that has this key.
     pub fn volume(tenant: &str, key: &str) -> Self {
         Self::Volume(format!("{}{}", Self::CACHE_PREFIX, BlobHash::of(format!("{tenant}\0{key}").as_bytes())))
+    }
+
+    /// The image that a pull of this reference has brought.
+    pub fn pulled(reference: &str, hash: ImageHash) -> Self {
+        Self::Pulled(format!("{hash} {reference}"))
+    }
+
+    /// Reads the [`name`](Self::name) of a pulled image: its reference and its hash. `None`: it is something else.
+    pub fn parse_pulled(name: &str) -> Option<(&str, ImageHash)> {
+        let (hash, reference) = name.split_once(' ')?;
+        Some((reference, ImageHash::from_hex(hash)?))
     }
 
     /// Reads the name of a volume or an image. `None`: it is something else, or somebody else's.
@@ -49,13 +67,13 @@ impl HostCache {
     pub fn as_planned(&self) -> Self {
         match self {
             Self::Image(name) => Self::Image(name.split('-').next().unwrap_or(name).to_owned()),
-            Self::Volume(_) => self.clone(),
+            Self::Volume(_) | Self::Pulled(_) => self.clone(),
         }
     }
 
-    /// Its name on the Engine.
+    /// Its name on the Engine; of a pulled image, with its hash.
     pub fn name(&self) -> &str {
-        let (Self::Volume(name) | Self::Image(name)) = self;
+        let (Self::Volume(name) | Self::Image(name) | Self::Pulled(name)) = self;
         name
     }
 }

@@ -8,6 +8,7 @@ pub mod call_limits;
 pub mod clock;
 mod commands;
 mod container;
+mod device;
 mod error;
 mod host;
 mod host_caches;
@@ -31,6 +32,7 @@ pub use self::commands::Commands;
 pub use self::container::{
     Adopted, CommandLease, CommandSpec, ContainerName, ContainerSpec, Containers, Created, Provided, StepFile,
 };
+pub use self::device::{DeviceKind, parse_devices};
 pub use self::error::{EngineError, ErrorClass};
 pub use self::host::{EngineInfo, ExecMode, Host, WorkerSetup};
 pub use self::host_caches::{HostCache, HostCaches};

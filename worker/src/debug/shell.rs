@@ -69,6 +69,7 @@ fn left_out(step: &PastStep) -> Option<String> {
         ("secrets", features.secrets.len()),
         ("services", features.services.len()),
         ("caches", features.shape.caches.len()),
+        ("GPUs", features.shape.gpus as usize),
     ];
     let used: Vec<&str> = all.into_iter().filter(|(_, count)| *count > 0).map(|(what, _)| what).collect();
     (!used.is_empty()).then(|| used.join(" and "))

@@ -49,6 +49,8 @@ pub(crate) enum Entry {
     /// P19: the attempt took this parked container. From now on the container no longer stands for its parent's files.
     #[serde(rename = "consumed")]
     TookContainer { claim: AttemptId, parked: Box<ParkedContainer> },
+    /// The attempt was given these devices. Its container is created next.
+    TookDevices { claim: AttemptId, devices: Vec<String> },
     /// The command was started, in a container whose files come from this image.
     Running {
         claim: AttemptId,
@@ -116,6 +118,7 @@ pub(crate) struct Unfinished {
     pub(crate) job: Job,
     /// P19: its parent's container or a spare one, if it took that.
     pub(crate) taken: Option<ParkedContainer>,
+    pub(crate) devices: Vec<String>,
     /// Its command was started. If this is false, the command may have been started all the same.
     pub(crate) running: bool,
     /// The image that its files come from, if that was written.
@@ -148,6 +151,7 @@ impl Records {
                 let unfinished = Unfinished {
                     job: *job,
                     taken: None,
+                    devices: Vec::new(),
                     running: false,
                     image: None,
                     cancelled: None,
@@ -160,6 +164,7 @@ impl Records {
                 self.parked.remove(&AttemptKey::of(&parked.claim));
                 self.change(&claim, |attempt| attempt.taken = Some(*parked));
             }
+            Entry::TookDevices { claim, devices } => self.change(&claim, |attempt| attempt.devices = devices),
             Entry::Running { claim, image } => self.change(&claim, |attempt| {
                 attempt.running = true;
                 attempt.image = image;
@@ -208,11 +213,13 @@ impl Records {
         for attempt in self.attempts.values() {
             match attempt {
                 AttemptState::Unfinished(attempt) => {
-                    let Unfinished { job, taken, running, image, cancelled, handed_back, ended } = &**attempt;
+                    let Unfinished { job, taken, devices, running, image, cancelled, handed_back, ended } = &**attempt;
                     let claim = attempt_id_of(job);
                     entries.push(Entry::Claimed { job: Box::new(job.clone()) });
                     let taken = taken.clone().map(Box::new);
                     entries.extend(taken.map(|parked| Entry::TookContainer { claim: claim.clone(), parked }));
+                    let devices = Some(devices.clone()).filter(|devices| !devices.is_empty());
+                    entries.extend(devices.map(|devices| Entry::TookDevices { claim: claim.clone(), devices }));
                     entries.extend(running.then(|| Entry::Running { claim: claim.clone(), image: *image }));
                     let ended = ended.clone().map(Box::new);
                     entries.extend(ended.map(|ended| Entry::CommandEnded { claim: claim.clone(), ended }));
@@ -300,6 +307,7 @@ pub(crate) mod tests {
                 Self::Finished { finished, .. } => finished.claim.clone(),
                 Self::Parked { parked } => parked.claim.clone(),
                 Self::TookContainer { claim, .. }
+                | Self::TookDevices { claim, .. }
                 | Self::Running { claim, .. }
                 | Self::Cancelled { claim, .. }
                 | Self::HandedBack { claim }

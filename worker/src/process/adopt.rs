@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use longshore_engine::{Adopted, ContainerName, Engine, EngineError};
 use longshore_protocol::Fence;
+use longshore_protocol::capacity::Size;
 use longshore_protocol::event::{Event, Finished, Phase};
 use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::output::Offsets;
@@ -80,7 +81,9 @@ async fn adopt_attempt<E: Engine>(context: &Context<E>, record: &Unfinished) -> 
         context.attempts.set_phase(key, Phase::Running);
     }
     let taken = record.taken.clone().map(Box::new);
-    (record.clone(), attempt, Found { spool: Some(spool), taken, image: record.image, state })
+    let room = (!matches!(state, FoundState::Nothing))
+        .then(|| context.admission.adopt(&claim, Size::of(&record.job.spec), record.devices.clone()));
+    (record.clone(), attempt, Found { spool: Some(spool), taken, image: record.image, room, state })
 }
 
 /// Finds out how far an attempt has come, by its record and its container. Also returns the value of the metric's

@@ -1,12 +1,13 @@
 //! Removes caches and built images (P27): those that were not used for long, and the least recently used while the disk
-//! is above its mark. The coordinator is not asked: no run depends on them.
+//! is above its mark; then also the images that this worker has pulled. The coordinator is not asked: no run depends on them.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use longshore_engine::Engine;
+use longshore_engine::{Engine, HostCache};
+use longshore_protocol::SnapshotId;
 use longshore_protocol::process::{blocking, wall_ms, watch};
 use tokio::time::{sleep, timeout};
 
@@ -19,9 +20,15 @@ const IDLE_MS_MAX: u64 = 14 * 24 * 60 * 60 * 1000;
 /// What was used in the last ten minutes stays even under pressure: its step may not have its container yet.
 const IDLE_MS_MIN: u64 = 10 * 60 * 1000;
 
-/// The time between two looks at the Engine, without pressure and under it.
+/// The time between two looks at the Engine without pressure.
 const ROUND: Duration = Duration::from_hours(1);
-const ROUND_MIN: Duration = Duration::from_mins(1);
+
+/// Under pressure it is so many heartbeats: a minute. A pulled image stays as long after a use, which is time enough for
+/// the job that it was pulled for. Rows with an image each would fill a disk within [`IDLE_MS_MIN`].
+const ROUND_HEARTBEATS: u32 = 12;
+
+/// The least time between two writes of the uses.
+const SAVE_PAUSE: Duration = Duration::from_mins(1);
 
 /// Saves the uses and removes what is old, until the worker has stopped.
 pub(super) async fn run<E: Engine>(context: Arc<Context<E>>) {
@@ -31,7 +38,8 @@ pub(super) async fn run<E: Engine>(context: Arc<Context<E>>) {
     let uses = context.host_caches.0.subscribe();
     let disk = Arc::clone(&context.disk);
     let saved = blocking(move || disk.host_cache_uses()).await;
-    let is_due = saved.values().any(|at| wall_ms().saturating_sub(*at) >= IDLE_MS_MAX);
+    let mut aging = saved.iter().filter(|(name, _)| HostCache::parse_pulled(name).is_none());
+    let is_due = aging.any(|(_, at)| wall_ms().saturating_sub(*at) >= IDLE_MS_MAX);
     context.host_caches.0.send_if_modified(|uses| {
         let is_news = !uses.is_empty();
         for (name, at) in saved {
@@ -56,7 +64,7 @@ async fn save<E: Engine>(context: &Context<E>, mut uses: watch::Receiver<BTreeMa
         if let Err(error) = blocking(move || disk.set_host_cache_uses(&uses)).await {
             tracing::warn!(%error, "cannot save when caches were used");
         }
-        context.shutdown.stopping.run_until_cancelled(sleep(ROUND_MIN)).await;
+        context.shutdown.stopping.run_until_cancelled(sleep(SAVE_PAUSE)).await;
     }
 }
 
@@ -67,28 +75,38 @@ async fn remove_old<E: Engine>(context: &Context<E>, mut is_due: bool) {
             let _ = timeout(ROUND, pressure.wait_for(|pressure| *pressure)).await;
         }
         remove_round(context).await;
-        sleep(ROUND_MIN).await;
+        sleep(context.config.heartbeat * ROUND_HEARTBEATS).await;
     }
 }
 
 async fn remove_round<E: Engine>(context: &Context<E>) {
     let Ok(mut all) = context.engine.host_caches().await else { return };
-    context.host_caches.set_present(&all);
+    context.note_pulls();
+    context.host_caches.set_present(&mut all);
     all.sort_by_cached_key(|cache| Reverse(context.host_caches.idle_ms(cache)));
     for cache in all {
-        let idle_ms_max = if *context.host_disk.pressure.borrow() { IDLE_MS_MIN } else { IDLE_MS_MAX };
-        if context.host_caches.idle_ms(&cache) < idle_ms_max {
+        if !may_go(context, &cache) {
             continue;
         }
         match context.engine.remove_host_cache(&cache).await {
             Ok(true) => {
-                tracing::info!(name = cache.name(), "removed an unused cache or built image");
+                tracing::info!(name = cache.name(), "removed an unused cache or image");
                 context.host_caches.forget(&cache);
                 disk_watch::measure(context).await;
             }
             // A container has it.
             Ok(false) => context.host_caches.note_use(&cache),
-            Err(error) => tracing::warn!(name = cache.name(), %error, "cannot remove a cache or built image"),
+            Err(error) => tracing::warn!(name = cache.name(), %error, "cannot remove a cache or image"),
         }
     }
+}
+
+fn may_go<E: Engine>(context: &Context<E>, cache: &HostCache) -> bool {
+    let (idle_ms, pressure) = (context.host_caches.idle_ms(cache), *context.host_disk.pressure.borrow());
+    let Some((_, image)) = HostCache::parse_pulled(cache.name()) else {
+        return idle_ms >= if pressure { IDLE_MS_MIN } else { IDLE_MS_MAX };
+    };
+    pressure
+        && Duration::from_millis(idle_ms) >= context.config.heartbeat * ROUND_HEARTBEATS
+        && !context.host_disk.is_held(&SnapshotId::of_image(image))
 }

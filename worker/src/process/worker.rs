@@ -10,7 +10,6 @@ use futures_util::future::BoxFuture;
 use longshore_engine::BootTime;
 use longshore_engine::{Engine, EngineInfo, WorkerSetup};
 use longshore_protocol::broker::{Broker, BrokerError};
-use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::debug::{DebugInput, DebugOrder, DebugOutput};
 use longshore_protocol::event::{Event, Hello};
 use longshore_protocol::process::{Tasks, blocking, watch};
@@ -278,7 +277,8 @@ fn hello<E: Engine>(context: &Context<E>) -> Hello {
         host,
         transfers: true,
         key: Some(context.keys.public.clone()),
-        capabilities: Capabilities::of_this_version(),
+        capabilities: context.capabilities(),
+        capacity: context.admission.capacity,
         records: context.attempts.records(),
     }
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use longshore_engine::BootTime;
 use longshore_engine::Engine;
 use longshore_protocol::broker::Outgoing;
-use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::heartbeat::{Heartbeat, HeartbeatMessage};
 use longshore_protocol::{Shard, wire};
 use tokio::time::{MissedTickBehavior, interval, timeout};
@@ -74,7 +73,9 @@ fn messages<E: Engine>(context: &Context<E>) -> Vec<Outgoing> {
         evictable: context.host_disk.offer(),
         transfers: true,
         key: Some(context.keys.public.clone()),
-        capabilities: Capabilities::of_this_version(),
+        capabilities: context.capabilities(),
+        capacity: context.admission.capacity,
+        needs_room: context.admission.waiting(),
         needs_secrets: context.attempts.waiting_for_secrets(),
     }));
     let to = |shard| context.topology.heartbeats(shard).address();

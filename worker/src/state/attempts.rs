@@ -197,6 +197,11 @@ impl Attempts {
         self.log.append(entry, Durable::Process).await
     }
 
+    /// P10: the next incarnation must not give these devices to another attempt. As durable as a taken container.
+    pub(crate) async fn take_devices(&self, claim: &AttemptId, devices: &[String]) -> io::Result<()> {
+        self.log.append(Entry::TookDevices { claim: claim.clone(), devices: devices.to_vec() }, Durable::Process).await
+    }
+
     /// The command was started. If this cannot be written, a restart learns it from the Engine.
     pub(crate) async fn running(&self, claim: &AttemptId, image: Option<ImageHash>) {
         self.set_phase(AttemptKey::of(claim), Phase::Running);

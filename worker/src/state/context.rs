@@ -5,6 +5,7 @@ use std::sync::Arc;
 use longshore_engine::call_limits::CallLimits;
 use longshore_engine::{Engine, EngineError, EngineInfo, ExecMode};
 use longshore_protocol::broker::Broker;
+use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::process::{Tasks, watch};
 use longshore_protocol::topology::Topology;
@@ -13,6 +14,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
+use super::admission::Admission;
 use super::attempts::Attempts;
 use super::cleanup::Cleanups;
 use super::containers::ContainersInUse;
@@ -53,6 +55,7 @@ pub(crate) struct Context<E> {
     pub(crate) blobs: Blobs,
     /// One permit per slot. Taken before a job is consumed, then moved into the attempt's task.
     pub(crate) slots: Arc<Semaphore>,
+    pub(crate) admission: Arc<Admission>,
     pub(crate) pool: Pool,
     /// One permit per debug session (P31).
     pub(crate) debug_sessions: Semaphore,
@@ -114,7 +117,10 @@ impl<E: Engine> Context<E> {
         let WorkerIdentity { id, incarnation, engine_id, engine_info } = identity;
         let (reporter, events) = reporter::queue(config.slots, &log.records());
         let space = SpoolSpace::new(disk.dir(), config.spools_bytes_max);
+        let memory_bytes = config.memory_bytes.or(engine_info.memory_bytes);
+        let millicpus = config.millicpus.or(engine_info.cpus.map(|cpus| u64::from(cpus) * 1000));
         let context = Self {
+            admission: Arc::new(Admission::new(memory_bytes, millicpus, config.gpus.clone())),
             topology: Topology::new(config.prefix.clone(), config.lease),
             attempts: Attempts::new(Arc::clone(&disk), log.clone(), space),
             pool: Pool::new(log.clone()),
@@ -167,6 +173,11 @@ impl<E: Engine> Context<E> {
         self.config.slots.saturating_sub(running)
     }
 
+    /// What this worker can do (P28).
+    pub(crate) fn capabilities(&self) -> Capabilities {
+        Capabilities::of_worker(self.admission.capacity)
+    }
+
     /// How many containers of a kind may wait now, and for how long.
     pub(crate) fn limit(&self, kind: Kind) -> Limit {
         policy::limit(kind, &self.config, *self.host_disk.pressure.borrow(), self.shutdown.stopping.is_cancelled())
@@ -182,6 +193,11 @@ impl<E: Engine> Context<E> {
                 false
             }
         }
+    }
+
+    /// P27: remembers the images that were pulled since the last call, so that they can be removed again.
+    pub(crate) fn note_pulls(&self) {
+        self.engine.take_pulled().iter().for_each(|image| self.host_caches.note_use(image));
     }
 
     /// What the Engine's calls have taken. Do not hold it over an `await`.

@@ -1,9 +1,10 @@
-//! When this worker last used the Engine's caches and built images. [`host_cache_watch`](crate::process::host_cache_watch) saves
-//! that, and removes the oldest.
+//! When this worker last used the Engine's caches, built images, and the images that it has pulled itself.
+//! [`host_cache_watch`](crate::process::host_cache_watch) saves that, and removes the oldest.
 
 use std::collections::BTreeMap;
 
 use longshore_engine::HostCache;
+use longshore_protocol::ImageHash;
 use longshore_protocol::process::{wall_ms, watch};
 
 /// The last uses by [`HostCache::name`], ms since the Unix epoch.
@@ -18,6 +19,15 @@ impl HostCacheUses {
         });
     }
 
+    /// Notes a use of an image now, if this worker has pulled it.
+    pub(crate) fn note_image(&self, image: ImageHash) {
+        let prefix = image.to_string();
+        self.0.send_if_modified(|uses| {
+            let names = uses.range_mut(prefix.clone()..).take_while(|(name, _)| name.starts_with(&prefix));
+            names.map(|(_, at)| *at = wall_ms()).count() > 0
+        });
+    }
+
     /// It was removed.
     pub(crate) fn forget(&self, cache: &HostCache) {
         self.0.send_if_modified(|uses| uses.remove(cache.name()).is_some());
@@ -28,9 +38,12 @@ impl HostCacheUses {
         self.0.borrow().get(cache.name()).map_or(0, |at| wall_ms().saturating_sub(*at))
     }
 
-    /// Keeps only what the Engine has. What this worker never used counts as used now: it may be another one's.
-    pub(crate) fn set_present(&self, present: &[HostCache]) {
+    /// Keeps only what the Engine has, and adds the pulled images to `present`: only this worker knows those. What it
+    /// never used counts as used now: it may be another one's.
+    pub(crate) fn set_present(&self, present: &mut Vec<HostCache>) {
         self.0.send_if_modified(|uses| {
+            let pulled = uses.keys().filter(|name| HostCache::parse_pulled(name).is_some());
+            present.extend(pulled.cloned().map(HostCache::Pulled));
             let entry =
                 |cache: &HostCache| (cache.name().to_owned(), uses.get(cache.name()).copied().unwrap_or_else(wall_ms));
             let now: BTreeMap<_, _> = present.iter().map(entry).collect();

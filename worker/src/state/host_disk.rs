@@ -77,6 +77,11 @@ impl HostDisk {
         InUse { disk: Arc::clone(self), names }
     }
 
+    /// Whether it is [held](Self::hold).
+    pub(crate) fn is_held(&self, snapshot: &SnapshotId) -> bool {
+        self.state.lock().is_held(snapshot)
+    }
+
     /// Notes that a snapshot is used now. It need not exist.
     pub(crate) fn note_use(&self, snapshot: &SnapshotId) {
         let (now, mut state) = (wall_ms(), self.state.lock());

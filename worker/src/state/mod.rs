@@ -1,6 +1,7 @@
 //! What all tasks of a worker share. [`context`] holds it together; the other modules are its parts, and none of them
 //! knows how a step runs.
 
+pub mod admission;
 pub mod attempts;
 pub mod cleanup;
 pub mod containers;

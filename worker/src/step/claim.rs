@@ -70,7 +70,10 @@ async fn consume<E: Engine>(
     mut slot: OwnedSemaphorePermit,
     last: &mut FromConsumer,
 ) -> Result<(), BrokerError> {
-    let free = || context.slots.available_permits() + 1;
+    let mut no_room = context.admission.is_full.subscribe();
+    // How many of the pool's jobs it may claim. Those of its own queue can go nowhere else.
+    let has_room = !*no_room.borrow_and_update();
+    let free = || if has_room { context.slots.available_permits() + 1 } else { 0 };
     let mut consumers = Consumers::open(context, free()).await?;
     let mut lost = context.reachable.subscribe();
     let mut full = context.host_disk.full.subscribe();
@@ -84,6 +87,7 @@ async fn consume<E: Engine>(
             _ = full.wait_for(|full| *full) => None,
             _ = draining.wait_for(|draining| *draining) => None,
             _ = refused.wait_for(|refused| *refused) => None,
+            _ = no_room.wait_for(|no_room| *no_room == has_room) => None,
             () = context.attempts.values.too_many() => None,
             delivery = consumers.next(last) => match delivery? {
                 Some(delivery) => Some(delivery),
@@ -160,6 +164,10 @@ fn use_snapshots<E: Engine>(context: &Context<E>, job: &Job) -> InUse {
     if let Handover::Cached { id } = &job.handover {
         held.push(id.clone());
         used.extend(context.snapshots.under(id));
+    }
+    if let Some(image) = job.base.image() {
+        context.host_caches.note_image(image);
+        held.push(SnapshotId::of_image(image));
     }
     for snapshot in &used {
         context.host_disk.note_use(snapshot);

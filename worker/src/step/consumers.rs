@@ -38,13 +38,15 @@ pub(super) enum FromConsumer {
 }
 
 impl Consumers {
-    /// Opens one consumer of the pool's queue per free slot.
+    /// Opens one consumer of the pool's queue per free slot. With `free` 0 it reads only the worker's own.
     pub(super) async fn open<E: Engine>(context: &Arc<Context<E>>, free: usize) -> Result<Self, BrokerError> {
         let shards = || (0..Shard::COUNT).map(Shard);
         let own: Vec<Queue> = shards().map(|shard| context.topology.worker_jobs(shard, &context.id)).collect();
         let pool: Vec<Queue> = (0..free.min(POOL_CONSUMERS_MAX)).map(|n| pool_queue(context, n)).collect();
-        let pool2: Vec<Queue> =
-            shards().map(|shard| context.topology.pool2_jobs(shard, &context.config.pool)).collect();
+        let pool2: Vec<Queue> = shards()
+            .filter(|_| free > 0)
+            .map(|shard| context.topology.pool2_jobs(shard, &context.config.pool))
+            .collect();
         let all = async |queues: &[Queue]| {
             try_join_all(queues.iter().map(|queue| context.broker.consume(queue, PREFETCH))).await
         };

@@ -48,6 +48,8 @@ pub(super) async fn finish<E: Engine>(context: &Arc<Context<E>>, mut task: Task,
     if end.may_still_run || abandoned {
         exclusive::remove(context, &task.job, task.workspace.container()).await;
     }
+    // Before the coordinator learns that there is room.
+    task.room = None;
     if abandoned {
         return context.attempts.forget(task.attempt.key).await;
     }

@@ -18,6 +18,9 @@ pub(crate) async fn find<E: Engine>(
         Some(hash) => find_pinned(context, reference, hash).await,
         None => ensure(context, reference).await,
     };
+    if let Ok(image) = &image {
+        context.host_caches.note_image(image.hash);
+    }
     let result = if image.is_ok() { "ok" } else { "failed" };
     metrics::counter!(IMAGE_PULLS, "result" => result).increment(1);
     image.map_err(|error| match error {
@@ -43,5 +46,8 @@ async fn find_pinned<E: Engine>(context: &Context<E>, reference: &str, hash: Ima
 }
 
 pub(super) async fn ensure<E: Engine>(context: &Context<E>, reference: &str) -> Result<Image, EngineError> {
-    context.retrying("ensure_image", || context.engine.ensure_image(reference)).await
+    let image = context.retrying("ensure_image", || context.engine.ensure_image(reference)).await?;
+    context.note_pulls();
+    context.host_caches.note_image(image.hash);
+    Ok(image)
 }

@@ -6,6 +6,7 @@ use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::{Fence, ImageHash, InfraStage, SnapshotId};
 use tokio::time::Instant;
 
+use super::admit::admit;
 use super::features::{self, builds, inputs};
 use super::task::{End, Task, record_phase, unless_stopped};
 use super::{exclusive, image};
@@ -60,6 +61,8 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
             if let Some(id) = find_cached(context, task).await? {
                 return Ok(Prepared::Cached(id));
             }
+            let _in_use = context.host_disk.hold(vec![SnapshotId::of_image(hash)]); // P27
+            admit(context, task).await?;
             start_from_image(context, task, id.0).await?;
         }
         Base::Parent { execution, attempt, snapshot, image: _ } => {
@@ -67,6 +70,7 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
             if let Some(id) = find_cached(context, task).await? {
                 return Ok(Prepared::Cached(id));
             }
+            admit(context, task).await?;
             let parent = Fence { execution, attempt, owner: context.id.clone() };
             let (child, parent) = ((&task.attempt, &task.job), (&parent, snapshot));
             let inherited = task.workspace.inherit(context, child, parent, &mut task.spool).await;
@@ -80,7 +84,6 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
             }
         }
     }
-    note_excess_cpus(context, task).await;
     inject_files(context, task).await?;
     Ok(Prepared::Container)
 }
@@ -164,15 +167,6 @@ async fn image_lost<E: Engine>(context: &Context<E>, task: &mut Task, image: Str
         commit::remove_snapshot(context, &SnapshotId::of_image(hash)).await;
     }
     End::infra(InfraStage::Prepare, InfraCause::ImageMissing.with(error))
-}
-
-/// A CPU limit above what the host has is no error, but explains to people why the step is slow.
-async fn note_excess_cpus<E: Engine>(context: &Context<E>, task: &mut Task) {
-    if let (Some(limit), Some(cpus)) = (task.job.spec.resources.cpus, context.engine_info.cpus)
-        && limit > f64::from(cpus)
-    {
-        task.note(&format!("the step may use {limit} CPUs, and this host has {cpus}")).await;
-    }
 }
 
 /// If this is dropped half-way, the container has only half of the files, and is removed.

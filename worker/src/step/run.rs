@@ -32,7 +32,7 @@ pub(crate) async fn run<E: Engine>(
     delivered: Instant,
     slot: Option<OwnedSemaphorePermit>,
 ) {
-    let Found { spool, taken, image, state } = found;
+    let Found { spool, taken, image, room, state } = found;
     let fence = context.fence(&attempt.claim);
     match open_spool(&context, &job, &attempt, spool).await {
         Ok(spool) => {
@@ -46,6 +46,7 @@ pub(crate) async fn run<E: Engine>(
                 attempt,
                 fence,
                 workspace,
+                room,
                 started: matches!(state, FoundState::Result(_)),
                 secrets: Vec::new(),
                 wrote_summary: false,

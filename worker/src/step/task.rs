@@ -15,6 +15,7 @@ use crate::disk::records::{CommandResult, ParkedContainer};
 use crate::disk::spool::Position;
 use crate::metrics::PHASE_SECONDS;
 use crate::output::writer::SpoolWriter;
+use crate::state::admission::Room;
 use crate::state::handle::AttemptHandle;
 use crate::state::stop::{Stop, StopReason};
 use crate::state::unsettled::ValuesRoom;
@@ -26,6 +27,8 @@ pub(crate) struct Task {
     pub(crate) attempt: AttemptHandle,
     pub(crate) fence: Fence,
     pub(crate) workspace: Workspace,
+    /// Its part of the host, from before it has a container until nothing of it runs.
+    pub(crate) room: Option<Room>,
     /// The image that its files come from. `None` while that is not known, and if no worker knows it any more.
     pub(crate) image: Option<ImageHash>,
     /// The images of its services and the bases of its builds, as far as this incarnation has found them.
@@ -58,6 +61,8 @@ pub(crate) struct Found {
     pub(crate) taken: Option<Box<ParkedContainer>>,
     /// The image that its files come from, if the record has it.
     pub(crate) image: Option<ImageHash>,
+    /// Its part of the host, unless it starts from the beginning.
+    pub(crate) room: Option<Room>,
     pub(crate) state: FoundState,
 }
 

@@ -139,7 +139,7 @@ async fn pull_bases<E: Engine>(shared: &Shared<E>, order: &Fetch) -> Result<(), 
             continue;
         }
         match shared.context.engine.ensure_image(&base).await {
-            Ok(_) => {}
+            Ok(_) => shared.context.note_pulls(),
             Err(error @ (EngineError::Unreachable { .. } | EngineError::DiskFull { .. })) => return Err(error),
             Err(error) => {
                 tracing::info!(base, %error, "cannot pull a base image, so its layers come with the snapshot");

@@ -144,6 +144,7 @@ async fn resolve<E: Engine>(context: &Context<E>, reference: &str, pull: bool) -
         match context.find_image(reference).await? {
             None if pull => {
                 context.retrying("ensure_image", || context.engine.ensure_image(reference)).await?;
+                context.note_pulls();
                 // A pull does not repair an image that lost a layer.
                 context.find_image(reference).await
             }

@@ -3,17 +3,19 @@
 use longshore_engine::prelude::*;
 use longshore_protocol::SnapshotId;
 use longshore_protocol::control::Control;
-use longshore_protocol::event::Event;
+use longshore_protocol::event::{Event, Phase};
 use longshore_protocol::heartbeat::{EVICTABLE_MAX, SNAPSHOTS_MAX};
+use longshore_protocol::job::{Base, Job};
 use longshore_protocol::transfer::{Transfer, TransferFault};
 use longshore_worker::Config;
 
-use crate::fleet::{Fleet, cache_key};
+use crate::fleet::{Fleet, PATIENCE, cache_key};
 use crate::host::{Host, fault, snapshot};
 
 #[tokio::test]
 async fn p27_the_least_recently_used_go_until_the_disk_is_below_the_low_mark() {
     let mut host = Host::fake(|_| {}).await;
+    host.fleet.engine.add_image("base:latest", &[], &[]);
     let mut steps = Vec::new();
     for _ in 0..5 {
         steps.push(host.commit(None, "true").await);
@@ -83,4 +85,54 @@ async fn p27_a_nearly_full_host_pushes_and_does_not_fetch() {
     host.fleet.heartbeat_where(|hb| hb.disk_full).await;
     let pushed = Transfer { snapshot: cache_key(), ..host.push(&parent).await };
     assert_eq!(fault(&host.fetch(&pushed).await), TransferFault::CannotFetch);
+}
+
+#[tokio::test]
+async fn p27_under_pressure_the_images_that_the_worker_has_pulled_go_least_recently_used_first() {
+    let mut fleet = Fleet::new().await;
+    fleet.engine.add_image("theirs:1", &[], &[]);
+    let (worker, _) = fleet.started().await;
+    let on = |fleet: &Fleet, step: &str, image: &str, script: &str| Job {
+        base: Base::Image { reference: image.to_owned(), pinned: None },
+        ..fleet.job(step, script)
+    };
+    for (n, image) in ["again:1", "old:1", "theirs:1", "replaced:1", "again:1"].into_iter().enumerate() {
+        assert!(fleet.run_job(&on(&fleet, &n.to_string(), image, "true")).await.result.outcome.is_passed());
+        fleet.wait_for_heartbeats(1).await; // uses are noted in milliseconds
+    }
+    fleet.engine.add_image("replaced:1", &[("/by", "somebody else")], &[]);
+    worker.stop().await;
+
+    // It remembers them, and removes none while the disk has room.
+    let (worker, _) = fleet.started().await;
+    fleet.dispatch(&on(&fleet, "runs", "busy:1", "await never")).await;
+    fleet.heartbeat_where(|hb| hb.attempts.iter().any(|record| record.phase == Phase::Running)).await;
+    let engine = fleet.engine.clone();
+    let here = async || {
+        let mut here = Vec::new();
+        for image in ["again:1", "old:1", "theirs:1", "replaced:1", "busy:1"] {
+            here.extend(engine.find_image(image).await.unwrap().map(|_| image));
+        }
+        here
+    };
+    fleet.wait_for_heartbeats(15).await;
+    assert_eq!(here().await.len(), 5);
+    // The first removal makes enough room.
+    let removal = fleet.engine.hold("remove_host_cache");
+    fleet.engine.set_disk(100 << 30, 91 << 30, 0);
+    tokio::time::timeout(PATIENCE, removal.reached()).await.unwrap();
+    fleet.engine.set_disk(100 << 30, 10 << 30, 0);
+    drop(removal);
+    let removed = async {
+        while here().await.len() == 5 {
+            fleet.heartbeat().await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, removed).await.unwrap();
+    assert_eq!(here().await, ["again:1", "theirs:1", "replaced:1", "busy:1"]);
+
+    fleet.engine.set_disk(100 << 30, 91 << 30, 0);
+    fleet.heartbeat_where(|_| engine.calls("remove_host_cache") >= 5).await;
+    assert_eq!(here().await, ["theirs:1", "replaced:1", "busy:1"]);
+    worker.stop().await;
 }

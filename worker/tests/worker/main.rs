@@ -9,6 +9,7 @@ mod process;
 mod server;
 mod tap;
 
+mod admission;
 mod adoption;
 mod caches;
 mod claims;

@@ -48,7 +48,9 @@ async fn the_pipelines_environment_overrides_longshores() {
 async fn a_limit_above_the_hosts_cpus_is_accepted_and_the_log_says_so() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
-    for (cpus, said) in [(64.0, ""), (96.0, "longshore: the step may use 96 CPUs, and this host has 64\n")] {
+    for (cpus, said) in
+        [(64.0, ""), (96.0, "longshore: warning: the step needs 96 CPUs, and this host has 64 CPUs: it runs alone\n")]
+    {
         let mut job = fleet.job(&cpus.to_string(), "true");
         job.spec.resources.cpus = Some(cpus);
         let (finished, log) = ends(&mut fleet, &job).await;

@@ -10,6 +10,7 @@ use longshore_protocol::outcome::CancelledBy;
 use super::{Core, Decision, group_member};
 use crate::journal::{End, Entry, Millis};
 use crate::state::{AttemptKey, Run, Stage};
+use crate::view::WaitsFor;
 
 impl Run {
     /// When the run exceeds its timeout.
@@ -94,6 +95,12 @@ impl Core {
                 format!("the workers of pool {pool} are too old for this pipeline, which has {lacking}"),
                 "upgrade one of them",
             ),
+            _ if self.too_few_gpus(run, index).is_some() => {
+                (format!("no worker of pool {pool} has enough GPUs"), "start one with `--gpus`, or name another pool")
+            }
+            _ if matches!(self.waits_for(id, index), Some(WaitsFor::Room { .. })) => {
+                (format!("no worker had {} free", run.size(index)), "add workers, or raise the timeout")
+            }
             _ => (
                 format!("all {} slots of pool {pool} were busy or its workers take no steps", slots.slots),
                 "add workers, or raise the step's priority or the timeout",

@@ -224,6 +224,9 @@ impl Core {
 
     fn dispatched(&mut self, key: AttemptKey, queue: &JobQueue, at: Millis) -> Shown {
         self.fleet.queues.put(queue.clone(), key, self.fleet.tick);
+        if let JobQueue::Worker(worker) = queue {
+            self.add_load(key, worker);
+        }
         let run = &self.state.runs[&key.run];
         let (pool, tenant) = (run.planned(key.step).spec.pool.clone(), Arc::clone(&run.tenant));
         let weight = self.config.weight(&tenant);
@@ -294,6 +297,7 @@ impl Core {
     fn accepted(&mut self, key: AttemptKey, worker: &WorkerId, at: Millis) -> Shown {
         self.fleet.queues.claimed(key, self.fleet.tick);
         self.fleet.logs.open(key, self.fleet.tick);
+        self.add_load(key, worker);
         self.shares.accepted((key.run, key.step), at);
         if is_of_row(key.step) {
             // The pool may have grown since the window was filled.
@@ -308,6 +312,7 @@ impl Core {
 
     fn ended(&mut self, key: AttemptKey, end: &End, at: Millis) -> Shown {
         self.fleet.queues.remove(key);
+        self.loads.remove(key);
         if let End::Finished(AttemptResult { image, .. }) = end {
             self.fleet.logs.expect_rest(key, self.fleet.tick + u64::from(self.config.resend_ticks));
             if let (Some(JournaledBase::Image { reference }), Some(image)) = (&self.state.attempt(key).base, image) {

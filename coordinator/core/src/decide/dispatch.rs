@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use longshore_pipeline::SnapshotRule;
-use longshore_protocol::capabilities::Capabilities;
+use longshore_protocol::capabilities::{Capabilities, Capability};
 use longshore_protocol::fit::MadeWith;
 use longshore_protocol::job::{Handover, Job, Source, StepSpec};
 use longshore_protocol::{RunId, Shard, WorkerId};
@@ -21,10 +21,11 @@ impl Core {
         let step = &run.steps[index];
         let (execution, attempt) = (step.execution, step.last().next());
         let pool = &run.planned(index).spec.pool;
+        let sized = self.sized(id, index);
         let placed = match self.place(run, index) {
-            Placement::Pool(base) => self.queue_anywhere(run, index).map(|queue| (queue, base)),
+            Placement::Pool(base) => self.queue_anywhere(run, index, sized.as_ref()).map(|queue| (queue, base)),
             Placement::Beside(beside) => {
-                self.choose(pool, &beside).map(|worker| (JobQueue::Worker(worker), beside.base))
+                self.choose(pool, &beside, sized.as_ref()).map(|worker| (JobQueue::Worker(worker), beside.base))
             }
             _ => None,
         };
@@ -38,6 +39,7 @@ impl Core {
             Err(reason) => return self.fail_undispatched(id, index, reason.into(), now, out),
         };
         let origin = JournaledBase::from(&base);
+        let needs = run.pipeline.needs.with_if(spec.features.shape.gpus > 0, Capability::Gpus);
         let job = Box::new(Job {
             run: id,
             step: run.planned(index).name.clone(),
@@ -48,9 +50,9 @@ impl Core {
             tenant: run.tenant.to_string(),
             spec,
             base,
-            handover: handover_of(run, index),
+            handover: self.movable(handover_of(run, index), run, index, &queue),
             hands_over_failed: run.hands_over_failed_files(index),
-            needs: run.pipeline.needs.without(Capabilities::of_second_queue()),
+            needs: needs.without(Capabilities::of_second_queue()),
             dispatched_at_ms: now,
         });
         let cache = self.who_has_cache(run, index);

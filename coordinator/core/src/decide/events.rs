@@ -88,7 +88,7 @@ impl Core {
         self.append_heard(sender, now, out);
         // P28: an older version may have replaced it. Its claim of such a job is stale then.
         for key in self.fleet.queues.of_worker(worker) {
-            if !self.can_run(worker, &self.state.runs[&key.run]) {
+            if !self.can_run(worker, self.needs(&self.state.runs[&key.run], key.step).at_least()) {
                 self.job_gone(key, "its worker was replaced by one that cannot run it", now, out);
             }
         }
@@ -109,6 +109,7 @@ impl Core {
             transfers: heartbeat.transfers,
             key: heartbeat.key.clone(),
             capabilities: heartbeat.capabilities,
+            capacity: heartbeat.capacity,
             records: Vec::new(),
         })
     }

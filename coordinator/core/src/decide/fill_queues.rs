@@ -5,8 +5,10 @@
 
 use std::sync::Arc;
 
+use longshore_protocol::capacity::Size;
 use longshore_protocol::{PoolName, RunId, WorkerId};
 
+use super::room::SizedStep;
 use super::{Core, Decision};
 use crate::journal::{JobQueue, Millis};
 use crate::schedule::{GroupMember, GroupName, Lane, ReadyStep, WorkerSlots, is_behind};
@@ -37,7 +39,7 @@ impl Core {
         let step = ready_step(run, id, index);
         let weight = self.config.weight(&run.tenant);
         self.shares.waits(lane.pool(), &step.tenant, weight, id);
-        if let Lane::Engine(_, engine) = &lane {
+        if let Lane::Engine(_, engine, _) = &lane {
             self.add_demand(id, index, Some(engine.clone()), now);
         }
         self.ready.put(lane, &step, self.state.step(id, index).ready_at);
@@ -52,11 +54,15 @@ impl Core {
         }
         self.shares.time_passed(now);
         let Some(lane) = self.ready.next_changed() else { return false };
-        let mut dispatched = false;
+        let (mut dispatched, mut too_large) = (false, None);
         while self.changed.is_empty()
-            && self.lane_has_room(&lane)
+            && self.lane_has_room(&lane, None)
             && let Some(step) = self.ready.first(&lane, &self.shares)
         {
+            too_large = self.sized(step.run, step.step).filter(|sized| !self.lane_has_room(&lane, Some(sized)));
+            if too_large.is_some() {
+                break;
+            }
             if self.yields(&lane, &step) {
                 // Without a free slot, the lane is looked at when there is one.
                 if self.has_free_slot(&lane) {
@@ -66,6 +72,13 @@ impl Core {
             }
             dispatched = true;
             self.dispatch(step.run, step.step, now, out);
+        }
+        // Only now: a lane whose turn has come fills all the room there is, and then goes to the end of the line.
+        if dispatched {
+            self.release_room(&lane);
+        }
+        if let Some(step) = too_large.or_else(|| self.fits_nowhere(&lane)) {
+            self.reserve(&step);
         }
         if !self.changed.is_empty() {
             self.ready.mark_changed(lane.clone());
@@ -77,7 +90,7 @@ impl Core {
     }
 
     /// A lane of the whole pool moved on: the lanes that waited for it are looked at again.
-    fn stop_yielding(&mut self, pool: &PoolName) {
+    pub(super) fn stop_yielding(&mut self, pool: &PoolName) {
         for lane in self.yielding.remove(pool).unwrap_or_default() {
             self.ready.mark_changed(lane);
         }
@@ -93,6 +106,11 @@ impl Core {
         if matches!(lane, Lane::Pool(_)) {
             return false;
         }
+        if !matches!(lane, Lane::Able(..))
+            && self.ready.alike(lane).iter().any(|other| other != lane && self.has_turn_before(other, step))
+        {
+            return true;
+        }
         let pools_lane = Lane::Pool(pool.clone());
         let first = self.ready.first(&pools_lane, &self.shares);
         let of_tenant = self.ready.first_of(&pools_lane, &step.tenant, &self.shares);
@@ -100,10 +118,18 @@ impl Core {
             || self.shares.less_is_queued(pool, &step.tenant, step.run)
     }
 
-    /// P28: steps that need further capabilities take only free slots. While it is their turn, no other lane takes one, or
-    /// queues a job ahead: then no slot would ever be free.
+    /// Whether another lane to the same host can go on, and would if both were one lane.
+    fn has_turn_before(&mut self, other: &Lane, step: &ReadyStep) -> bool {
+        self.ready.first(other, &self.shares).is_some_and(|first| {
+            first.turn(other.pool(), &self.shares) < step.turn(other.pool(), &self.shares)
+                && self.lane_has_room(other, self.sized(first.run, first.step).as_ref())
+        })
+    }
+
+    /// P28: steps that need further capabilities take only free slots, like those with a size. While it is their turn, no
+    /// other lane takes one, or queues a job ahead: then no slot would ever be free.
     fn leaves_slot_to(&mut self, able: &Lane, lane: &Lane, step: &ReadyStep) -> bool {
-        let Lane::Able(pool, needs) = able else { return false };
+        let Lane::Able(pool, needs, _) = able else { return false };
         let is_ahead = match lane {
             Lane::Pool(_) => self.queued_in(pool) >= self.slots.of_pool(pool).spare,
             Lane::Able(..) | Lane::Engine(..) | Lane::Worker(..) => !self.has_free_slot(lane),
@@ -112,13 +138,24 @@ impl Core {
             self.slots.able(pool, *needs).any(|(_, slots)| slots.slots > 0)
         } else {
             // The pool's lane is looked at after those.
-            !matches!(lane, Lane::Pool(_)) && self.lane_has_room(able)
+            !matches!(lane, Lane::Pool(_)) && self.lane_has_room(able, None)
         };
-        competes && self.ready.first(able, &self.shares).is_some_and(|first| self.goes_before(pool, &first, step))
+        let Some(first) = competes.then(|| self.ready.first(able, &self.shares)).flatten() else { return false };
+        if !self.goes_before(pool, &first, step) && !first.precedes(step) {
+            return false;
+        }
+        // A slot is of no use to a step that waits for memory.
+        let Some(sized) = self.sized(first.run, first.step) else { return true };
+        if is_ahead {
+            self.reservations.worker_of(able).is_none_or(|worker| self.fits(worker, Some(&sized)))
+                && self.slots.able(pool, *needs).any(|(_, slots)| slots.slots > 0 && slots.meets(sized.needs))
+        } else {
+            self.lane_has_room(able, Some(&sized))
+        }
     }
 
     /// Whether one step has its turn before another.
-    fn goes_before(&self, pool: &PoolName, first: &ReadyStep, step: &ReadyStep) -> bool {
+    pub(super) fn goes_before(&self, pool: &PoolName, first: &ReadyStep, step: &ReadyStep) -> bool {
         if first.tenant != step.tenant {
             return self.shares.of_tenant(pool, &first.tenant) < self.shares.of_tenant(pool, &step.tenant);
         }
@@ -131,26 +168,29 @@ impl Core {
         let free = |worker: &WorkerId| self.slots.of_worker(worker).is_some_and(|slots| slots.free() > slots.queued);
         match lane {
             Lane::Pool(pool) => self.slots.of_pool(pool).spare > 0,
-            Lane::Able(..) => self.lane_has_room(lane),
-            Lane::Engine(_, engine) => self.slots.beside(engine).any(free),
-            Lane::Worker(_, worker) => free(worker),
+            Lane::Able(..) => self.lane_has_room(lane, None),
+            Lane::Engine(_, engine, _) => self.slots.beside(engine).any(free),
+            Lane::Worker(_, worker, _) => free(worker),
         }
     }
 
-    fn lane_has_room(&self, lane: &Lane) -> bool {
+    /// For this step with a size, or as far as slots go.
+    fn lane_has_room(&self, lane: &Lane, sized: Option<&SizedStep>) -> bool {
         match lane {
             Lane::Pool(pool) => self.pool_has_room(pool),
-            Lane::Able(pool, needs) => self.slots.able_and_free(pool, *needs, self.queued_in(pool)).next().is_some(),
+            Lane::Able(pool, needs, _) => self.open_anywhere(pool, *needs, sized).next().is_some(),
             // P23: a queued job cannot move any more. So steps that idle hosts could take are not queued ahead.
-            Lane::Engine(pool, _)
+            Lane::Engine(pool, _, _)
                 if self.slots.idle(pool).next().is_some()
                     && self.ready.len(lane) <= self.slots.of_pool(pool).spare
                     && !self.has_free_slot(lane) =>
             {
                 false
             }
-            Lane::Engine(pool, engine) => self.slots.beside(engine).any(|worker| self.worker_has_room(pool, worker)),
-            Lane::Worker(pool, worker) => self.worker_has_room(pool, worker),
+            Lane::Engine(pool, engine, _) => {
+                self.slots.beside(engine).any(|worker| self.worker_has_room(pool, worker, sized))
+            }
+            Lane::Worker(pool, worker, _) => self.worker_has_room(pool, worker, sized),
         }
     }
 
@@ -165,9 +205,9 @@ impl Core {
         self.slots.of_pool(pool).has_room(self.queued_in(pool))
     }
 
-    pub(super) fn worker_has_room(&self, pool: &PoolName, worker: &WorkerId) -> bool {
+    pub(super) fn worker_has_room(&self, pool: &PoolName, worker: &WorkerId, sized: Option<&SizedStep>) -> bool {
         let Some(slots) = self.slots.of_worker(worker).filter(|slots| slots.pool == *pool) else { return false };
-        slots.has_room(self.slots.of_pool(pool), self.queued_in(pool))
+        slots.has_room(self.slots.of_pool(pool), self.queued_in(pool)) && self.may_queue(worker, sized)
     }
 
     /// The older run of its concurrency group that a run waits for.
@@ -195,12 +235,14 @@ impl Core {
         let step = ready_step(&self.state.runs[&id], id, index);
         if let Some(lane) = self.ready.remove(&step) {
             self.shares.stops_waiting(lane.pool(), &step.tenant, id);
+            self.lane_shrank(&lane);
         }
     }
 
-    /// Decides again where the steps of a lane can run.
+    /// Decides again where the steps of a lane can run, and those of other sizes.
     pub(super) fn place_again(&mut self, lane: &Lane) {
-        for (run, step) in self.ready.steps_in(lane) {
+        let steps: Vec<_> = self.ready.alike(lane).iter().flat_map(|lane| self.ready.steps_in(lane)).collect();
+        for (run, step) in steps {
             self.leave_lane(run, step);
             self.changed.insert((run, step));
         }
@@ -218,11 +260,16 @@ impl Core {
     pub(super) fn update_slots(&mut self, id: &WorkerId) {
         let Some(worker) = self.state.workers.get(id) else { return };
         let closed = self.fleet.workers.get(id).is_some_and(|status| status.closed);
+        let capacity = worker.hello.capacity;
+        let used = self.loads.of(id, capacity);
+        let alone = if used == Size::ALL { worker.hello.slots as usize } else { 0 };
         let now = worker.alive.then(|| WorkerSlots {
             pool: worker.hello.pool.clone(),
             engine: worker.hello.engine.clone(),
             slots: if closed { 0 } else { worker.hello.slots as usize },
-            owned: worker.owned.len(),
+            owned: worker.owned.len().max(alone),
+            capacity,
+            used,
             capabilities: worker.hello.all_capabilities(),
             queued: self.fleet.queues.len(&JobQueue::Worker(id.clone())),
         });
@@ -230,17 +277,28 @@ impl Core {
         let place = |slots: &WorkerSlots| (slots.pool.clone(), slots.engine.clone());
         let takes_steps = |slots: &Option<WorkerSlots>| slots.as_ref().is_some_and(|slots| slots.slots > 0);
         let closes = takes_steps(&before) && !takes_steps(&now);
+        let is_resized = before.as_ref().is_some_and(|before| before.capacity != capacity);
         if let Some((pool, engine)) = before.as_ref().map(place)
-            && (closes || now.as_ref().map(place) != Some((pool.clone(), engine.clone())))
+            && (closes || is_resized || now.as_ref().map(place) != Some((pool.clone(), engine.clone())))
         {
-            // It left, moved or takes no steps: what waits for it is placed again.
-            self.place_again(&Lane::Worker(pool.clone(), id.clone()));
-            self.place_again(&Lane::Engine(pool, engine));
+            // It left, moved, has another capacity or takes no steps: what waits for it is placed again.
+            self.drop_reservations(id);
+            self.place_again(&Lane::Worker(pool.clone(), id.clone(), Size::NONE));
+            self.place_again(&Lane::Engine(pool, engine, Size::NONE));
         }
-        if let Some(WorkerSlots { pool, engine, .. }) = now {
-            self.ready.mark_changed(Lane::Worker(pool.clone(), id.clone()));
-            self.ready.mark_changed(Lane::Engine(pool.clone(), engine));
+        if let Some(WorkerSlots { pool, .. }) = before.filter(|_| closes) {
+            // Steps that only it could hold now go to smaller hosts.
             self.ready.mark_pool_changed(&pool);
+        }
+        self.look_at_lanes_of(id);
+    }
+
+    /// Marks the lanes whose steps can go to a worker.
+    pub(super) fn look_at_lanes_of(&mut self, id: &WorkerId) {
+        if let Some(WorkerSlots { pool, engine, .. }) = self.slots.of_worker(id) {
+            self.ready.mark_alike_changed(&Lane::Worker(pool.clone(), id.clone(), Size::NONE));
+            self.ready.mark_alike_changed(&Lane::Engine(pool.clone(), engine.clone(), Size::NONE));
+            self.ready.mark_pool_changed(pool);
         }
     }
 }

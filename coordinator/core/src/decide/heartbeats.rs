@@ -1,5 +1,6 @@
 //! Heartbeats (P7), leases (P8), and jobs that no worker claims (P6).
 
+use longshore_protocol::capacity::Size;
 use longshore_protocol::event::Phase;
 use longshore_protocol::heartbeat::Heartbeat;
 use longshore_protocol::{Epoch, WorkerId};
@@ -72,6 +73,7 @@ impl Core {
         status.slots_free = Some(heartbeat.slots_free);
         status.disk_free_bytes = heartbeat.disk_free_bytes;
         status.full.clone_from(&heartbeat.full);
+        status.needs_room.clone_from(&heartbeat.needs_room);
         status.disk_full = heartbeat.disk_full;
         status.draining = heartbeat.draining;
         status.token_refused = heartbeat.token_refused;
@@ -95,7 +97,7 @@ impl Core {
                 self.job_gone(key, &reason, now, out);
             }
             // Another host may have room by now to rebuild the files of its parked containers.
-            self.place_again(&Lane::Worker(heartbeat.pool.clone(), worker.clone()));
+            self.place_again(&Lane::Worker(heartbeat.pool.clone(), worker.clone(), Size::NONE));
         }
     }
 

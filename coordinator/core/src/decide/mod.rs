@@ -6,7 +6,7 @@
 //!
 //! `evaluate` looks at the results that a ready step uses, `secrets` says who may have which (P29).
 //!
-//! `fill_queues` chooses whose turn it is, `placement` where a step can run, and `dispatch` writes the job. `settle`
+//! `fill_queues` chooses whose turn it is, `placement` where a step can run, `room` where it fits, and `dispatch` writes the job. `settle`
 //! retries, settles and skips. `rebuild` restores lost files (P20), `logs` closes logs (P14), `exclusive` starts
 //! exclusive steps (P18).
 //!
@@ -31,6 +31,7 @@ mod next;
 mod placement;
 mod rebuild;
 mod retry;
+mod room;
 mod rows;
 mod secrets;
 mod settle;
@@ -52,7 +53,7 @@ use super::fleet::Fleet;
 use super::journal::{
     CacheChange, CacheKey, Effect, Entry, ImageName, Input, JobQueue, Millis, RowsWanted, SecretsWanted,
 };
-use super::schedule::{Demands, EqualSteps, FairShare, Groups, Lane, Ready, RunGroups, Slots};
+use super::schedule::{Demands, EqualSteps, FairShare, Groups, Lane, Loads, Ready, Reservations, RunGroups, Slots};
 use super::state::{AttemptKey, Graph, Illegal, Ownership, State};
 
 /// The state, and whatever is derived from it and from heartbeats.
@@ -76,6 +77,8 @@ pub struct Core {
     pub(super) groups: Groups,
     run_groups: RunGroups,
     pub(super) slots: Slots,
+    loads: Loads,
+    pub(super) reservations: Reservations,
     pub(super) demands: Demands,
     equal: EqualSteps,
     resolving: BTreeMap<(RunId, ImageName), Resolving>,
@@ -181,6 +184,8 @@ impl Core {
             groups: Groups::default(),
             run_groups: RunGroups::default(),
             slots: Slots::default(),
+            loads: Loads::default(),
+            reservations: Reservations::default(),
             demands: Demands::default(),
             equal: EqualSteps::default(),
             resolving: BTreeMap::new(),

@@ -4,13 +4,15 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use longshore_protocol::capabilities::Capabilities;
+use longshore_protocol::capacity::Size;
 use longshore_protocol::job::Base;
 use longshore_protocol::outcome::{InfraCause, InfraReason};
 use longshore_protocol::{EngineId, PoolName, RunId, WorkerId};
 
+use super::room::SizedStep;
 use super::{Core, Decision};
 use crate::journal::{Entry, JobQueue, Millis};
-use crate::schedule::Lane;
+use crate::schedule::{Lane, Needs};
 use crate::state::{Run, StartSnapshot, StepFiles};
 
 /// Where a step's next attempt can go.
@@ -24,7 +26,7 @@ pub(super) enum Placement {
     /// Nowhere, because no host can get the image that the run has resolved (P24).
     ImageLost,
     /// Nowhere yet: the files are with workers that are away, and no live one could rebuild them; or the pool's
-    /// workers lack what the run needs (P28).
+    /// workers lack what the run needs (P28), or the step's devices.
     Stranded,
     /// Nowhere, because the files are lost. With the reason, if the state still counts on them.
     FilesLost(Option<String>),
@@ -45,8 +47,8 @@ impl Core {
     pub(super) fn lane(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) -> Option<Lane> {
         let run = &self.state.runs[&id];
         match self.place(run, index) {
-            Placement::Pool(_) => return Some(Lane::anywhere(&run.planned(index).spec.pool, run.pipeline.needs)),
-            Placement::Beside(Beside { lane, .. }) => return Some(lane),
+            Placement::Pool(_) => return Some(lane_anywhere(run, index)),
+            Placement::Beside(Beside { lane, .. }) => return Some(lane.for_size(run.size(index))),
             Placement::Transfer => self.add_demand(id, index, None, now),
             Placement::ImageLost => {
                 self.append(Entry::ImageResolved { run: id, name: run.image_name(index), found: None }, now, out);
@@ -72,28 +74,39 @@ impl Core {
         lacking.min_by_key(|lacking| lacking.each().count())
     }
 
-    /// P28: whether a worker may get the steps of a run.
-    pub(super) fn can_run(&self, worker: &WorkerId, run: &Run) -> bool {
-        let has = self.slots.of_worker(worker).map(|slots| slots.capabilities);
-        has.unwrap_or_default().covers(run.pipeline.needs)
+    /// P28: whether a worker may get a step with these needs.
+    pub(super) fn can_run(&self, worker: &WorkerId, needs: Needs) -> bool {
+        let needs_nothing = needs.capabilities.is_empty() && needs.host == Size::NONE;
+        self.slots.of_worker(worker).map_or(needs_nothing, |slots| slots.meets(needs))
     }
 
     /// P28: the queue for a step that may run on any host, if one has room. A shared queue cannot filter, so a job that
     /// needs more than one stands for goes to a worker's own.
-    pub(super) fn queue_anywhere(&self, run: &Run, index: usize) -> Option<JobQueue> {
+    pub(super) fn queue_anywhere(&self, run: &Run, index: usize, sized: Option<&SizedStep>) -> Option<JobQueue> {
         let (pool, needs) = (&run.planned(index).spec.pool, run.pipeline.needs);
-        if let Lane::Pool(pool) = Lane::anywhere(pool, needs) {
+        if let Lane::Pool(pool) = lane_anywhere(run, index) {
             let shared = if needs.is_empty() { JobQueue::Pool } else { JobQueue::Pool2 };
             return self.pool_has_room(&pool).then(|| shared(pool));
         }
         // A broken host ends its attempts at once, so it is always the freest.
         let before = run.steps[index].attempts.last().and_then(|attempt| attempt.queue.as_ref());
-        let open = self.slots.able_and_free(pool, needs, self.queued_in(pool));
+        let open = self.open_anywhere(pool, needs, sized);
         open.take(2).map(|worker| JobQueue::Worker(worker.clone())).min_by_key(|queue| Some(queue) == before)
     }
 
+    /// The workers on which a step that may run anywhere would start at once, the freest first.
+    pub(super) fn open_anywhere(
+        &self,
+        pool: &PoolName,
+        needs: Capabilities,
+        sized: Option<&SizedStep>,
+    ) -> impl Iterator<Item = &WorkerId> {
+        let free = self.slots.able_and_free(pool, needs, self.queued_in(pool));
+        free.filter(move |worker| sized.is_none_or(|step| self.fits(worker, sized) && self.can_run(worker, step.needs)))
+    }
+
     pub(super) fn place(&self, run: &Run, index: usize) -> Placement {
-        if self.lacking(run, index).is_some() {
+        if self.lacking(run, index).is_some() || self.too_few_gpus(run, index).is_some() {
             return Placement::Stranded;
         }
         match (run.parent(index), &run.planned(index).image) {
@@ -113,14 +126,16 @@ impl Core {
             // Without any worker, the first to return may be the one that has it.
             let nowhere =
                 if self.slots.of_pool(pool).workers == 0 { Placement::Stranded } else { Placement::ImageLost };
-            return self.place_on_snapshot(run, pool, &start, None, base).unwrap_or(nowhere);
+            return self.place_on_snapshot(self.needs(run, index), pool, &start, None, base).unwrap_or(nowhere);
         }
         let Some(cached) = run.local_cache_name(index) else { return Placement::Pool(base) };
         let name = self.fleet.cached_name(&cached, image);
         let engines = self.fleet.who_has(&name).filter_map(|worker| Some(&self.slots.of_worker(worker)?.engine));
         let mut workers = self.workers_beside(pool, engines.collect());
         // A worker that takes no steps is no reason to wait, since any other will do.
-        workers.retain(|worker| self.takes_steps(worker));
+        let gpus = run.planned(index).spec.features.shape.gpus;
+        workers
+            .retain(|worker| self.slots.of_worker(worker).is_some_and(|it| it.slots > 0 && it.capacity.gpus >= gpus));
         match self.lane_beside(pool, &workers) {
             Some(lane) => Placement::Beside(Beside { workers, owner: None, lane, base }),
             None => Placement::Pool(base),
@@ -134,14 +149,17 @@ impl Core {
         if files.snapshot.is_none() && files.parked.is_none() {
             return Placement::FilesLost(Some("another step continued in its container".to_owned())); // P19
         }
-        let owner = self.live_owner(files, pool).filter(|owner| files.parked.is_some() && self.can_run(owner, run));
+        let needs = self.needs(run, index);
+        let owner = self
+            .live_owner(files, pool)
+            .filter(|owner| files.parked.is_some() && self.can_run(owner, needs.at_least()));
         let StepFiles { execution, attempt, image, .. } = *files;
         let base = Base::Parent { execution, attempt, snapshot: files.snapshot.clone(), image };
         let start = run.start_snapshot(index);
         let placed = match &start {
-            Some(start) => self.place_on_snapshot(run, pool, start, owner, base),
+            Some(start) => self.place_on_snapshot(needs, pool, start, owner, base),
             None => owner.map(|owner| {
-                let lane = Lane::Worker(pool.clone(), owner.clone());
+                let lane = Lane::Worker(pool.clone(), owner.clone(), Size::NONE);
                 Placement::Beside(Beside { workers: vec![owner.clone()], owner: Some(owner), lane, base })
             }),
         };
@@ -161,28 +179,41 @@ impl Core {
     /// Beside a snapshot, or where it can be fetched. `None` if it cannot get to the pool.
     fn place_on_snapshot(
         &self,
-        run: &Run,
+        mut needs: Needs,
         pool: &PoolName,
         start: &StartSnapshot,
         owner: Option<WorkerId>,
         base: Base,
     ) -> Option<Placement> {
         let mut workers = self.workers_beside(pool, self.engines_with(start));
-        let beside = workers.len();
-        workers.retain(|worker| self.can_run(worker, run));
-        let has_unable = workers.len() < beside;
+        // Rather alone on a host that is too small than nowhere.
+        if needs != needs.at_least()
+            && !workers.iter().any(|worker| self.can_run(worker, needs))
+            && !self.can_transfer(pool, needs, start)
+        {
+            needs = needs.at_least();
+        }
+        workers.retain(|worker| self.can_run(worker, needs));
         if workers.iter().any(|worker| self.takes_steps(worker)) {
             workers.retain(|worker| self.takes_steps(worker));
-        } else if self.can_transfer(pool, run.pipeline.needs, start) {
+        } else if self.can_transfer(pool, needs, start) {
             return Some(Placement::Transfer);
         }
         // An Engine's lane has room whenever any of its workers has.
-        let lane = if has_unable {
-            Lane::Worker(pool.clone(), self.freest(workers.iter())?)
+        let freest = self.freest(workers.iter())?;
+        let engine = &self.slots.of_worker(&freest)?.engine;
+        let lane = if self.all_can_run(pool, engine, needs) {
+            Lane::Engine(pool.clone(), engine.clone(), Size::NONE)
         } else {
-            self.lane_beside(pool, &workers)?
+            Lane::Worker(pool.clone(), freest, Size::NONE)
         };
         Some(Placement::Beside(Beside { owner: owner.filter(|owner| workers.contains(owner)), workers, lane, base }))
+    }
+
+    /// Whether every worker of a pool beside an Engine may get a step with these needs.
+    pub(super) fn all_can_run(&self, pool: &PoolName, engine: &EngineId, needs: Needs) -> bool {
+        let mut beside = self.slots.beside(engine).filter_map(|worker| self.slots.of_worker(worker));
+        beside.all(|slots| slots.pool != *pool || slots.meets(needs))
     }
 
     fn takes_steps(&self, worker: &WorkerId) -> bool {
@@ -207,14 +238,15 @@ impl Core {
     /// The lane of the Engine with the freest of these workers.
     fn lane_beside(&self, pool: &PoolName, workers: &[WorkerId]) -> Option<Lane> {
         let freest = self.freest(workers.iter())?;
-        Some(Lane::Engine(pool.clone(), self.slots.of_worker(&freest)?.engine.clone()))
+        Some(Lane::Engine(pool.clone(), self.slots.of_worker(&freest)?.engine.clone(), Size::NONE))
     }
 
     /// The worker to send a step to, among those with room. Prefers the one with the parked container, unless it has no
     /// free slot and another worker has one.
-    pub(super) fn choose(&self, pool: &PoolName, beside: &Beside) -> Option<WorkerId> {
-        let freest = self.freest(beside.workers.iter().filter(|worker| self.worker_has_room(pool, worker)))?;
-        let owner = beside.owner.clone().filter(|owner| self.worker_has_room(pool, owner));
+    pub(super) fn choose(&self, pool: &PoolName, beside: &Beside, sized: Option<&SizedStep>) -> Option<WorkerId> {
+        let has_room = |worker: &&WorkerId| self.worker_has_room(pool, worker, sized);
+        let freest = self.freest(beside.workers.iter().filter(has_room))?;
+        let owner = beside.owner.as_ref().filter(has_room).cloned();
         let owner = owner.filter(|owner| self.spare(owner) > 0 || self.spare(&freest) <= 0);
         Some(owner.unwrap_or(freest))
     }
@@ -264,4 +296,8 @@ impl Core {
         let reported = self.fleet.slots_free(id).map_or(unowned, i64::from);
         unowned.min(reported) - count(slots.queued)
     }
+}
+
+fn lane_anywhere(run: &Run, index: usize) -> Lane {
+    Lane::anywhere(&run.planned(index).spec.pool, run.pipeline.needs, run.size(index))
 }

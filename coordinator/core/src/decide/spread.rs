@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use longshore_protocol::capabilities::Capabilities;
+use longshore_protocol::capacity::Size;
 use longshore_protocol::control::Control;
 use longshore_protocol::transfer::{Fetch, Push};
 use longshore_protocol::{EngineId, PoolName, RunId, WorkerId};
@@ -13,7 +13,7 @@ use super::fill_queues::ready_step;
 use super::placement::Placement;
 use super::{Core, Decision};
 use crate::journal::Millis;
-use crate::schedule::{Demand, DemandKey, Lane, WorkerSlots};
+use crate::schedule::{Demand, DemandKey, Lane, Needs, WorkerSlots};
 use crate::state::{RowSet, Run, StartSnapshot, is_of_row};
 
 /// Transfers of one worker at a time. An idle host must not fetch every snapshot that has steps waiting.
@@ -36,7 +36,7 @@ impl Core {
     pub(super) fn demand_key(&self, id: RunId, index: usize) -> Option<DemandKey> {
         let run = &self.state.runs[&id];
         let start = run.start_snapshot(index)?;
-        Some(Arc::new((run.planned(index).spec.pool.clone(), start.id, start.home.clone(), run.pipeline.needs)))
+        Some(Arc::new((run.planned(index).spec.pool.clone(), start.id, start.home.clone(), self.needs(run, index))))
     }
 
     /// Looks at the steps of one snapshot that still wait when the queues are full. `false` once nothing is left to do.
@@ -64,22 +64,29 @@ impl Core {
     fn share_steps(&mut self, key: &DemandKey, holders: &[WorkerId], now: Millis) {
         let open = holders.iter().filter_map(|worker| self.slots.of_worker(worker)).filter(|slots| slots.slots > 0);
         let engines: BTreeSet<EngineId> = open.map(|slots| slots.engine.clone()).collect();
-        let lane_of = |engine: &EngineId| Lane::Engine(key.0.clone(), engine.clone());
+        let lane_of = |engine: &EngineId| Lane::Engine(key.0.clone(), engine.clone(), Size::NONE);
         for engine in &engines {
             let Some(demand) = self.demands.get(key).filter(|demand| !demand.lanes.contains_key(&Some(engine.clone())))
             else {
                 continue;
             };
             let Some((Some(from), steps)) = demand.lanes.iter().max_by_key(|(_, steps)| steps.len()) else { continue };
-            let starts_sooner = self.has_free_slot(&lane_of(engine)) && !self.has_free_slot(&lane_of(from));
-            let count = (steps.len() / 2).max(usize::from(starts_sooner));
-            let may_move = |(id, _): &&(RunId, usize)| {
-                self.slots.beside(engine).all(|worker| self.can_run(worker, &self.state.runs[id]))
+            let last = steps.last().and_then(|(id, index)| self.sized(*id, *index));
+            let starts_on = |engine: &EngineId| {
+                self.has_free_slot(&lane_of(engine))
+                    && self.slots.beside(engine).any(|worker| self.fits(worker, last.as_ref()))
             };
-            for (id, index) in steps.iter().rev().take(count).filter(may_move).copied().collect::<Vec<_>>() {
+            let count = (steps.len() / 2).max(usize::from(starts_on(engine) && !starts_on(from)));
+            if count == 0 || !self.all_can_run(&key.0, engine, key.3) {
+                continue;
+            }
+            for (id, index) in steps.iter().rev().take(count).copied().collect::<Vec<_>>() {
                 let step = ready_step(&self.state.runs[&id], id, index);
-                self.ready.remove(&step);
-                self.ready.put(lane_of(engine), &step, self.state.step(id, index).ready_at);
+                let to = lane_of(engine).for_size(self.state.runs[&id].size(index));
+                if let Some(from) = self.ready.remove(&step) {
+                    self.lane_shrank(&from);
+                }
+                self.ready.put(to, &step, self.state.step(id, index).ready_at);
                 self.demands.put(Arc::clone(key), Some(engine.clone()), (id, index), now);
             }
         }
@@ -143,10 +150,13 @@ impl Core {
         let (Some(demand), Some(copies)) = (self.demands.get(key), self.fleet.transfers.get(snapshot)) else {
             return Vec::new();
         };
-        let is_able = |slots: &WorkerSlots| slots.pool == *pool && slots.capabilities.covers(*needs);
+        let is_able = |slots: &WorkerSlots| slots.pool == *pool && slots.meets(*needs);
+        let (id, index) = demand.any();
+        let size = self.state.runs[&id].size(index);
+        let places = |slots: &WorkerSlots| slots.slots.min(slots.capacity.places_for(size));
         let of_pool = |worker| self.slots.of_worker(worker).filter(|slots| is_able(slots));
-        let held: usize = holders.iter().filter_map(of_pool).map(|slots| slots.slots).sum();
-        let mut coming: usize = copies.fetching.iter().filter_map(of_pool).map(|slots| slots.slots).sum();
+        let held: usize = holders.iter().filter_map(of_pool).map(places).sum();
+        let mut coming: usize = copies.fetching.iter().filter_map(of_pool).map(places).sum();
         let mut served = self.engines_with(start);
         served.extend(copies.fetching.iter().filter_map(|worker| Some(&self.slots.of_worker(worker)?.engine)));
         let cost_ms = |has: Option<&u64>| {
@@ -164,7 +174,7 @@ impl Core {
             }
             let pays = wait_ms > cost_ms(bytes_held.get(&slots.engine));
             if pays && slots.slots > 0 && self.may_order(worker, start) && served.insert(&slots.engine) {
-                coming += slots.slots;
+                coming += places(slots);
                 receivers.push(worker.clone());
             }
         }
@@ -183,16 +193,13 @@ impl Core {
         beside.filter(|worker| self.slots.of_worker(worker).is_some_and(WorkerSlots::transfers)).collect()
     }
 
-    /// Whether a snapshot can get to a host of this pool that lacks it, and has what a run needs.
-    pub(super) fn can_transfer(&self, pool: &PoolName, needs: Capabilities, start: &StartSnapshot) -> bool {
+    /// Whether a snapshot can get to a host of this pool that lacks it, and has what a step needs.
+    pub(super) fn can_transfer(&self, pool: &PoolName, needs: Needs, start: &StartSnapshot) -> bool {
         let Some(copies) = self.fleet.transfers.get(&start.id) else { return false };
         let engines = self.engines_with(start);
         copies.given_up(self.fleet.tick).is_none()
             && (copies.pushed.is_some() || !self.senders(start).is_empty())
-            && self
-                .slots
-                .transferring(pool)
-                .any(|(_, slots)| slots.capabilities.covers(needs) && !engines.contains(&slots.engine))
+            && self.slots.transferring(pool).any(|(_, slots)| slots.meets(needs) && !engines.contains(&slots.engine))
     }
 
     /// The Engines that have a snapshot, as far as is known.

@@ -61,6 +61,8 @@ pub(crate) struct WorkerStatus {
     pub(crate) token_refused: bool,
     /// Its attempts whose output fills their share of its disk (P15).
     pub(crate) full: Vec<AttemptId>,
+    /// Its attempts that wait for memory, processors or devices.
+    pub(crate) needs_room: Vec<AttemptId>,
     /// When it was last asked for a sync, while an event is missing (P9).
     pub(crate) sync_asked: Option<u64>,
     /// Since when its heartbeats name an event that has not arrived.
@@ -184,6 +186,11 @@ impl Fleet {
     /// Whether an attempt's output fills its share of the worker's disk (P15).
     pub(crate) fn is_full(&self, worker: &WorkerId, claim: &AttemptId) -> bool {
         self.workers.get(worker).is_some_and(|status| status.full.contains(claim))
+    }
+
+    /// Whether a worker has yet to admit an attempt that it has claimed.
+    pub(crate) fn needs_room(&self, worker: &WorkerId, claim: &AttemptId) -> bool {
+        self.workers.get(worker).is_some_and(|status| status.needs_room.contains(claim))
     }
 
     /// Ticks since a worker was last heard from.

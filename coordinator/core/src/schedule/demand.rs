@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::{EngineId, PoolName, RunId, SnapshotId};
 
+use super::slots::Needs;
 use crate::journal::Millis;
 
 /// How long a step is assumed to take until a sibling has ended. Small snapshots move at once then, and large ones when
@@ -14,7 +14,7 @@ const FIRST_STEP_MS: Millis = 1000;
 
 /// With the Engine that had the snapshot first. Two runs may have found one image on different hosts, and all steps of a
 /// demand must be able to run in the same places.
-pub(crate) type DemandKey = Arc<(PoolName, SnapshotId, EngineId, Capabilities)>;
+pub(crate) type DemandKey = Arc<(PoolName, SnapshotId, EngineId, Needs)>;
 
 #[derive(Debug, Default)]
 pub(crate) struct Demands {

@@ -2,6 +2,7 @@
 //!
 //! A ready step first needs a place in its concurrency group ([`Groups`]). Then it waits in a lane ([`Ready`]) until a queue
 //! has room ([`Slots`]) and its tenant and run have received the least slot-time ([`FairShare`]).
+//! One with a size also waits until it fits beside a worker's [`Loads`] and [`Reservations`].
 //!
 //! [`Demands`] groups the same steps by the snapshot that they start from, [`EqualSteps`] by their cache key.
 
@@ -10,6 +11,7 @@ mod equal;
 mod fair_share;
 mod groups;
 mod least_first;
+mod loads;
 mod ready;
 mod run_groups;
 mod slots;
@@ -19,6 +21,7 @@ pub(crate) use self::equal::EqualSteps;
 pub use self::fair_share::WEIGHT_MAX;
 pub(crate) use self::fair_share::{FairShare, is_behind};
 pub(crate) use self::groups::{GroupMember, GroupName, Groups};
+pub(crate) use self::loads::{Loads, Reservation, Reservations};
 pub(crate) use self::ready::{Lane, Ready, ReadyStep};
 pub(crate) use self::run_groups::RunGroups;
-pub(crate) use self::slots::{Slots, WorkerSlots};
+pub(crate) use self::slots::{Needs, Slots, WorkerSlots};

@@ -8,37 +8,51 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use longshore_protocol::capabilities::Capabilities;
+use longshore_protocol::capacity::Size;
 use longshore_protocol::{EngineId, PoolName, RunId, WorkerId};
 
 use super::fair_share::FairShare;
 use super::least_first::LeastFirst;
 use crate::journal::Millis;
 
-/// Where steps can go.
+/// Where steps can go, and the [class](Size::class) of their sizes: one that waits for room holds up only its like.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lane {
     /// One worker: the files are in a parked container there.
-    Worker(PoolName, WorkerId),
+    Worker(PoolName, WorkerId, Size),
     /// Any worker of the pool beside this Engine, which has the files.
-    Engine(PoolName, EngineId),
-    /// Any worker of the pool that has these capabilities, for which no shared queue stands (P28).
-    Able(PoolName, Capabilities),
+    Engine(PoolName, EngineId, Size),
+    /// Any worker of the pool that has these capabilities (P28), and room. No shared queue stands for that.
+    Able(PoolName, Capabilities, Size),
     /// Any worker of the pool.
     Pool(PoolName),
 }
 
 impl Lane {
     pub(crate) fn pool(&self) -> &PoolName {
-        let (Self::Worker(pool, _) | Self::Engine(pool, _) | Self::Able(pool, _) | Self::Pool(pool)) = self;
+        let (Self::Worker(pool, ..) | Self::Engine(pool, ..) | Self::Able(pool, ..) | Self::Pool(pool)) = self;
         pool
     }
 
+    /// The lane to the same workers for steps of this size.
+    pub(crate) fn for_size(mut self, size: Size) -> Self {
+        if let Self::Worker(.., class) | Self::Engine(.., class) | Self::Able(.., class) = &mut self {
+            *class = size.class();
+        }
+        self
+    }
+
+    /// Whether its steps need more than a slot.
+    pub(crate) fn is_sized(&self) -> bool {
+        matches!(self, Self::Worker(.., class) | Self::Engine(.., class) | Self::Able(.., class) if *class != Size::NONE)
+    }
+
     /// The lane of steps with these needs that may run on any host.
-    pub(crate) fn anywhere(pool: &PoolName, needs: Capabilities) -> Self {
-        if Capabilities::of_second_queue().covers(needs) {
+    pub(crate) fn anywhere(pool: &PoolName, needs: Capabilities, size: Size) -> Self {
+        if size == Size::NONE && Capabilities::of_second_queue().covers(needs) {
             Self::Pool(pool.clone())
         } else {
-            Self::Able(pool.clone(), needs)
+            Self::Able(pool.clone(), needs, size.class())
         }
     }
 }
@@ -87,6 +101,17 @@ pub(crate) struct ReadyStep {
 }
 
 impl ReadyStep {
+    /// The step with the least goes first, as within a lane.
+    pub(crate) fn turn(&self, pool: &PoolName, shares: &FairShare) -> impl Ord + use<> {
+        let (of_tenant, of_run) = (shares.of_tenant(pool, &self.tenant), shares.of_runs(pool, &self.tenant)(self.run));
+        (of_tenant, Arc::clone(&self.tenant), Reverse(self.priority), of_run, self.run, self.place())
+    }
+
+    /// Whether it would go first if both waited in one lane, because they belong to one run.
+    pub(crate) fn precedes(&self, other: &Self) -> bool {
+        (self.run, self.priority) == (other.run, other.priority) && self.place() < other.place()
+    }
+
     fn place(&self) -> Place {
         (Reverse(self.depth), self.step)
     }
@@ -191,10 +216,17 @@ impl Ready {
         }
     }
 
-    /// The lanes of a pool in which steps wait for workers with further capabilities. There are few.
+    /// The lanes of a pool in which steps wait for workers with further capabilities, or for room. There are few.
     pub(crate) fn able_lanes(&self, pool: &PoolName) -> Vec<Lane> {
-        let from_first = self.lanes.range(Lane::Able(pool.clone(), Capabilities::NONE)..).map(|(lane, _)| lane);
-        from_first.take_while(|lane| matches!(lane, Lane::Able(of, _) if of == pool)).cloned().collect()
+        let from_first =
+            self.lanes.range(Lane::Able(pool.clone(), Capabilities::NONE, Size::NONE)..).map(|(lane, _)| lane);
+        from_first.take_while(|lane| matches!(lane, Lane::Able(of, ..) if of == pool)).cloned().collect()
+    }
+
+    /// The lanes with steps that lead to the same workers as this one, of any size. There are few.
+    pub(crate) fn alike(&self, lane: &Lane) -> Vec<Lane> {
+        let [least, most] = [Size::NONE, Size::ALL].map(|size| lane.clone().for_size(size));
+        self.lanes.range(least..=most).map(|(lane, _)| lane.clone()).collect()
     }
 
     /// The number of steps in a lane.
@@ -221,6 +253,11 @@ impl Ready {
         if self.lanes.contains_key(&lane) {
             self.changed.insert(lane);
         }
+    }
+
+    /// The same for the lanes that are [alike](Self::alike).
+    pub(crate) fn mark_alike_changed(&mut self, lane: &Lane) {
+        self.changed.extend(self.alike(lane));
     }
 
     /// The same for the lanes of a whole pool.

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use longshore_protocol::capabilities::{Capabilities, Capability};
+use longshore_protocol::capacity::{Capacity, Size};
 use longshore_protocol::{EngineId, PoolName, WorkerId};
 
 /// The slots of all live workers, by worker and by pool.
@@ -19,6 +20,24 @@ pub(crate) struct Slots {
     idle: BTreeMap<PoolName, BTreeSet<WorkerId>>,
     /// By pool: all workers, the one with the least [load](WorkerSlots::load) first.
     by_load: BTreeMap<PoolName, BTreeSet<(isize, WorkerId)>>,
+    /// By pool: how many workers of each kind take steps and have reported their capacity. INVARIANT: no count is 0.
+    kinds: BTreeMap<PoolName, BTreeMap<(Capacity, Capabilities), usize>>,
+}
+
+/// What a worker must have to get a step, however busy it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Needs {
+    /// Those of the step's run (P28).
+    pub(crate) capabilities: Capabilities,
+    /// Its devices; its memory and processors only if they rule out some workers of its pool.
+    pub(crate) host: Size,
+}
+
+impl Needs {
+    /// Without what a smaller host can make up for by running the step alone.
+    pub(crate) fn at_least(self) -> Self {
+        Self { host: Size { gpus: self.host.gpus, ..Size::NONE }, ..self }
+    }
 }
 
 /// One live worker.
@@ -28,17 +47,22 @@ pub(crate) struct WorkerSlots {
     pub(crate) engine: EngineId,
     /// 0 while it takes no jobs.
     pub(crate) slots: usize,
-    /// Attempts that it owns.
+    /// Attempts that it owns. One that runs alone counts for all slots.
     pub(crate) owned: usize,
     /// Jobs in its own queue.
     pub(crate) queued: usize,
     pub(crate) capabilities: Capabilities,
+    pub(crate) capacity: Capacity,
+    /// The charges of those attempts and jobs.
+    pub(crate) used: Size,
 }
 
 /// A pool's live workers together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PoolSlots {
     pub(crate) workers: usize,
+    /// Those that have reported their capacity.
+    pub(crate) measured: usize,
     /// The slots of those that read the pool's second queue (P28).
     pub(crate) pool2_slots: usize,
     pub(crate) slots: usize,
@@ -60,6 +84,14 @@ impl WorkerSlots {
     /// Negative while it has spare slots; else the number of jobs that wait for one.
     fn load(&self) -> isize {
         (self.owned + self.queued).cast_signed() - self.slots.cast_signed()
+    }
+
+    pub(crate) fn meets(&self, needs: Needs) -> bool {
+        self.capabilities.covers(needs.capabilities) && self.capacity.holds(needs.host)
+    }
+
+    fn kind(&self) -> Option<(Capacity, Capabilities)> {
+        (self.slots > 0 && !self.capacity.is_unknown()).then_some((self.capacity, self.capabilities))
     }
 
     /// Whether it can push, fetch and resolve.
@@ -95,9 +127,11 @@ impl Slots {
         if before == now {
             return before;
         }
+        self.count_kinds(before.as_ref(), now.as_ref());
         if let Some(before) = &before {
             let pool = self.pools.entry(before.pool.clone()).or_default();
             pool.workers -= 1;
+            pool.measured -= usize::from(!before.capacity.is_unknown());
             pool.pool2_slots -= before.pool2_slots();
             pool.slots -= before.slots;
             pool.spare -= before.spare();
@@ -116,6 +150,7 @@ impl Slots {
         if let Some(now) = now {
             let pool = self.pools.entry(now.pool.clone()).or_default();
             pool.workers += 1;
+            pool.measured += usize::from(!now.capacity.is_unknown());
             pool.pool2_slots += now.pool2_slots();
             pool.slots += now.slots;
             pool.spare += now.spare();
@@ -128,6 +163,42 @@ impl Slots {
             self.workers.insert(worker.clone(), now);
         }
         before
+    }
+
+    fn count_kinds(&mut self, before: Option<&WorkerSlots>, now: Option<&WorkerSlots>) {
+        let [before, now] = [before, now].map(|slots| slots.and_then(|slots| Some((&slots.pool, slots.kind()?))));
+        if before == now {
+            return;
+        }
+        if let Some((pool, kind)) = before
+            && let Some(kinds) = self.kinds.get_mut(pool)
+            && let Some(count) = kinds.remove(&kind).filter(|count| *count > 1)
+        {
+            kinds.insert(kind, count - 1);
+        }
+        if let Some((pool, kind)) = now {
+            *self.kinds.entry(pool.clone()).or_default().entry(kind).or_default() += 1;
+        }
+    }
+
+    /// A step goes to a host that holds it, if its pool has one. Else it goes to those with the most memory.
+    pub(crate) fn needs(&self, pool: &PoolName, capabilities: Capabilities, size: Size) -> Needs {
+        let least = Needs { capabilities, host: size }.at_least();
+        if size == least.host {
+            return least;
+        }
+        let kinds = self.kinds.get(pool).into_iter().flat_map(BTreeMap::keys);
+        let able = kinds.filter(|(capacity, has)| has.covers(capabilities) && capacity.holds(least.host));
+        let hosts = || able.clone().map(|(capacity, _)| capacity);
+        let host = if hosts().any(|capacity| capacity.holds(size)) {
+            size
+        } else {
+            let most = hosts().map(|capacity| capacity.memory_bytes.unwrap_or(u64::MAX)).max().unwrap_or(0);
+            // Within a tenth: machines of one type differ by some megabytes, and all of them should work.
+            let memory_bytes = if size.memory_bytes <= most { size.memory_bytes } else { most / 10 * 9 };
+            Size { memory_bytes, ..least.host }
+        };
+        if hosts().all(|capacity| capacity.holds(host)) { least } else { Needs { capabilities, host } }
     }
 
     pub(crate) fn of_worker(&self, worker: &WorkerId) -> Option<&WorkerSlots> {

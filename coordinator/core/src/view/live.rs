@@ -28,6 +28,8 @@ pub struct LiveStep {
     pub lease_ticks: u64,
     /// P15: its output fills its share of the worker's disk.
     pub output_full: bool,
+    /// Its worker has claimed it, and waits until other steps leave room.
+    pub needs_room: bool,
     /// P20: its parent's files are there, but no live worker can use or rebuild them.
     pub reach: Option<Reach>,
 }
@@ -58,7 +60,8 @@ impl Core {
         let attempt = step.attempts.last().filter(|attempt| attempt.end.is_none());
         let owner = attempt.and_then(|attempt| attempt.owner.as_ref());
         let files = run.parent(index).and_then(|parent| run.available_files(parent));
-        let out_of_reach = files.filter(|_| self.stranded.contains(&(id, index)) && self.lacking(run, index).is_none());
+        let has_able_worker = || self.lacking(run, index).is_none() && self.too_few_gpus(run, index).is_none();
+        let out_of_reach = files.filter(|_| self.stranded.contains(&(id, index)) && has_able_worker());
         Some(LiveStep {
             now_ms: now,
             waits: self.waits_for(id, index),
@@ -71,6 +74,7 @@ impl Core {
             owner_silent_ticks: owner.map_or(0, |owner| self.fleet.silence(owner)),
             lease_ticks: u64::from(self.config.lease_ticks),
             output_full: owner.is_some_and(|owner| self.fleet.is_full(owner, &self.state.attempt_id(key))),
+            needs_room: owner.is_some_and(|owner| self.fleet.needs_room(owner, &self.state.attempt_id(key))),
             reach: out_of_reach.map(|files| Reach {
                 engine: files.engine.clone(),
                 worker: files.worker.clone(),

@@ -11,6 +11,7 @@ mod waiting;
 use std::collections::BTreeMap;
 
 use longshore_protocol::capabilities::Capabilities;
+use longshore_protocol::capacity::Capacity;
 use longshore_protocol::event::{Phases, Usage};
 use longshore_protocol::features::Outputs;
 use longshore_protocol::output::Offsets;
@@ -212,7 +213,10 @@ pub struct WorkerView {
     pub capabilities: Capabilities,
     /// How many steps it runs at the same time.
     pub slots: u32,
-    /// How many of them are free, as last reported.
+    /// The memory, processors and devices that it has for them. Absent for workers before 0.3.0.
+    #[serde(default, skip_serializing_if = "Capacity::is_unknown")]
+    pub capacity: Capacity,
+    /// How many slots are free, as last reported.
     pub slots_free: u32,
     /// How many attempts it has claimed and not finished. `None` from older coordinators.
     #[serde(default, skip_serializing_if = "Option::is_none")]

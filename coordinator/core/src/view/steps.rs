@@ -55,6 +55,7 @@ impl Core {
                 version: worker.hello.version.clone(),
                 capabilities: worker.hello.all_capabilities(),
                 slots: worker.hello.slots,
+                capacity: worker.hello.capacity,
                 slots_free: status.and_then(|status| status.slots_free).unwrap_or(0),
                 running: u32::try_from(worker.owned.len()).ok(),
                 alive: worker.alive,

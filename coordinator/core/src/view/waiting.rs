@@ -1,6 +1,7 @@
 //! What a step waits for.
 
 use longshore_protocol::capabilities::Capabilities;
+use longshore_protocol::capacity::Size;
 use longshore_protocol::{PoolName, RunId, StepName, WorkerId};
 
 use crate::decide::{Core, group_member};
@@ -62,6 +63,22 @@ pub enum WaitsFor {
         /// What the workers lack.
         lacking: Capabilities,
     },
+    /// A worker of its pool with enough devices.
+    Gpus {
+        /// The pool.
+        pool: PoolName,
+        /// How many the step needs.
+        wanted: u32,
+        /// The most that a worker has.
+        most: u32,
+    },
+    /// Memory, processors or devices: no worker that can run it has enough free, or has that for a step before it.
+    Room {
+        /// What it needs.
+        size: Size,
+        /// The worker that keeps room for it, if it is the first of those that wait.
+        kept_by: Option<WorkerId>,
+    },
     /// Its turn: the queues that it could go to are full.
     Turn {
         /// The pool.
@@ -107,6 +124,10 @@ impl Core {
         if let Some(lacking) = self.lacking(run, index) {
             return Some(WaitsFor::AbleWorker { pool: run.planned(index).spec.pool.clone(), lacking });
         }
+        if let Some(most) = self.too_few_gpus(run, index) {
+            let spec = &run.planned(index).spec;
+            return Some(WaitsFor::Gpus { pool: spec.pool.clone(), wanted: spec.features.shape.gpus, most });
+        }
         if let Some(waits) = self.waits_for_turn(id, index) {
             return Some(waits);
         }
@@ -135,6 +156,18 @@ impl Core {
         Some(WaitsFor::Backoff { until_ms: not_before })
     }
 
+    fn waits_for_room(&self, id: RunId, index: usize, lane: &Lane) -> Option<WaitsFor> {
+        let (size, keeper) = (self.state.runs[&id].size(index), self.reservations.worker_of(lane));
+        let is_own = |worker: &&WorkerId| {
+            self.reservations.at(worker).iter().any(|held| (held.step.run, held.step.step) == (id, index))
+        };
+        let fits_nowhere = self.sized(id, index).is_some_and(|step| {
+            self.hosts_for(&step).next().is_some()
+                && !self.hosts_for(&step).any(|(worker, _)| self.may_queue(worker, Some(&step)))
+        });
+        (keeper.is_some() || fits_nowhere).then(|| WaitsFor::Room { size, kept_by: keeper.filter(is_own).cloned() })
+    }
+
     /// The step is ready, and another one goes first.
     fn waits_for_turn(&self, id: RunId, index: usize) -> Option<WaitsFor> {
         let run = &self.state.runs[&id];
@@ -157,14 +190,17 @@ impl Core {
         if self.slots.of_pool(&pool).workers == 0 {
             return Some(WaitsFor::Worker { pool });
         }
+        if let Some(room) = self.waits_for_room(id, index, lane) {
+            return Some(room);
+        }
         let queued = match &**lane {
             Lane::Pool(pool) => self.queued_in(pool),
-            Lane::Able(pool, needs) => self.slots.able(pool, *needs).map(|(_, slots)| slots.queued).sum(),
-            Lane::Engine(_, engine) => {
+            Lane::Able(pool, needs, _) => self.slots.able(pool, *needs).map(|(_, slots)| slots.queued).sum(),
+            Lane::Engine(_, engine, _) => {
                 let queues = self.slots.beside(engine).map(|worker| JobQueue::Worker(worker.clone()));
                 queues.map(|queue| self.fleet.queues.len(&queue)).sum()
             }
-            Lane::Worker(_, worker) => self.fleet.queues.len(&JobQueue::Worker(worker.clone())),
+            Lane::Worker(_, worker, _) => self.fleet.queues.len(&JobQueue::Worker(worker.clone())),
         };
         let (waiting, priority) = (self.ready.len(lane), planned.priority);
         let slots = self.slots.able(&pool, run.pipeline.needs).map(|(_, slots)| slots.slots).sum();

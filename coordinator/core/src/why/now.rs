@@ -66,6 +66,17 @@ fn waits_for_turn(waits: &WaitsFor) -> Option<String> {
         WaitsFor::AbleWorker { pool, lacking } => {
             format!("its pipeline has {lacking}, which the workers of pool {pool} do not know: upgrade one of them")
         }
+        WaitsFor::Gpus { pool, wanted, most } => {
+            let has = if *most == 0 { "any".to_owned() } else { format!("more than {most}") };
+            let wanted = counted(*wanted, "GPU");
+            format!("it needs {wanted}, and no worker of pool {pool} has {has}: start one with `--gpus`")
+        }
+        WaitsFor::Room { size, kept_by: Some(worker) } => {
+            format!("it waits for {size}: {} keeps room for it as its steps end", words::worker(worker))
+        }
+        WaitsFor::Room { size, kept_by: None } => {
+            format!("it waits for {size}: the workers that can run it are full, or keep room for steps before it")
+        }
         WaitsFor::Transfer => "it waits until a host of its pool has fetched the files that it starts from".to_owned(),
         WaitsFor::Image { reference } => format!("it waits until a worker has found or pulled the image {reference}"),
         WaitsFor::Worker { pool } => no_worker(pool.as_str()),
@@ -142,6 +153,9 @@ fn at_worker(timeline: &Timeline<'_>, present: Option<&LiveStep>) -> Vec<String>
         now.push("it is exclusive: its command starts once the coordinator has sent the go (P18)".to_owned());
     }
     let Some(present) = present else { return now };
+    if present.needs_room && preparing {
+        now.push("it waits there until other steps leave enough memory, processors or GPUs".to_owned());
+    }
     // Heartbeats come every few seconds. A shorter silence means nothing.
     if present.owner_silent_ticks * 3 > present.lease_ticks {
         let left = present.lease_ticks.saturating_sub(present.owner_silent_ticks);

@@ -47,6 +47,7 @@ mod followers;
 mod shared_faults;
 
 // Whose turn it is.
+mod capacity;
 mod concurrency_groups;
 mod fair_share;
 mod mixed_fleets;

@@ -11,6 +11,7 @@ use longshore_engine::{ContainerSpec, EngineError};
 use longshore_protocol::job::{Network, Resources};
 use uuid::Uuid;
 
+use super::devices;
 use super::shape::{is_wrong_shape, with_shape};
 use crate::api::{Api, ProxyEnvironment};
 
@@ -90,7 +91,7 @@ pub(crate) fn direct_body(
         user: command.user.clone(),
         attach_stdout: Some(true),
         attach_stderr: Some(true),
-        host_config: Some(with_shape(host_config(&spec.resources), &spec.shape, &spec.tenant)),
+        host_config: Some(step_config(spec)),
         ..bare_body(spec, image)
     }
 }
@@ -104,13 +105,18 @@ pub(crate) fn supervised_body(
     has_ipv6: bool,
 ) -> ContainerCreateBody {
     let hosts = (!spec.hosts.is_empty()).then(|| spec.hosts.iter().map(|name| format!("{name}:127.0.0.1")).collect());
-    let host = HostConfig { extra_hosts: hosts, ..host_config(&spec.resources) };
-    let host = with_shape(host, &spec.shape, &spec.tenant);
+    let host = HostConfig { extra_hosts: hosts, ..step_config(spec) };
     let body = |host| ContainerCreateBody { host_config: Some(host), ..bare_body(spec, image) };
     match joined {
         Some(network) => body(HostConfig { network_mode: Some(network), ..host }),
         None => own_network(body(host), spec.network, has_ipv6),
     }
+}
+
+/// A step's limits, shape and devices.
+fn step_config(spec: &ContainerSpec) -> HostConfig {
+    let device_requests = devices::requests(&spec.command.provided.devices);
+    with_shape(HostConfig { device_requests, ..host_config(&spec.resources) }, &spec.shape, &spec.tenant)
 }
 
 /// The user of a container's first command, unless that is root.

@@ -1,6 +1,7 @@
 //! Containers: what they are given, and how they are created, ended and removed.
 
 mod create;
+mod devices;
 mod ipv6;
 mod layer;
 mod shape;

@@ -65,12 +65,28 @@ impl HostCaches for DockerEngine {
         Ok(names.filter_map(|name| HostCache::parse(&name)).collect())
     }
 
+    fn take_pulled(&self) -> Vec<HostCache> {
+        self.parts.images.take_pulled()
+    }
+
     async fn remove_host_cache(&self, cache: &HostCache) -> Result<bool, EngineError> {
         let (api, client) = (&self.parts.api, self.parts.api.client());
+        let name = match HostCache::parse_pulled(cache.name()) {
+            Some((reference, hash))
+                if self.parts.images.find(reference).await?.is_some_and(|it| it.image.hash == hash) =>
+            {
+                reference
+            }
+            Some(_) => return Ok(true),
+            None => cache.name(),
+        };
         let call = async {
             match cache {
-                HostCache::Volume(name) => client.remove_volume(name, None::<RemoveVolumeOptions>).await,
-                HostCache::Image(name) => client.remove_image(name, None::<RemoveImageOptions>, None).await.map(drop),
+                HostCache::Volume(_) => client.remove_volume(name, None::<RemoveVolumeOptions>).await,
+                // By name and without force: an image that somebody has given another name only loses this one.
+                HostCache::Image(_) | HostCache::Pulled(_) => {
+                    client.remove_image(name, None::<RemoveImageOptions>, None).await.map(drop)
+                }
             }
         };
         match api.limited("remove", REMOVE, call).await {

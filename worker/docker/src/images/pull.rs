@@ -10,7 +10,7 @@ use futures_util::future::{BoxFuture, FutureExt, Shared};
 use futures_util::stream::StreamExt;
 use longshore_engine::call_limits::CallLimit;
 use longshore_engine::layers::{Layered, RegistryAccess};
-use longshore_engine::{EngineError, Image};
+use longshore_engine::{EngineError, HostCache, Image};
 use longshore_protocol::features::Build;
 use longshore_protocol::process::blocking;
 use parking_lot::{Mutex, MutexGuard};
@@ -34,13 +34,21 @@ pub(crate) struct Images {
     config_dir: Arc<Path>,
     /// The pulls that have not ended, by full reference.
     pulls: Arc<Mutex<HashMap<String, Pull>>>,
+    /// What was pulled, until the worker takes note of it. It does so at least once an hour.
+    pulled: Arc<Mutex<Vec<HostCache>>>,
     /// Limits the pulls that run at once. The wait for it does not count towards a pull's time limit.
     limit: Arc<CallLimit>,
 }
 
 impl Images {
     pub(crate) fn new(api: Api, config_dir: PathBuf) -> Self {
-        Self { api, config_dir: config_dir.into(), pulls: Arc::default(), limit: Arc::new(CallLimit::pulls()) }
+        let limit = Arc::new(CallLimit::pulls());
+        Self { api, config_dir: config_dir.into(), pulls: Arc::default(), pulled: Arc::default(), limit }
+    }
+
+    /// What was pulled since the last call.
+    pub(crate) fn take_pulled(&self) -> Vec<HostCache> {
+        std::mem::take(&mut self.pulled.lock())
     }
 
     /// Pulls an image unless it is here.
@@ -110,11 +118,13 @@ impl Images {
             return Ok(image);
         }
         self.pull(reference).await?;
-        self.look_up(reference).await?.ok_or_else(|| EngineError::Refused {
+        let image = self.look_up(reference).await?.ok_or_else(|| EngineError::Refused {
             operation: "pull",
             status: 500,
             reason: format!("{reference} was pulled and is not here: was it removed in the same moment?"),
-        })
+        })?;
+        self.pulled.lock().push(HostCache::pulled(&reference.to_string(), image.hash));
+        Ok(image)
     }
 
     /// Pulls one tag or digest. Errors also come inside an answer that began with 200.

@@ -56,8 +56,17 @@ pub(super) fn command_of(task: &Task) -> CommandSpec {
         summary: summary.then(|| StepFile::Summary.path(is_supervised)),
     };
     let (secrets, unmounted) = (task.secrets.clone(), spec.features.unmounted.clone());
+    let devices = task.room.as_ref().map(|room| room.devices.clone()).unwrap_or_default();
     let command = CommandSpec {
-        provided: Provided { secrets, values, summary, row: None, caches: caches::mounts(&task.job), unmounted },
+        provided: Provided {
+            secrets,
+            values,
+            summary,
+            row: None,
+            caches: caches::mounts(&task.job),
+            unmounted,
+            devices,
+        },
         ..command::of(&task.fence, spec, &task.entrypoint, command::environment(*run, step, *attempt, spec, paths))
     };
     rows::give(command, spec, is_supervised)

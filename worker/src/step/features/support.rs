@@ -11,6 +11,11 @@ use crate::step::task::End;
 
 /// P28: the job may have been on its queue before this worker replaced a newer one.
 pub(super) fn check_needs<E: Engine>(context: &Context<E>, job: &Job) -> Result<(), End> {
+    let (needs, has) = (job.spec.features.shape.gpus, context.admission.capacity.gpus);
+    if needs > has {
+        let reason = format!("the step has `gpus: {needs}`, and `--gpus` of worker {} names {has}", context.id);
+        return Err(End::infra(InfraStage::Prepare, reason));
+    }
     let lacking = job.needs.without(Capabilities::of_this_version());
     if lacking.is_empty() {
         return Ok(());

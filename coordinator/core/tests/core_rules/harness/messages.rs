@@ -2,6 +2,7 @@
 
 use longshore_core::journal::JobQueue;
 use longshore_protocol::capabilities::Capabilities;
+use longshore_protocol::capacity::Capacity;
 use longshore_protocol::event::{AttemptId, AttemptRecord, AttemptResult, Finished, Hello, Phase};
 use longshore_protocol::job::Base;
 use longshore_protocol::output::Offsets;
@@ -61,6 +62,7 @@ pub(crate) fn hello(engine: &str, slots: u32, records: Vec<AttemptRecord>) -> He
         records,
         transfers: false,
         capabilities: Capabilities::NONE,
+        capacity: Capacity::default(),
         key: None,
     }
 }

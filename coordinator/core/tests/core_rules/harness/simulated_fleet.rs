@@ -10,6 +10,7 @@ use longshore_core::journal::{Effect, Input, JobQueue, Millis};
 use longshore_core::{Core, CoreConfig};
 use longshore_pipeline::PlannedStep;
 use longshore_protocol::capabilities::Capabilities;
+use longshore_protocol::capacity::Capacity;
 use longshore_protocol::event::{AttemptId, AttemptResult, Event, EventMessage, Finished, Hello};
 use longshore_protocol::job::{Base, Handover, Job};
 use longshore_protocol::{EngineId, Epoch, Incarnation, Outcome, PoolName, RunId, WorkerId};
@@ -123,6 +124,7 @@ impl SimulatedFleet {
             records: Vec::new(),
             transfers: false,
             capabilities,
+            capacity: Capacity::default(),
             key: None,
         };
         self.send(index, Event::Hello(hello));

@@ -3,6 +3,7 @@
 use longshore_core::Decision;
 use longshore_core::journal::Input;
 use longshore_protocol::capabilities::Capabilities;
+use longshore_protocol::capacity::Capacity;
 use longshore_protocol::event::{
     AttemptId, AttemptRecord, AttemptResult, Event, EventMessage, Finished, Hello, Started,
 };
@@ -53,6 +54,13 @@ impl TestCore {
         self.senders.insert(worker, Sender::new(worker, slots, FIRST_START));
         let capabilities = Capabilities::of_this_version();
         self.event(worker, Event::Hello(Hello { capabilities, ..hello(worker, slots, Vec::new()) }))
+    }
+
+    /// The same with a capacity.
+    pub(crate) fn join_sized(&mut self, worker: &'static str, slots: u32, capacity: Capacity) -> Decision {
+        self.senders.insert(worker, Sender::new(worker, slots, FIRST_START));
+        let capabilities = Capabilities::of_worker(capacity);
+        self.event(worker, Event::Hello(Hello { capabilities, capacity, ..hello(worker, slots, Vec::new()) }))
     }
 
     /// A worker of 0.2.0 joins.
@@ -132,7 +140,9 @@ impl TestCore {
             evictable: Vec::new(),
             transfers: false,
             capabilities: Capabilities::NONE,
+            capacity: Capacity::default(),
             key: None,
+            needs_room: Vec::new(),
             needs_secrets: Vec::new(),
         }
     }

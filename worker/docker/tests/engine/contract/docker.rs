@@ -11,7 +11,8 @@ use bollard::query_parameters::{
 };
 use futures_util::{StreamExt, TryStreamExt, future};
 use longshore_engine::prelude::*;
-use longshore_engine::{Cleaned, EngineError, ErrorClass};
+use longshore_engine::{Cleaned, EngineError, ErrorClass, HostCache};
+use longshore_protocol::ImageHash;
 use longshore_protocol::job::{Network, Resources};
 use longshore_test_kit::services;
 use longshore_test_kit::wait::poll;
@@ -72,7 +73,14 @@ async fn twenty_requests_for_an_image_make_one_pull() {
         future::ready(actor.and_then(|actor| actor.id).as_deref() == Some(reference.as_str()))
     });
     assert_eq!(pulls.count().await, 1);
-    client.remove_image(&reference, None::<RemoveImageOptions>, None).await.unwrap();
+
+    let pulled = HostCache::pulled(&reference, ids[0].hash);
+    assert_eq!(bench.engine.take_pulled(), std::slice::from_ref(&pulled));
+    let replaced = HostCache::pulled(&reference, ImageHash::of(b"what the name stood for before"));
+    for (image, stays) in [(replaced, true), (pulled, false)] {
+        assert!(bench.engine.remove_host_cache(&image).await.unwrap());
+        assert_eq!(client.inspect_image(&reference).await.is_ok(), stays);
+    }
     bench.clean().await;
 }
 

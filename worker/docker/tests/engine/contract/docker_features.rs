@@ -204,3 +204,23 @@ fn some_process_has(text: &str) -> bool {
     let mut dirs = std::fs::read_dir("/proc").unwrap().flatten();
     dirs.any(|dir| std::fs::read_to_string(dir.path().join("cmdline")).is_ok_and(|line| line.contains(text)))
 }
+
+#[tokio::test]
+async fn a_device_that_the_engine_lacks_is_its_hosts_fault() {
+    for bench in in_both_ways().await {
+        let engine = bench.begun().await;
+        engine.ensure_image(IMAGE).await.unwrap();
+        for (device, says) in [("GPU-of-no-host", "gpu"), ("example.com/none=0", "cdi")] {
+            let mut spec = bench.spec("true");
+            (spec.shape.gpus, spec.command.provided.devices) = (1, vec![device.to_owned()]);
+            let started = async {
+                engine.create(&spec).await?;
+                engine.start(&spec.name, &spec.command).await
+            };
+            let error = started.await.unwrap_err();
+            let is_about_it = |reason: &str| reason.to_lowercase().contains(says);
+            assert!(matches!(&error, EngineError::Refused { reason, .. } if is_about_it(reason)), "{error:?}");
+        }
+        bench.clean().await;
+    }
+}

@@ -1,0 +1,181 @@
+//! Whether a host has the memory, processors and devices for a step (`docs/internals/decisions/capacity.md`).
+//!
+//! A step with a size stays in the core until it fits somewhere. Meanwhile one worker keeps room for it.
+
+use longshore_protocol::capacity::Size;
+use longshore_protocol::job::Handover;
+use longshore_protocol::{RunId, WorkerId};
+
+use super::Core;
+use super::fill_queues::ready_step;
+use crate::journal::JobQueue;
+use crate::schedule::{Lane, Needs, Reservation, WorkerSlots};
+use crate::state::{AttemptKey, Run, Stage};
+
+/// A step in a lane that needs more than a slot.
+pub(crate) struct SizedStep {
+    pub(crate) wants: Reservation,
+    pub(super) needs: Needs,
+}
+
+impl Run {
+    pub(crate) fn size(&self, index: usize) -> Size {
+        Size::of(&self.planned(index).spec)
+    }
+}
+
+impl Core {
+    /// What a worker must have to get a step, with the fleet as it is now.
+    pub(crate) fn needs(&self, run: &Run, index: usize) -> Needs {
+        self.slots.needs(&run.planned(index).spec.pool, run.pipeline.needs, run.size(index))
+    }
+
+    /// The most devices of any worker that could get a step, if that is too few. `None` if the pool has no workers.
+    pub(crate) fn too_few_gpus(&self, run: &Run, index: usize) -> Option<u32> {
+        let spec = &run.planned(index).spec;
+        let wanted = spec.features.shape.gpus;
+        let counts = || self.slots.able(&spec.pool, run.pipeline.needs).map(|(_, slots)| slots.capacity.gpus);
+        if wanted == 0 || counts().any(|count| count >= wanted) { None } else { counts().max() }
+    }
+
+    /// `None` if the step needs only a slot, or is in no lane.
+    pub(crate) fn sized(&self, id: RunId, index: usize) -> Option<SizedStep> {
+        let run = &self.state.runs[&id];
+        let size = Some(run.size(index)).filter(|size| *size != Size::NONE)?;
+        let lane = Lane::clone(self.ready.lane_of(id, index)?);
+        Some(SizedStep {
+            wants: Reservation { lane, step: ready_step(run, id, index), size },
+            needs: self.needs(run, index),
+        })
+    }
+
+    /// Whether a step fits on a worker now, beside its attempts and the room that it keeps for others.
+    pub(super) fn fits(&self, worker: &WorkerId, step: Option<&SizedStep>) -> bool {
+        let (Some(step), Some(slots)) = (step, self.slots.of_worker(worker)) else { return step.is_none() };
+        let (size, taken) = (step.wants.size, slots.used + self.kept_for_others(worker, slots, step));
+        if size.gpus > slots.capacity.gpus.into() {
+            false
+        } else if slots.capacity.is_unknown() {
+            // Nothing would keep an older worker from starting too many. Where all are such, slots count as before.
+            size.memory_bytes == 0 || taken.memory_bytes == 0 || self.slots.of_pool(&slots.pool).measured == 0
+        } else {
+            slots.capacity.admits(taken, size)
+        }
+    }
+
+    /// Whether a step may go into a worker's queue as far as its size matters. While all slots are taken, one that needs no
+    /// more than a slot's share is queued ahead like any other: it will wait for the slot only.
+    pub(crate) fn may_queue(&self, worker: &WorkerId, step: Option<&SizedStep>) -> bool {
+        let waits_for_slot = |(step, slots): (&SizedStep, &WorkerSlots)| {
+            slots.spare() == 0
+                && !slots.capacity.is_unknown()
+                && slots.capacity.places_for(step.wants.size) >= slots.slots
+                && slots.capacity.holds(step.wants.size)
+                && self.kept_for_others(worker, slots, step) == Size::NONE
+        };
+        self.fits(worker, step) || step.zip(self.slots.of_worker(worker)).is_some_and(waits_for_slot)
+    }
+
+    /// The reservations that came before a step's own, except those of steps that it would overtake in one lane too.
+    fn kept_for_others(&self, worker: &WorkerId, slots: &WorkerSlots, step: &SizedStep) -> Size {
+        let earlier = self.reservations.at(worker).iter().take_while(|other| other.lane != step.wants.lane);
+        let ahead = earlier.filter(|other| !self.goes_before(&slots.pool, &step.wants.step, &other.step));
+        ahead.map(|other| slots.capacity.charge(other.size)).sum()
+    }
+
+    /// The workers that take steps, and to which a step could go from its lane.
+    pub(crate) fn hosts_for<'a>(
+        &'a self,
+        step: &'a SizedStep,
+    ) -> impl Iterator<Item = (&'a WorkerId, &'a WorkerSlots)> {
+        let known = |worker: &'a WorkerId| Some((worker, self.slots.of_worker(worker)?));
+        let hosts: Box<dyn Iterator<Item = _>> = match &step.wants.lane {
+            Lane::Pool(pool) | Lane::Able(pool, ..) => {
+                Box::new(self.slots.able(pool, step.needs.capabilities).filter(|(_, slots)| slots.meets(step.needs)))
+            }
+            Lane::Engine(_, engine, _) => Box::new(self.slots.beside(engine).filter_map(known)),
+            Lane::Worker(_, worker, _) => Box::new(known(worker).into_iter()),
+        };
+        let (pool, least) = (step.wants.lane.pool(), step.needs.at_least());
+        hosts.filter(move |(_, slots)| slots.slots > 0 && slots.pool == *pool && slots.meets(least))
+    }
+
+    /// The first step of a lane without a reservation, if a free slot would not help it. It must reserve without waiting for
+    /// one: smaller steps take each slot at once.
+    pub(super) fn fits_nowhere(&mut self, lane: &Lane) -> Option<SizedStep> {
+        if !lane.is_sized() || self.reservations.worker_of(lane).is_some() {
+            return None;
+        }
+        let first = self.ready.first(lane, &self.shares)?;
+        let step = self.sized(first.run, first.step)?;
+        let may_go = self.hosts_for(&step).any(|(worker, _)| self.may_queue(worker, Some(&step)));
+        (!may_go).then_some(step)
+    }
+
+    /// Has a worker keep room for the first step of a lane: the one that did so far, else the one with the least to wait for.
+    pub(super) fn reserve(&mut self, step: &SizedStep) {
+        let lane = &step.wants.lane;
+        let held = self.reservations.worker_of(lane);
+        let serves = |slots: &WorkerSlots| slots.slots > 0 && slots.meets(step.needs);
+        let kept = held.filter(|worker| self.slots.of_worker(worker).is_some_and(serves));
+        let wait = |(worker, slots): &(&WorkerId, &WorkerSlots)| {
+            (Some(*worker) != held, self.reservations.at(worker).len(), slots.owned + slots.queued)
+        };
+        let worker = kept.or_else(|| Some(self.hosts_for(step).min_by_key(wait)?.0)).cloned();
+        if worker.as_ref() != held {
+            self.release_room(lane);
+        }
+        if let Some(worker) = worker
+            && self.reservations.put(&worker, &step.wants)
+        {
+            self.look_at_lanes_of(&worker);
+            self.stop_yielding(lane.pool());
+        }
+    }
+
+    /// A lane needs its reservation no longer.
+    pub(super) fn release_room(&mut self, lane: &Lane) {
+        if let Some(worker) = self.reservations.remove(lane) {
+            self.look_at_lanes_of(&worker);
+        }
+    }
+
+    /// A step has left a lane. The reservation may have been for it, and a lane of another size may have yielded to it.
+    pub(super) fn lane_shrank(&mut self, lane: &Lane) {
+        if self.ready.len(lane) == 0 {
+            self.release_room(lane);
+        }
+        if !matches!(lane, Lane::Pool(_)) {
+            self.ready.mark_alike_changed(lane);
+        }
+    }
+
+    /// A worker takes no steps any more: the lanes that waited for it choose another.
+    pub(super) fn drop_reservations(&mut self, worker: &WorkerId) {
+        for Reservation { lane, .. } in self.reservations.at(worker).to_vec() {
+            self.reservations.remove(&lane);
+            self.ready.mark_changed(lane);
+        }
+    }
+
+    /// An attempt was sent to a worker, or claimed by it.
+    pub(super) fn add_load(&mut self, key: AttemptKey, worker: &WorkerId) {
+        self.loads.put(key, worker, self.state.runs[&key.run].size(key.step));
+    }
+
+    /// A parked container cannot move. So a step's files are committed if its host may be too small for its child.
+    pub(super) fn movable(&self, handover: Handover, run: &Run, index: usize, queue: &JobQueue) -> Handover {
+        let outgrows = |child: usize| {
+            let needs = self.needs(run, child);
+            match queue {
+                JobQueue::Worker(worker) => !self.can_run(worker, needs),
+                JobQueue::Pool(_) | JobQueue::Pool2(_) => needs.host != Size::NONE,
+            }
+        };
+        let open = |child: &usize| run.steps[*child].stage != Stage::Settled;
+        if handover == Handover::Live && run.children_of(run.original(index)).filter(open).any(outgrows) {
+            return Handover::Snapshot;
+        }
+        handover
+    }
+}

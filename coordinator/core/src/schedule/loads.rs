@@ -1,0 +1,95 @@
+//! How much of each worker's capacity is spoken for: by attempts, and by steps that wait for room.
+
+use std::collections::BTreeMap;
+
+use longshore_protocol::WorkerId;
+use longshore_protocol::capacity::{Capacity, Size};
+
+use super::ready::{Lane, ReadyStep};
+use crate::state::AttemptKey;
+
+/// The attempts with a size that workers own, or have in their own queues.
+#[derive(Debug, Default)]
+pub(crate) struct Loads {
+    attempts: BTreeMap<AttemptKey, (WorkerId, Size)>,
+    /// How many of each size. INVARIANT: the exact reverse of `attempts`, and none is empty or 0.
+    workers: BTreeMap<WorkerId, BTreeMap<Size, usize>>,
+}
+
+impl Loads {
+    pub(crate) fn put(&mut self, key: AttemptKey, worker: &WorkerId, size: Size) {
+        if size != Size::NONE {
+            self.remove(key);
+            self.attempts.insert(key, (worker.clone(), size));
+            *self.workers.entry(worker.clone()).or_default().entry(size).or_default() += 1;
+        }
+    }
+
+    pub(crate) fn remove(&mut self, key: AttemptKey) {
+        let Some((worker, size)) = self.attempts.remove(&key) else { return };
+        let sizes = self.workers.get_mut(&worker).expect("an attempt names a worker with a load");
+        let count = sizes.get_mut(&size).expect("an attempt names a size of its worker");
+        *count -= 1;
+        if *count == 0 {
+            sizes.remove(&size);
+        }
+        if sizes.is_empty() {
+            self.workers.remove(&worker);
+        }
+    }
+
+    /// The sum of a worker's charges.
+    pub(crate) fn of(&self, worker: &WorkerId, capacity: Capacity) -> Size {
+        self.workers.get(worker).into_iter().flatten().map(|(size, count)| capacity.charge(*size).times(*count)).sum()
+    }
+}
+
+/// The room that workers keep for steps that fit nowhere now. Without it, smaller steps would take whatever becomes free.
+/// Only the first step of a lane has a reservation, and at one worker, so the other hosts stay busy.
+#[derive(Debug, Default)]
+pub(crate) struct Reservations {
+    /// Oldest first. INVARIANT: none is empty.
+    lines: BTreeMap<WorkerId, Vec<Reservation>>,
+    /// INVARIANT: the exact reverse of `lines`.
+    workers: BTreeMap<Lane, WorkerId>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Reservation {
+    pub(crate) lane: Lane,
+    pub(crate) step: ReadyStep,
+    pub(crate) size: Size,
+}
+
+impl Reservations {
+    /// Joins a worker's line, or keeps the lane's place in it. Returns whether anything has changed.
+    pub(crate) fn put(&mut self, worker: &WorkerId, wanted: &Reservation) -> bool {
+        let line = self.lines.entry(worker.clone()).or_default();
+        if let Some(held) = line.iter_mut().find(|held| held.lane == wanted.lane) {
+            return std::mem::replace(held, wanted.clone()) != *wanted;
+        }
+        line.push(wanted.clone());
+        let before = self.workers.insert(wanted.lane.clone(), worker.clone());
+        debug_assert!(before.is_none(), "a lane gives up one reservation before it takes another");
+        true
+    }
+
+    /// Returns the worker at which the lane had one.
+    pub(crate) fn remove(&mut self, lane: &Lane) -> Option<WorkerId> {
+        let worker = self.workers.remove(lane)?;
+        let line = self.lines.get_mut(&worker).expect("a lane names a worker with a line");
+        line.retain(|held| held.lane != *lane);
+        if line.is_empty() {
+            self.lines.remove(&worker);
+        }
+        Some(worker)
+    }
+
+    pub(crate) fn worker_of(&self, lane: &Lane) -> Option<&WorkerId> {
+        self.workers.get(lane)
+    }
+
+    pub(crate) fn at(&self, worker: &WorkerId) -> &[Reservation] {
+        self.lines.get(worker).map_or(&[], Vec::as_slice)
+    }
+}

@@ -1,0 +1,65 @@
+//! The flags that say what a host has for its steps.
+
+use clap::{Arg, Args};
+use longshore_engine::parse_devices;
+use longshore_pipeline::size_bytes;
+use longshore_protocol::capacity::millicpus;
+use longshore_worker::Config;
+
+#[derive(Args, Clone, Debug)]
+#[expect(clippy::struct_field_names, reason = "they name the flags")]
+pub(crate) struct CapacityArgs {
+    /// Most that the `memory` of running steps may add up to [default: all memory of the Engine's host]
+    #[arg(long, env = "LONGSHORE_HOST_MEMORY", value_name = "SIZE", value_parser = memory)]
+    host_memory: Option<u64>,
+
+    /// Most that the `cpus` of running steps may add up to [default: the cores of the Engine's host]
+    #[arg(long, env = "LONGSHORE_HOST_CPUS", value_name = "CORES", value_parser = cores)]
+    host_cpus: Option<u64>,
+
+    /// Devices for steps with `gpus`, separated by commas: CDI names such as nvidia.com/gpu=0, or indices or UUIDs
+    /// [default: none]
+    #[arg(long, env = "LONGSHORE_GPUS", value_name = "DEVICES", value_parser = parse_devices)]
+    host_gpus: Option<Devices>,
+}
+
+/// Not spelt as a `Vec`, or clap would take the flag for a repeated one.
+type Devices = Vec<String>;
+
+impl CapacityArgs {
+    pub(crate) fn gpus(&self) -> usize {
+        self.host_gpus.as_ref().map_or(0, Vec::len)
+    }
+
+    /// A worker's configuration with this capacity.
+    pub(crate) fn apply(self, config: Config) -> Config {
+        let Self { host_memory, host_cpus, host_gpus } = self;
+        Config { memory_bytes: host_memory, millicpus: host_cpus, gpus: host_gpus.unwrap_or_default(), ..config }
+    }
+}
+
+/// Calls the flag `--gpus`. Only `batch` cannot: there that is the count for one row.
+pub(super) fn plain_gpus(flag: Arg) -> Arg {
+    flag.long("gpus")
+}
+
+fn memory(text: &str) -> Result<u64, String> {
+    Some(size_bytes(text)?).filter(|bytes| *bytes > 0).ok_or_else(|| "write a size above 0, such as 60GiB".to_owned())
+}
+
+fn cores(text: &str) -> Result<u64, &'static str> {
+    let cores = text.parse::<f64>().ok().filter(|cores| cores.is_finite());
+    cores.map(millicpus).filter(|thousandths| *thousandths > 0).ok_or("write a number above 0, such as 8 or 7.5")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_has_more_than_nothing() {
+        assert_eq!((cores("7.5"), memory("2GiB")), (Ok(7500), Ok(2 << 30)));
+        assert!(["0", "-1", "inf", "NaN", "many"].iter().all(|text| cores(text).is_err()));
+        assert!(memory("0GiB").is_err());
+    }
+}

@@ -1,0 +1,34 @@
+//! Waits until the host has room for a step, before its container is taken or created.
+
+use longshore_engine::Engine;
+use longshore_protocol::InfraStage;
+use longshore_protocol::capacity::Size;
+
+use super::task::{End, Task, unless_stopped};
+use crate::state::context::Context;
+use crate::state::stop::StopReason;
+
+/// Sets [`Task::room`]. The wait does not count towards the step's timeout.
+pub(super) async fn admit<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
+    let (size, capacity) = (Size::of(&task.job.spec), context.admission.capacity);
+    let (mut room, mut admitted) = context.admission.ask(&task.attempt.claim, size);
+    if !capacity.holds(size) {
+        let (needs, has) = capacity.exceeded_by(size);
+        task.note(&format!("warning: the step needs {needs}, and this host has {has}: it runs alone")).await;
+    }
+    room.devices = if let Ok(devices) = admitted.try_recv() {
+        devices
+    } else {
+        task.note(&format!("waiting until other steps leave room on this host: it needs {size}")).await;
+        // A worker that stops has no time for a whole step, so another one should get it at once.
+        let admitted = context.shutdown.stopping.run_until_cancelled(admitted);
+        let admitted = unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, admitted).await?;
+        admitted.and_then(Result::ok).ok_or_else(|| End::stopped(StopReason::Shutdown, InfraStage::Prepare))?
+    };
+    if !room.devices.is_empty() {
+        let recorded = context.attempts.take_devices(&task.attempt.claim, &room.devices).await;
+        recorded.map_err(|error| End::infra(InfraStage::Prepare, format!("the worker's disk: {error}")))?;
+    }
+    task.room = Some(room);
+    Ok(())
+}
