@@ -202,7 +202,7 @@ impl Ready {
             Lane::Worker(..) | Lane::Engine(..) => *runs.keys().min_by_key(|run| of_runs(**run))?,
         };
         let &(Reverse(depth), step) = runs.get(&run)?.first()?;
-        Some(ReadyStep { tenant: Arc::clone(tenant), priority, run, step: step, depth })
+        Some(ReadyStep { tenant: Arc::clone(tenant), priority, run, step, depth })
     }
 
     /// A tenant got slot-time back for this run, so its turn may come sooner.

@@ -13,7 +13,7 @@ use longshore_coordinator::store::recover::{Counters, JournalRow, OpenLog};
 use longshore_coordinator::store::row_journal::StoredResult;
 use longshore_coordinator::store::runs::{Changed, Cursor, RunFilter, RunPhase, RunState};
 use longshore_core::journal::{CacheKey, CacheRecord, Entry, LogGap, Millis};
-use longshore_core::view::{RowView, RunSummary, RunView, StepView};
+use longshore_core::view::{RunSummary, RunView, StepView};
 use longshore_pipeline::RowId;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::Offsets;

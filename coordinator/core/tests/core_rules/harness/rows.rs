@@ -75,7 +75,7 @@ pub(super) fn shorten(journal: &mut Vec<(Entry, Millis)>) {
             }
             Entry::RebuildStarted { execution, rebuild, .. } if gone.contains(execution) => drop(gone.insert(*rebuild)),
             Entry::RowClosed { execution, .. } => {
-                newest.insert(*execution, at).into_iter().for_each(|at| keeps[at] = false)
+                newest.insert(*execution, at).into_iter().for_each(|at| keeps[at] = false);
             }
             Entry::Settled { execution, .. } => drop(newest.remove(execution)),
             _ => {}
