@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-pub(crate) use longshore_coordinator::format::{bytes, duration};
+pub(crate) use longshore_coordinator::format::{bytes, count as number, duration};
 
 /// `1 step`, `3 steps`.
 pub(crate) fn counted(count: u64, noun: &str) -> String {
@@ -12,11 +12,6 @@ pub(crate) fn counted(count: u64, noun: &str) -> String {
 /// `1 row`, `12,000 rows`.
 pub(crate) fn counted_rows(count: u64) -> String {
     format!("{} row{}", number(count), if count == 1 { "" } else { "s" })
-}
-
-/// `1,000,000`.
-pub(crate) fn number(count: u64) -> String {
-    if count < 1_000 { count.to_string() } else { format!("{},{:03}", number(count / 1_000), count % 1_000) }
 }
 
 /// A share from 0 to 1 as `66.5%`. Only all is 100%, and only none is 0%.
