@@ -49,9 +49,9 @@ fan_out() {
     submit fan-out
     ends_with 0
     for n in 1 2 3 4; do [ "$(value "child[n=$n]" files)" = "$n parent" ]; done
-    # Only root may read a container's layers, and the worker's unit must leave it that right.
+    # The worker's unit must leave root the right to read a container's layers. A user's worker starts a viewer.
     used=$(containers 'child[n='{1,2,3,4}']')
-    if [ $UID = 0 ]; then [ "$used" -lt 4 ]; else [ "$used" = 4 ]; fi
+    [ "$used" -lt 4 ]
 }
 
 memory_kill() {

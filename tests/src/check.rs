@@ -8,7 +8,7 @@ use longshore_core::view::{AttemptView, RunView, StepPhase, StepView};
 use longshore_protocol::http::percent_encoded;
 use longshore_protocol::{Outcome, RunId, WorkerId};
 
-use crate::engine::{containers, only_holds_namespace, running_containers};
+use crate::engine::{belongs_to_worker, containers, running_containers};
 use crate::fleet::Fleet;
 use crate::host::no_process_left;
 use crate::run::all_attempts;
@@ -111,7 +111,7 @@ impl Fleet {
         let failed = self.containers_of_failed_steps(&prefix).await;
         let left = || {
             let (mut left, running) = (containers(engine, &prefix), running_containers(engine, &prefix));
-            left.retain(|name| !only_holds_namespace(name) && (running.contains(name) || !failed.contains(name)));
+            left.retain(|name| !belongs_to_worker(name) && (running.contains(name) || !failed.contains(name)));
             left
         };
         poll(Duration::from_millis(100), || async { left().is_empty() }).await;

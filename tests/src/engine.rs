@@ -47,9 +47,9 @@ fn with_prefix(containers: &Value, prefix: &str) -> Vec<String> {
     names.filter(|name| name.starts_with(prefix)).map(str::to_owned).collect()
 }
 
-/// Whether a container of this name only holds a network namespace. It belongs to a worker and to no attempt.
-pub fn only_holds_namespace(name: &str) -> bool {
-    name.strip_prefix("longshore.").and_then(|rest| rest.split('.').nth(1)) == Some("net")
+/// Whether a container of this name holds a network namespace, or views the layers. It belongs to a worker and to no attempt.
+pub fn belongs_to_worker(name: &str) -> bool {
+    matches!(name.strip_prefix("longshore.").and_then(|rest| rest.split('.').nth(1)), Some("net" | "view"))
 }
 
 /// How many layers an image has.

@@ -115,12 +115,12 @@ impl Container {
         }
     }
 
-    /// Notes its files. Returns whether it can be reset to them.
-    pub(crate) fn set_baseline(&mut self) -> bool {
+    /// Notes its files. Says why, if it cannot be reset to them.
+    pub(crate) fn set_baseline(&mut self) -> Result<(), ContainerUse> {
         let mut files = self.files().clone();
         files.remove("sys"); // its limits may change
         self.baseline = self.filled_volume().is_none().then_some(files);
-        self.baseline.is_some()
+        self.baseline.as_ref().map(drop).ok_or(ContainerUse::ResetFailed)
     }
 
     /// Returns to the baseline. As on a real Engine, only the image has the originals of changed files.

@@ -11,6 +11,7 @@ use longshore_engine::{
 };
 use longshore_protocol::job::Resources;
 use longshore_protocol::output::Offsets;
+use longshore_protocol::reuse::ContainerUse;
 use longshore_protocol::{EngineId, WorkerId};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -327,7 +328,7 @@ impl Reuse for FakeEngine {
         Ok(Cleaned::Ready)
     }
 
-    async fn set_baseline(&self, name: &ContainerName) -> Result<bool, EngineError> {
+    async fn set_baseline(&self, name: &ContainerName) -> Result<Result<(), ContainerUse>, EngineError> {
         Ok(self.enter("set_baseline").await?.supervised(name, "set_baseline")?.set_baseline())
     }
 

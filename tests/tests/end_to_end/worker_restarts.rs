@@ -9,7 +9,7 @@ use std::time::Duration;
 use longshore_core::view::{RunOutcome, StepView};
 use longshore_protocol::{Outcome, RunId};
 use longshore_tests::actor::{self, Flavour};
-use longshore_tests::engine::{containers, docker, only_holds_namespace, running_containers};
+use longshore_tests::engine::{belongs_to_worker, containers, docker, running_containers};
 use longshore_tests::host::{processes_of, processes_with};
 use longshore_tests::process::Process;
 use longshore_tests::wait::poll;
@@ -223,10 +223,7 @@ steps:
     fleet.until_metric("one", "longshore_worker_namespaces", |held| held >= 4.0).await;
     let engine = fleet.engine_of("one").to_owned();
     let prefix = format!("longshore.{worker}.");
-    assert!(
-        running_containers(&engine, &prefix).iter().any(|name| !only_holds_namespace(name)),
-        "the step's container"
-    );
+    assert!(running_containers(&engine, &prefix).iter().any(|name| !belongs_to_worker(name)), "the step's container");
     fleet.kill_worker("one").await;
     // That of the step, and those that only hold a namespace.
     let ended = poll(Duration::from_millis(100), || async { running_containers(&engine, &prefix).is_empty() }).await;

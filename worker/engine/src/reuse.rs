@@ -11,9 +11,12 @@ pub trait Reuse {
     /// may run in the container. After an error, or [`Cleaned::Unfit`], none may.
     fn clean(&self, container: &ContainerName) -> impl Future<Output = Result<Cleaned, EngineError>> + Send;
 
-    /// Supervised: notes the files of a new or clean container, before anything is injected. Returns whether
-    /// [`reset`](Self::reset) can return to them. A command may start in either case. Adoption loses the baseline.
-    fn set_baseline(&self, container: &ContainerName) -> impl Future<Output = Result<bool, EngineError>> + Send;
+    /// Supervised: notes the files of a new or clean container, before anything is injected. Says why, if
+    /// [`reset`](Self::reset) cannot return to them. A command may start in either case. Adoption loses the baseline.
+    fn set_baseline(
+        &self,
+        container: &ContainerName,
+    ) -> impl Future<Output = Result<Result<(), ContainerUse>, EngineError>> + Send;
 
     /// A sibling has missed the container of an earlier one. An Engine that must start something for
     /// [`set_baseline`](Self::set_baseline) may refuse until this is called, so that short runs do not pay for it.

@@ -33,6 +33,8 @@ pub(crate) struct Fork {
     pub(crate) parent: Option<AttemptKey>,
     /// Or the id of that image.
     pub(crate) snapshot: SnapshotId,
+    /// Of rows from an image: the directories above a container's mounts belong to the user for whom it was made.
+    pub(crate) user: Option<String>,
     pub(crate) made_with: MadeWith,
 }
 
@@ -349,7 +351,8 @@ mod tests {
 
     fn spare(step: &str) -> Spare {
         let ParkedContainer { claim, made_with, chain, .. } = parked_of("parent");
-        let fork = Fork { parent: Some(AttemptKey::of(&claim)), snapshot: SnapshotId("s".to_owned()), made_with };
+        let fork =
+            Fork { parent: Some(AttemptKey::of(&claim)), snapshot: SnapshotId("s".to_owned()), user: None, made_with };
         Spare { fork, container: parked_of(step).container, chain, commits_exactly: true }
     }
 

@@ -24,7 +24,7 @@ impl Workspace {
     /// The fork of a row that starts from an image. Other steps without a parent have no siblings.
     pub(crate) fn fork_of_image(&self, job: &Job, image: &str) -> Option<Fork> {
         let (snapshot, made_with) = (SnapshotId(image.to_owned()), self.made_with.clone());
-        job.spec.features.row.is_some().then_some(Fork { parent: None, snapshot, made_with })
+        job.spec.features.row.is_some().then(|| Fork { parent: None, snapshot, user: job.spec.user.clone(), made_with })
     }
 
     /// Continues in a spare container. `false` if the fork has none for this step.
@@ -87,8 +87,8 @@ impl Workspace {
             return false;
         }
         match context.engine.set_baseline(&self.container).await {
-            Ok(true) => return true,
-            Ok(false) => self.lose(ContainerUse::NoLayers),
+            Ok(Ok(())) => return true,
+            Ok(Err(why)) => self.lose(why),
             Err(error) => {
                 tracing::info!(container = %self.container, %error, "cannot note a container's files");
                 self.lose(ContainerUse::ResetFailed);

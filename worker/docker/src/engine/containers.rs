@@ -7,6 +7,7 @@ use longshore_engine::{
 use longshore_protocol::features::{Probe, Service};
 use longshore_protocol::job::Resources;
 use longshore_protocol::output::Offsets;
+use longshore_protocol::reuse::ContainerUse;
 
 use crate::{DockerEngine, containers, lifecycle};
 
@@ -33,7 +34,7 @@ impl Reuse for DockerEngine {
         self.parts.supervisors.clean(container).await
     }
 
-    async fn set_baseline(&self, container: &ContainerName) -> Result<bool, EngineError> {
+    async fn set_baseline(&self, container: &ContainerName) -> Result<Result<(), ContainerUse>, EngineError> {
         self.parts.supervisors.set_baseline(container).await
     }
 

@@ -30,18 +30,21 @@ enum Failure {
 }
 
 impl Supervisors {
-    /// Notes the files of a clean container. Returns whether it can be reset to them.
-    pub(crate) async fn set_baseline(&self, container: &ContainerName) -> Result<bool, EngineError> {
+    /// Notes the files of a clean container. Says why, if it cannot be reset to them.
+    pub(crate) async fn set_baseline(
+        &self,
+        container: &ContainerName,
+    ) -> Result<Result<(), ContainerUse>, EngineError> {
         let taken = self.take_baseline(&self.require(container).await?).await;
         let taken = taken.map(|notes| Arc::new(Mutex::new(notes)));
         if let Some(supervised) = self.containers().get_mut(container.as_str()) {
             supervised.baseline = taken.as_ref().ok().cloned();
         }
         match taken {
-            Ok(_) => Ok(true),
-            Err(Failure::Unfit(_, because)) => {
+            Ok(_) => Ok(Ok(())),
+            Err(Failure::Unfit(why, because)) => {
                 tracing::debug!(%container, because, "a container will not be reset");
-                Ok(false)
+                Ok(Err(why))
             }
             Err(Failure::Engine(error)) => Err(error),
         }

@@ -158,7 +158,7 @@ impl Row {
     async fn new(bench: &Bench<DockerEngine>, snapshot: &SnapshotId) -> Self {
         let spec = bench.spec_on(snapshot.as_str(), "true");
         bench.create(&spec).await;
-        assert!(bench.engine.set_baseline(&spec.name).await.unwrap());
+        assert!(bench.engine.set_baseline(&spec.name).await.unwrap().is_ok());
         let inspected = behind().await.inspect_container(spec.name.as_str(), None).await.unwrap();
         let root = PathBuf::from(format!("/proc/{}/root/", inspected.state.unwrap().pid.unwrap()));
         Self { container: spec.name, first: tree(&root), root }

@@ -120,7 +120,7 @@ async fn on_docker_a_directory_that_was_moved_with_a_mount_is_not_removed() {
     let mut spec = bench.spec("touch /a/b/kept; mv /a /moved; mkdir -p /a/b");
     spec.shape.tmpfs.insert("/a/b".to_owned(), 1 << 20);
     bench.create(&spec).await;
-    assert!(bench.engine.set_baseline(&spec.name).await.unwrap());
+    assert!(bench.engine.set_baseline(&spec.name).await.unwrap().is_ok());
     assert_eq!(read(bench.start(&spec).await).await.code(), 0);
     let reset = bench.engine.reset(&spec.name).await.unwrap();
     assert!(matches!(reset, Reset::Unfit { why: ContainerUse::NoOriginal, .. }), "{reset:?}");
@@ -152,11 +152,11 @@ async fn on_docker_a_viewer_starts_when_it_is_wanted_and_again_when_it_has_ended
     let (docker, viewer) = (behind().await, format!("longshore.{}.view", bench.duty.worker));
     let spec = bench.spec("true");
     bench.create(&spec).await;
-    assert!(!bench.engine.set_baseline(&spec.name).await.unwrap());
+    assert_eq!(bench.engine.set_baseline(&spec.name).await.unwrap(), Err(ContainerUse::NoLayers));
     assert!(docker.inspect_container(&viewer, None).await.is_err());
 
     bench.engine.expect_resets();
-    assert!(bench.engine.set_baseline(&spec.name).await.unwrap());
+    assert!(bench.engine.set_baseline(&spec.name).await.unwrap().is_ok());
     let inspected = docker.inspect_container(&viewer, None).await.unwrap();
     let host = inspected.host_config.unwrap();
     assert_eq!((host.network_mode.as_deref(), host.readonly_rootfs), (Some("none"), Some(true)));
@@ -177,7 +177,7 @@ async fn on_docker_a_viewer_goes_with_a_worker_that_is_killed() {
     let has_baseline = bench.before_its_death(async move |engine| {
         engine.expect_resets();
         crate::contract::bench::create(&engine, &spec).await;
-        engine.set_baseline(&spec.name).await.unwrap()
+        engine.set_baseline(&spec.name).await.unwrap().is_ok()
     });
     assert!(has_baseline.await);
     until_removed(&docker, &viewer).await;
@@ -190,7 +190,7 @@ async fn on_docker_a_port_that_is_still_held_prevents_a_reset() {
     let mut spec = bench.spec("httpd -p 127.0.0.1:8080 -h /etc; wget -q -O /dev/null http://127.0.0.1:8080/passwd");
     spec.network = Network::Bridge;
     bench.create(&spec).await;
-    assert!(bench.engine.set_baseline(&spec.name).await.unwrap());
+    assert!(bench.engine.set_baseline(&spec.name).await.unwrap().is_ok());
     assert_eq!(bench.engine.reset(&spec.name).await.unwrap(), READY);
     assert_eq!(read(bench.start(&spec).await).await.code(), 0);
     let reset = bench.engine.reset(&spec.name).await.unwrap();
@@ -242,7 +242,7 @@ async fn until_removed(docker: &Docker, container: &str) {
 async fn from_snapshot<E: Engine>(bench: &Bench<E>, image: &str) -> ContainerName {
     let spec = bench.spec_on(image, "true");
     bench.create(&spec).await;
-    assert!(bench.engine.set_baseline(&spec.name).await.unwrap());
+    assert!(bench.engine.set_baseline(&spec.name).await.unwrap().is_ok());
     spec.name
 }
 
@@ -252,6 +252,6 @@ async fn forked<E: Engine>(bench: &Bench<E>, image: &str, script: &str) -> [Cont
     assert_eq!(bench.run(&parent).await.code(), 0);
     bench.engine.clean(&parent.name).await.unwrap();
     bench.engine.commit(&parent.name, &snapshot).await.unwrap();
-    assert!(bench.engine.set_baseline(&parent.name).await.unwrap());
+    assert!(bench.engine.set_baseline(&parent.name).await.unwrap().is_ok());
     [parent.name, from_snapshot(bench, snapshot.as_str()).await]
 }
