@@ -204,7 +204,13 @@ impl ExecutionId {
     /// A step's instance for the row that opened as the `n`-th. Those of one step follow each other, so that a store appends
     /// a million of them to its indexes, and does not scatter them.
     pub fn of_row(step: Self, n: u64) -> Self {
-        Self(Uuid::from_u128(Self::of_rebuild(step, 0).0.as_u128() >> 48 << 48 | u128::from(n)))
+        Self(Uuid::from_u128(Self::of_rebuild(step, 0).first_of_rows().0.as_u128() | u128::from(n)))
+    }
+
+    /// For the execution of a row: [that of](Self::of_row) the same step with `n` = 0.
+    #[must_use]
+    pub fn first_of_rows(self) -> Self {
+        Self(Uuid::from_u128(self.0.as_u128() >> 48 << 48))
     }
 
     /// 32 hex digits, for container names and image tags.

@@ -13,7 +13,7 @@ pub enum ContainerUse {
     NoneWaiting,
     /// The step has `fresh: true`.
     Fresh,
-    /// The step has services, or runs its image's entrypoint.
+    /// The step has services or devices, or runs its image's entrypoint.
     Unshared,
     /// The worker has no supervisors, or keeps no containers.
     Disabled,
@@ -49,7 +49,7 @@ impl ContainerUse {
             Self::Reused => return None,
             Self::NoneWaiting => "no container with the same files was waiting",
             Self::Fresh => "the step has `fresh: true`",
-            Self::Unshared => "the step has `services` or `entrypoint: true`",
+            Self::Unshared => "the step has `services`, `gpus` or `entrypoint: true`",
             Self::Disabled => "the worker has no supervisor, or `--parked 0`",
             Self::NoLayers => "the worker cannot read the Engine's layers (see `longshore doctor`)",
             Self::FilesKept => "a row's files were kept as a snapshot or for a child",

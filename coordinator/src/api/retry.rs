@@ -43,6 +43,10 @@ impl ApiState {
             NotRetried::Nothing => ApiError::NothingToRetry(
                 "no step ended in that way, or each one that did needs a step that would not be retried",
             ),
+            NotRetried::RowsAreRead => ApiError::NothingToRetry(
+                "that would repeat a step whose output gave another step its rows, and rows are read only once; \
+                 retry fewer with `--only`, or start a new run",
+            ),
             // The store has the run, or it would not have been found. So its journal is unreadable, which was logged.
             NotRetried::Unknown => ApiError::Internal("the run's journal cannot be read".to_owned()),
         })?;

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
+use std::sync::Arc;
 use std::time::Duration;
 
 use longshore_core::journal::{RowsAnswer, RowsQuestion, RowsWanted, StoredRow, Verdict};
-use longshore_pipeline::RowId;
+use longshore_pipeline::{RowData, RowId};
 use longshore_protocol::{BlobHash, InfraStage, Outcome, RunId, StepName};
+use tokio::sync::Mutex;
 
 use super::Shared;
 use super::inputs::TaskResult;
@@ -45,43 +47,59 @@ impl ReadError {
     }
 }
 
-/// Starts a task that answers the writer. Call this once the batch is saved: a retry reads results that may be in it.
-pub(super) fn start(RowsWanted { by, question }: RowsWanted, shared: &Shared, tasks: &TaskHandles) {
-    let (shared, writer) = (shared.clone(), tasks.reports.clone());
-    tasks.tracker.spawn(tasks.stop.clone().run_until_cancelled_owned(async move {
-        let mut tries = 1;
-        let answer = loop {
-            match answer(&shared, by.run, &question).await {
-                Ok(answer) => break answer,
-                Err(error) if error.may_pass() && tries < TRIES => {
-                    tracing::warn!(%error, run = %by.run, "cannot read rows; trying again");
-                    tries += 1;
-                    tokio::time::sleep(RETRY_AFTER).await;
-                }
-                Err(error) => {
-                    let reason = format!("its rows cannot be read: {error}");
-                    break RowsAnswer::Failed(Outcome::infra(InfraStage::Prepare, reason));
-                }
-            }
-        };
-        // If the term is over, the next leader asks again.
-        drop(writer.send(TaskResult::Rows { by, answer }).await);
-    }));
+/// Answers the writer of one term.
+#[derive(Clone, Default)]
+pub(super) struct RowReader {
+    /// The rows that were prepared last. The lock lets one step at a time use the disk for that, and the instances of a
+    /// matrix share the result.
+    prepared: Arc<Mutex<Option<(RunId, RowsQuestion, RowData)>>>,
 }
 
-async fn answer(shared: &Shared, run: RunId, question: &RowsQuestion) -> Result<RowsAnswer, ReadError> {
-    match question {
-        RowsQuestion::Prepare { for_each, outputs } => {
-            match rows::prepare(&shared.blobs, for_each, outputs.as_ref()).await {
-                Ok(data) => Ok(RowsAnswer::Prepared(data)),
-                Err(PrepareError::Refused(reason)) => Ok(RowsAnswer::Failed(Outcome::Error { reason })),
-                Err(PrepareError::Blobs(error)) => Err(error.into()),
+impl RowReader {
+    /// Starts a task for a question. Call this once the batch is saved: a retry reads results that may be in it.
+    pub(super) fn start(&self, RowsWanted { by, question }: RowsWanted, shared: &Shared, tasks: &TaskHandles) {
+        let (reader, shared, writer) = (self.clone(), shared.clone(), tasks.reports.clone());
+        tasks.tracker.spawn(tasks.stop.clone().run_until_cancelled_owned(async move {
+            let mut tries = 1;
+            let answer = loop {
+                match reader.answer(&shared, by.run, &question).await {
+                    Ok(answer) => break answer,
+                    Err(error) if error.may_pass() && tries < TRIES => {
+                        tracing::warn!(%error, run = %by.run, "cannot read rows; trying again");
+                        tries += 1;
+                        tokio::time::sleep(RETRY_AFTER).await;
+                    }
+                    Err(error) => {
+                        let reason = format!("its rows cannot be read: {error}");
+                        break RowsAnswer::Failed(Outcome::infra(InfraStage::Prepare, reason));
+                    }
+                }
+            };
+            // If the term is over, the next leader asks again.
+            drop(writer.send(TaskResult::Rows { by, answer }).await);
+        }));
+    }
+
+    async fn answer(&self, shared: &Shared, run: RunId, question: &RowsQuestion) -> Result<RowsAnswer, ReadError> {
+        match question {
+            RowsQuestion::Prepare { for_each, outputs } => {
+                let mut last = self.prepared.lock().await;
+                if let Some((.., data)) = last.as_ref().filter(|(of, asked, _)| *of == run && asked == question) {
+                    return Ok(RowsAnswer::Prepared(data.clone()));
+                }
+                match rows::prepare(&shared.blobs, for_each, outputs.as_ref()).await {
+                    Ok(data) => Ok(RowsAnswer::Prepared(last.insert((run, question.clone(), data)).2.clone())),
+                    Err(PrepareError::Refused(reason)) => Ok(RowsAnswer::Failed(Outcome::Error { reason })),
+                    Err(PrepareError::Blobs(error)) => Err(error.into()),
+                }
             }
-        }
-        RowsQuestion::Next { blob, offset, limit } => Ok(RowsAnswer::Next(read(shared, blob, *offset, *limit).await?)),
-        RowsQuestion::Retried { blob, members, verdicts, after, limit } => {
-            let ids = covered(shared, run, (members, verdicts), *after, *limit).await?;
-            retried(shared, run, blob, members, ids).await
+            RowsQuestion::Next { blob, offset, limit } => {
+                Ok(RowsAnswer::Next(read(shared, blob, *offset, *limit).await?))
+            }
+            RowsQuestion::Retried { blob, members, verdicts, after, limit } => {
+                let ids = covered(shared, run, (members, verdicts), *after, *limit).await?;
+                retried(shared, run, blob, members, ids).await
+            }
         }
     }
 }

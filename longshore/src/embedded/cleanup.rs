@@ -132,11 +132,14 @@ async fn temporary<'a>(state: &StateDir, run: RunId, note: &LockNote, all: &'a [
     temporary
 }
 
-/// Takes the snapshots of these executions out of a list of ephemeral ones, whose tags are `<execution>-<attempt>`.
+/// Takes the snapshots of these executions and of their rows out of a list of ephemeral ones, whose tags are
+/// `<execution>-<attempt>`.
 fn leave_out<'a>(snapshots: &mut Vec<&SnapshotId>, executions: impl IntoIterator<Item = &'a ExecutionId>) {
-    let executions: HashSet<String> = executions.into_iter().map(|execution| execution.to_hex()).collect();
+    let executions: HashSet<ExecutionId> =
+        executions.into_iter().flat_map(|step| [*step, ExecutionId::of_row(*step, 0)]).collect();
     snapshots.retain(|snapshot| {
         let tag = snapshot.as_str().rsplit_once(':').and_then(|(_, tag)| tag.split_once('-'));
-        tag.is_none_or(|(execution, _)| !executions.contains(execution))
+        let execution = tag.and_then(|(execution, _)| execution.parse::<ExecutionId>().ok());
+        execution.is_none_or(|it| !executions.contains(&it) && !executions.contains(&it.first_of_rows()))
     });
 }

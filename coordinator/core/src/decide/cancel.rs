@@ -29,6 +29,10 @@ impl Core {
                 self.append(Entry::StepCancelAsked { run: id, execution: step.execution }, now, out);
             }
         }
+        // The rows of these steps end with them.
+        if self.state.runs[&id].rows.open() > 0 {
+            self.look_at_unsettled(id);
+        }
     }
 
     /// A new run ends the others of its concurrency group, if it says so.

@@ -10,6 +10,9 @@ use super::{Core, Decision};
 use crate::journal::{End, Entry, JobQueue, JournaledBase, Millis};
 use crate::state::{AttemptKey, Run, Stage, is_of_row, member_of};
 
+/// Each of them may fill the window. A matrix may have thousands, and each that ends would wake all.
+const HEADS_WOKEN: usize = 8;
+
 /// What people see differently after an entry.
 pub(super) enum Shown {
     Nothing,
@@ -46,7 +49,7 @@ impl Core {
             Entry::Submitted { run, .. } => self.submitted(*run),
             Entry::RetryAsked { run, steps, .. } => self.retry_asked(*run, steps),
             Entry::CancelAsked { run, .. } => self.cancel_asked(*run),
-            Entry::StepCancelAsked { run, execution } => self.step_cancel_asked(*run, execution),
+            Entry::StepCancelAsked { run, execution } => self.step_changed(*run, execution),
             Entry::EventsProcessed { worker, .. } => self.events_processed(worker),
             Entry::Joined { worker, .. } => {
                 self.fleet.joined(worker);
@@ -185,20 +188,12 @@ impl Core {
         Shown::Steps(id, shown)
     }
 
-    fn step_cancel_asked(&mut self, id: RunId, execution: &ExecutionId) -> Shown {
-        let run = &self.state.runs[&id];
-        if run.rows.head_of(run.index(execution)).is_some() {
-            self.look_at_unsettled(id);
-        }
-        self.step_changed(id, execution)
-    }
-
     fn cancel_asked(&mut self, run: RunId) -> Shown {
         self.look_at_unsettled(run);
         Shown::Run(run)
     }
 
-    fn look_at_unsettled(&mut self, run: RunId) {
+    pub(super) fn look_at_unsettled(&mut self, run: RunId) {
         self.changed.extend(self.state.runs[&run].unsettled().map(|step| (run, step)));
     }
 
@@ -371,6 +366,12 @@ impl Core {
         self.look_up_parent_again(id, step);
         self.changed.extend(is_of_row(step).then_some((id, step)));
         let run = &self.state.runs[&id];
+        if run.rows.sets.contains_key(&step) && run.rows.open() > 0 {
+            // The others can have its share of the window.
+            self.changed.extend(
+                run.rows.sets.iter().filter(|(_, set)| set.open > 0).take(HEADS_WOKEN).map(|(head, _)| (id, *head)),
+            );
+        }
         self.changed.extend(unneeded_rebuild(run, step).map(|step| (id, step)));
         let unblocked = if let Some(of) = run.steps[step].rebuild_of {
             // P20: either the files are back, or they cannot be rebuilt.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use longshore_pipeline::RowSource;
 use longshore_protocol::{ExecutionId, Outcome, RunId};
 
 use super::{Core, Decision};
@@ -19,6 +20,8 @@ pub enum NotRetried {
     AllPassed,
     /// No step ended as asked for, or each such step waits for one that did not pass and is not retried.
     Nothing,
+    /// A step would run again whose output another one has taken its rows from.
+    RowsAreRead,
 }
 
 impl Core {
@@ -47,6 +50,9 @@ impl Core {
             // A row runs again with all its steps.
             if let Some(head) = run.rows.head_of(index) {
                 retried = *heads.entry(head).or_insert(retried);
+            }
+            if retried && source_of_read_rows(run, index).is_some_and(|source| chosen.contains(&source)) {
+                return Err(NotRetried::RowsAreRead);
             }
             chosen.extend(retried.then_some(step.execution));
             if let Some(&placeholder) = run.graph.placeholder.get(&index) {
@@ -103,4 +109,11 @@ fn is_wanted(run: &Run, step: usize, only: &[NotPassed]) -> bool {
         Some(set) => set.members.iter().any(ended_so) || set.count(&NotPassed::verdicts(only)) > 0,
         None => ended_so(&step),
     }
+}
+
+/// The step from whose output a head has read its rows. They are read once, since its results are of these.
+fn source_of_read_rows(run: &Run, head: usize) -> Option<ExecutionId> {
+    let for_each = &run.rows.sets.get(&head)?.for_each;
+    let RowSource::Output { step, .. } = &for_each.source else { return None };
+    for_each.data.is_some().then(|| ExecutionId::of_step(run.id, step))
 }

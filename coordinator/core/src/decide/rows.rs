@@ -86,7 +86,8 @@ impl Core {
         }
         let slots = |member: &usize| self.slots.of_pool(&run.planned(*member).spec.pool).slots;
         let window = set.members.iter().map(slots).max().unwrap_or(0) * OPEN_PER_SLOT + OPEN_BESIDE_SLOTS;
-        let shared = Some(window.saturating_sub(run.rows.open())).filter(|room| *room >= worth).unwrap_or(0);
+        let taken = run.rows.open_in.get(&run.planned(head).spec.pool).copied().unwrap_or(0);
+        let shared = Some(window.saturating_sub(taken)).filter(|room| *room >= worth).unwrap_or(0);
         let allowed = set.for_each.parallel.map_or(usize::MAX, |parallel| (parallel as usize).saturating_sub(open));
         shared.max(OPEN_MIN.saturating_sub(open)).min(allowed)
     }

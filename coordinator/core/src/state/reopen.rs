@@ -6,10 +6,11 @@
 use std::collections::BTreeSet;
 
 use longshore_protocol::{ExecutionId, Outcome, RunId};
+use strum::VariantArray as _;
 
 use super::check::{Checked, ensure};
 use super::{Charged, Run, Stage, State, is_of_row};
-use crate::journal::{Millis, NotPassed, input_bytes};
+use crate::journal::{Millis, NotPassed, Verdict, input_bytes};
 
 impl State {
     pub(super) fn retry_asked(&mut self, run: RunId, only: &[NotPassed], steps: &[ExecutionId], at: Millis) -> Checked {
@@ -43,10 +44,16 @@ impl State {
             step.rebuild_failed = false;
             step.rebuilds_forgiven = step.rebuilds.len();
         }
+        let behind: BTreeSet<usize> = reopened.iter().flat_map(|step| run.dependents(*step)).collect();
         for index in reopened {
             run.reopen(index, at);
             if let Some(set) = run.rows.sets.get_mut(&index) {
-                set.reopen(only);
+                // All its rows ran after a step that runs again.
+                set.reopen(if behind.contains(&index) {
+                    Verdict::VARIANTS.to_vec()
+                } else {
+                    NotPassed::verdicts(only)
+                });
             }
         }
         Ok(())

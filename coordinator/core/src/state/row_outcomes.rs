@@ -7,7 +7,7 @@ use longshore_protocol::{InfraStage, Outcome};
 use super::Run;
 use super::check::{Checked, ensure};
 use super::rows::RowSet;
-use crate::journal::{NotPassed, RowCounts, Verdict};
+use crate::journal::{RowCounts, Verdict};
 
 /// `33.3 % of 1000` must not miss 333 by a rounding error.
 const TOLERANCE: f64 = 1e-6;
@@ -55,9 +55,9 @@ impl RowSet {
         self.checkpoint.counts.iter().map(of_member).max().unwrap_or(0)
     }
 
-    /// The user retries it. Cancelled rows always run again, like those that never opened: it cannot pass without them.
-    pub(super) fn reopen(&mut self, only: &[NotPassed]) {
-        self.retried = NotPassed::verdicts(only);
+    /// The user retries its rows with these verdicts. Cancelled rows always run again, like those that never opened: it cannot pass without them.
+    pub(super) fn reopen(&mut self, covered: Vec<Verdict>) {
+        self.retried = covered;
         if !self.retried.contains(&Verdict::Cancelled) {
             self.retried.push(Verdict::Cancelled);
         }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use longshore_pipeline::{ForEach, Pipeline, RowData, RowId};
 use longshore_protocol::features::Row;
-use longshore_protocol::{BlobHash, ExecutionId, RunId};
+use longshore_protocol::{BlobHash, ExecutionId, PoolName, RunId};
 use serde_json::Value;
 
 use super::check::{Checked, ensure};
@@ -31,6 +31,8 @@ pub(crate) struct Rows {
     pub(super) planned: BTreeMap<usize, CompactStep>,
     /// Their steps and rebuilds.
     pub(super) executions: BTreeMap<ExecutionId, usize>,
+    /// How many are open, by the pool of their head. INVARIANT: no count is 0.
+    pub(crate) open_in: BTreeMap<PoolName, usize>,
     /// The size of the open rows' JSON.
     pub(crate) open_bytes: usize,
 }
@@ -177,6 +179,7 @@ impl State {
             run.steps[parent].files_needed_by += 1;
         }
         run.rows.in_memory.insert(first, OpenRow::new(opened));
+        *run.rows.open_in.entry(run.pipeline.steps[head].spec.pool.clone()).or_default() += 1;
         run.rows.open_bytes += opened.row.json.len();
         let set = run.rows.sets.get_mut(&head).expect("it was found above");
         set.open += 1;
@@ -202,6 +205,8 @@ impl State {
             row.is_closed = true;
             run.rows.open_bytes -= row.row.json.len();
             run.rows.closed.push(index);
+            run.rows.open_in.entry(run.pipeline.steps[head].spec.pool.clone()).and_modify(|open| *open -= 1);
+            run.rows.open_in.retain(|_, open| *open > 0);
         }
         let set = run.rows.sets.get_mut(&head).expect("it was found above");
         set.open -= u64::from(known.is_some());

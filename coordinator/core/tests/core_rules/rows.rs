@@ -241,3 +241,25 @@ fn a_false_condition_skips_the_step_once() {
     assert!(batch.results(run, "s").is_empty());
     assert_eq!(batch.core.run_outcome(run), Some(RunOutcome::Passed));
 }
+
+#[test]
+fn rows_behind_a_step_that_runs_again_run_again_unless_it_gave_them() {
+    let first =
+        "- {name: first, for_each: {range: 1, min_passed: 0%}}\n- {name: collect, needs: [first], outputs: [rows]}";
+    let mut batch = Batch::new();
+    let run = batch.submit(&format!("{first}\n- {{name: s, needs: [collect], for_each: {{range: 2}}}}"));
+    batch.finish(run, ending([("first#1", FAILED)]));
+    batch.does(|core| core.retry(run, &[]));
+    assert_eq!(batch.finish(run, |_| Outcome::Passed), ["first#1", "collect", "s#1", "s#2"]);
+
+    let run = batch.submit(&format!("{first}\n- {{name: s, for_each: {{step: collect, file: rows}}}}"));
+    batch.finish(run, ending([("first#1", FAILED)]));
+    assert_eq!(batch.core.retryable(run, &[]), Err(longshore_core::NotRetried::RowsAreRead));
+}
+
+#[test]
+fn each_pool_has_a_window_of_its_own() {
+    let mut batch = Batch::new();
+    let run = batch.submit("- {name: a, pool: empty, for_each: {range: 1000}}\n- {name: b, for_each: {range: 1000}}");
+    assert_eq!(["a", "b"].map(|step| batch.core.view(run, step).rows.unwrap().open), [64, 72]);
+}

@@ -39,6 +39,7 @@ use super::open_rows::OpenRows;
 use super::open_steps::OpenSteps;
 use super::pool_gauges::PoolGauges;
 use super::recover::{Outbox, Recovered};
+use super::row_reader::RowReader;
 use super::tasks::TaskHandles;
 use super::usage::TenantUsage;
 use super::wall_clock::WallClock;
@@ -65,6 +66,7 @@ pub(super) struct Writer {
     ticks: ReturnedTicks,
     open_steps: OpenSteps,
     rows: OpenRows,
+    row_reader: RowReader,
     /// Of the steps of open rows: how their last log ends.
     last_lines: BTreeMap<ExecutionId, Option<String>>,
     pool_gauges: PoolGauges,
@@ -93,6 +95,7 @@ impl Writer {
             ticks: ReturnedTicks::new(),
             open_steps,
             rows,
+            row_reader: RowReader::default(),
             last_lines: BTreeMap::new(),
             pool_gauges: PoolGauges::default(),
             usage,

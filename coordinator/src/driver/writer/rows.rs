@@ -6,7 +6,6 @@ use longshore_core::journal::Entry;
 use longshore_protocol::event::AttemptId;
 
 use super::{Changes, Writer};
-use crate::driver::row_reader;
 use crate::store::batch::ResultRow;
 
 impl Writer {
@@ -53,7 +52,7 @@ impl Writer {
             self.core.forget_closed_rows(run);
         }
         for wanted in changes.rows_wanted.drain(..) {
-            row_reader::start(wanted, &self.shared, &self.tasks);
+            self.row_reader.start(wanted, &self.shared, &self.tasks);
         }
     }
 }
