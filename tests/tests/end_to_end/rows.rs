@@ -62,8 +62,9 @@ async fn each_instance_has_all_rows_and_a_child_continues_each() {
     let dir = fleet.dir().join("outputs");
     cli(&["get", "answer[model=bad]", "-o", &dir.display().to_string()]).await;
     assert_eq!(std::fs::read_to_string(dir.join("log")).unwrap(), "base\nbad b, 2 2\n");
-    let files = cli(&["debug", "test[model=bad]", "--", "cat", "log"]).await;
-    assert!(files.contains("bad b, 2 2"), "{files}");
+    // A failed row's container is reset, not retired. So a session has the files before it, and the row.
+    let files = cli(&["debug", "test[model=bad]", "--", "sh", "-c", "cat log $LONGSHORE_ROW"]).await;
+    assert!(files.contains("base\n{") && files.contains(r#""id":"b, 2""#), "{files}");
     fleet.check_and_stop().await;
 }
 

@@ -67,6 +67,7 @@ async fn files_and_values_are_handed_out_with_and_without_a_supervisor_and_also_
 #[tokio::test]
 async fn a_step_without_features_makes_no_call_for_them() {
     let mut fleet = Fleet::new().await;
+    fleet.engine.add_image("base:latest", &[], &[]); // a pull would be noted
     let (worker, _) = fleet.started().await;
     let (finished, out) = fleet.run_and_read(&fleet.job("a", "echo $LONGSHORE_OUTPUT")).await;
     assert_eq!((finished.result.outputs, &*out), (None, "/dev/null\n"));

@@ -80,20 +80,28 @@ impl Supervisors {
 
     async fn take_baseline(&self, supervised: &Supervised) -> Result<Notes, Failure> {
         let (begun, pid, upper) = (self.begun()?, supervised.pid, supervised.layer.clone());
-        let overlay = blocking(move || Overlay::of(pid, upper.as_deref())).await?;
+        let overlay = blocking(move || Overlay::of(pid, upper.as_deref())).await.map_err(no_layers)?;
         let needs_viewer = begun.duty.uses_viewer && !overlay.is_rootless();
         // Boxed: it is large, and most workers do without.
         let viewed = if needs_viewer {
-            Some(Box::pin(self.viewer.claim(&self.api, begun, overlay.home())).await?)
+            Some(Box::pin(self.viewer.claim(&self.api, begun, overlay.home())).await.map_err(no_layers)?)
         } else {
             None
         };
         let root = clean(supervised, Undo::default()).await?;
         blocking(move || match viewed {
-            Some(mut viewed) => Ok(viewed.take(&overlay, root).map(|()| Notes::Viewed(viewed))?),
-            None => Ok(Notes::Own(Baseline::take(overlay, root)?)),
+            Some(mut viewed) => Ok(viewed.take(&overlay, root).map(|()| Notes::Viewed(viewed)).map_err(no_layers)?),
+            None => Ok(Notes::Own(Baseline::take(overlay, root).map_err(no_layers)?)),
         })
         .await
+    }
+}
+
+/// Layers that cannot be read for a baseline are not readable at all.
+fn no_layers(error: impl Into<Unfit>) -> Failure {
+    match error.into() {
+        Unfit { obstacle: Obstacle::Unreadable, because } => Failure::Unfit(ContainerUse::NoLayers, because),
+        other => other.into(),
     }
 }
 
