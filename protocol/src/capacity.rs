@@ -8,9 +8,6 @@ use std::ops::Add;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::job::StepSpec;
-use crate::resources::Resources;
-
 /// What steps need of their host while they run. What has no limit counts as nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Size {
@@ -48,17 +45,6 @@ impl Size {
 
     /// The [charge](Capacity::charge) of a step that runs alone, and every sum that has one.
     pub const ALL: Self = Self { memory_bytes: u64::MAX, millicpus: u64::MAX, gpus: u64::MAX };
-
-    /// The limits of a step and of its services.
-    pub fn of(step: &StepSpec) -> Self {
-        let of = |resources: &Resources| Self {
-            memory_bytes: resources.memory_bytes.unwrap_or(0),
-            millicpus: resources.cpus.map_or(0, millicpus),
-            gpus: 0,
-        };
-        let own = Self { gpus: step.features.shape.gpus.into(), ..of(&step.resources) };
-        own + step.features.services.iter().map(|service| of(&service.resources)).sum()
-    }
 
     /// That of so many such steps.
     #[must_use]

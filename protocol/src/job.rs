@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::capabilities::Capabilities;
+use crate::capacity::{Size, millicpus};
 use crate::features::Features;
 use crate::hashes::{BlobHash, ImageHash};
 use crate::ids::{Attempt, Epoch, ExecutionId, PoolName, RunId, Shard, StepName};
@@ -201,4 +202,17 @@ pub enum Network {
     None,
     /// Whatever the Engine's default bridge allows.
     Bridge,
+}
+
+impl Size {
+    /// The limits of a step and of its services.
+    pub fn of(step: &StepSpec) -> Self {
+        let of = |resources: &Resources| Self {
+            memory_bytes: resources.memory_bytes.unwrap_or(0),
+            millicpus: resources.cpus.map_or(0, millicpus),
+            gpus: 0,
+        };
+        let own = Self { gpus: step.features.shape.gpus.into(), ..of(&step.resources) };
+        own + step.features.services.iter().map(|service| of(&service.resources)).sum()
+    }
 }

@@ -9,9 +9,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use minijinja::value::{Rest, ValueKind, ValueOrKwargs};
 use minijinja::{Error, ErrorKind, State, Value};
 
-use super::expression::Token::{Quoted, Sign, Word};
-use super::expression::{self, Token};
 use super::row_value::RowValue;
+use super::tokens::Token::{Quoted, Sign, Word};
+use super::tokens::{Token, tokens};
 
 const UNITS_MAX: usize = 1_000_000_000;
 const PER_EXPRESSION: usize = 2000;
@@ -49,7 +49,7 @@ impl Budget {
     /// Pays for an expression and for the values that it names, before it is evaluated.
     pub(super) fn begin(&self, code: &str, context: &BTreeMap<&str, Value>) -> Result<(), String> {
         self.spend(PER_EXPRESSION + PER_CODE_BYTE * code.len())?;
-        let tokens = expression::tokens(code);
+        let tokens = tokens(code);
         let copies = |token: &&Token| {
             matches!(token, Sign('~' | '+' | ':' | '[' | '=' | '<' | '>'))
                 || matches!(token, Word(word) if word == "in")

@@ -9,10 +9,11 @@ use longshore_protocol::StepName;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::expression::{self, CLOSE, OPEN, Token};
+use super::expression::{CLOSE, OPEN};
 use super::matrix::Values;
 use super::row_limits::Limit;
 use super::row_value::uses_row;
+use super::tokens::{Token, tokens};
 
 /// The coordinator's one writer evaluates expressions, and their cost grows with their length.
 const CODE_CHARS_MAX: usize = 1000;
@@ -135,7 +136,7 @@ pub(super) fn check_code(code: &str) -> Result<(), String> {
     if code.chars().count() > CODE_CHARS_MAX {
         return Err(format!("{subject} has at most {CODE_CHARS_MAX} characters"));
     }
-    if expression::tokens(code).contains(&Token::Sign('*')) {
+    if tokens(code).contains(&Token::Sign('*')) {
         return Err(format!("{subject} cannot multiply: compute that in the step"));
     }
     Ok(())

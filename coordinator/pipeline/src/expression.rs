@@ -6,6 +6,7 @@ use minijinja::{Environment, ErrorKind, Value};
 use serde_json::value::RawValue;
 
 use super::row_value::RowValue;
+use super::tokens::{Token, tokens};
 
 pub(super) const OPEN: &str = "${{";
 pub(super) const CLOSE: &str = "}}";
@@ -64,35 +65,6 @@ fn end_of(text: &str) -> Option<usize> {
         }
     }
     None
-}
-
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Token {
-    Word(String),
-    Quoted(String),
-    Sign(char),
-}
-
-/// Enough of an expression's syntax to find names in it.
-pub(super) fn tokens(code: &str) -> Vec<Token> {
-    let is_letter = |c: &char| c.is_alphanumeric() || *c == '_';
-    let (mut tokens, mut chars) = (Vec::new(), code.chars().peekable());
-    while let Some(first) = chars.next() {
-        let mut text = String::new();
-        if matches!(first, '"' | '\'') {
-            while let Some(c) = chars.next().filter(|c| *c != first) {
-                text.extend(if c == '\\' { chars.next() } else { Some(c) });
-            }
-            tokens.push(Token::Quoted(text));
-        } else if is_letter(&first) {
-            text.push(first);
-            text.extend(std::iter::from_fn(|| chars.next_if(is_letter)));
-            tokens.push(Token::Word(text));
-        } else if !first.is_whitespace() {
-            tokens.push(Token::Sign(first));
-        }
-    }
-    tokens
 }
 
 /// A step that an expression names.

@@ -21,6 +21,7 @@
 
 #![deny(clippy::disallowed_methods)] // pure: see clippy.toml
 
+mod blob;
 mod budget;
 mod deferred;
 mod diagnostic;
@@ -38,6 +39,7 @@ mod reader;
 mod resolve;
 mod retry;
 mod row_limits;
+mod row_selection;
 mod row_value;
 mod rows;
 mod scope;
@@ -45,10 +47,12 @@ mod select;
 mod show;
 mod submission;
 mod syntax;
+mod tokens;
 mod units;
 mod validate;
 mod warnings;
 
+pub use blob::Blob;
 pub use deferred::{Axis, ComputedMatrix, Deferred, Known, Part, Template};
 pub use diagnostic::{Diagnostic, PipelineErrors};
 pub use file::json_schema;
@@ -56,7 +60,7 @@ pub use labels::check_labels;
 pub use limits::{FILE_BYTES_MAX, STEPS_MAX, TEXT_BYTES_MAX};
 pub use matrix::{Values, instance_dir, instance_target};
 pub use model::{
-    Blob, CacheRule, Concurrency, Parent, Pipeline, PlannedInput, PlannedStep, RunGroup, SnapshotRule, SourceDir, When,
+    CacheRule, Concurrency, Parent, Pipeline, PlannedInput, PlannedStep, RunGroup, SnapshotRule, SourceDir, When,
 };
 pub use normalize::{find_name, normalized};
 pub use retry::{Retry, RetryOn};

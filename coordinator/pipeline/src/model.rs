@@ -9,6 +9,7 @@ use longshore_protocol::{BlobHash, StepName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::blob::Blob;
 use super::deferred::Deferred;
 use super::retry::Retry;
 use super::row_limits::Limit;
@@ -191,9 +192,6 @@ impl SourceDir {
         self.content.as_ref().or(self.blob.as_ref().map(|(hash, _)| hash))
     }
 }
-
-/// A blob: its hash and its size in bytes.
-pub type Blob = (BlobHash, u64);
 
 /// When a passed step gets a snapshot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

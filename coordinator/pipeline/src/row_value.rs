@@ -8,8 +8,8 @@ use minijinja::Value;
 use minijinja::value::{Enumerator, Object, ObjectRepr};
 use serde_json::value::RawValue;
 
-use super::expression::Token::{Quoted, Sign, Word};
-use super::expression::{self, Token};
+use super::tokens::Token::{Quoted, Sign, Word};
+use super::tokens::{Token, tokens};
 
 /// Its name in expressions.
 pub(super) const ROW: &str = "row";
@@ -117,7 +117,7 @@ pub(super) fn required_fields(code: &str) -> Vec<String> {
     // Then its author has thought of rows that differ, and any part may be evaluated only for some.
     let is_test =
         |pair: &[Token]| matches!(pair, [Word(is), Word(test)] if matches!(&**is, "is" | "not") && test == "defined");
-    if expression::tokens(code).windows(2).any(is_test) {
+    if tokens(code).windows(2).any(is_test) {
         return Vec::new();
     }
     let required = uses(code).into_iter().map(|Use { mut path, has_default }| {
@@ -137,7 +137,7 @@ struct Use {
 }
 
 fn uses(code: &str) -> Vec<Use> {
-    let (tokens, mut found) = (expression::tokens(code), Vec::new());
+    let (tokens, mut found) = (tokens(code), Vec::new());
     for (at, token) in tokens.iter().enumerate() {
         let (before, mut rest) = (&tokens[..at], &tokens[at + 1..]);
         if !matches!(token, Word(word) if word == ROW) || before.last() == Some(&Sign('.')) {

@@ -8,8 +8,7 @@ use longshore_protocol::job::Resources;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::features::for_each::check_selection;
-use super::model::{Blob, Pipeline};
+use super::blob::Blob;
 
 /// Most rows of a step, with their repeats.
 pub const ROWS_MAX: u64 = 10_000_000;
@@ -76,28 +75,6 @@ pub fn check_row_key(key: &str) -> Result<(), String> {
         }
         ..=ROW_KEY_BYTES_MAX => Ok(()),
         bytes => Err(format!("has {bytes} bytes, the limit is {ROW_KEY_BYTES_MAX}")),
-    }
-}
-
-impl Pipeline {
-    /// Lets each step with `for_each` run only the rows with these keys, if any are given, and only the first `limit` of
-    /// those. Call it before the rows are read. It fails if something is selected and no step has rows.
-    pub fn select_rows(&mut self, limit: Option<u64>, keys: &[String]) -> Result<(), String> {
-        if limit.is_none() && keys.is_empty() {
-            return Ok(());
-        }
-        check_selection(limit, keys)?;
-        let mut heads = self.steps.iter_mut().filter_map(|step| step.for_each.as_deref_mut()).peekable();
-        heads.peek().ok_or("no step has `for_each`, so there are no rows to select")?;
-        for for_each in heads {
-            (for_each.limit, for_each.only_keys) = (limit, keys.to_vec());
-        }
-        Ok(())
-    }
-
-    /// The blobs with the rows that the submitter has read. Several steps may have the same.
-    pub fn row_blobs(&self) -> impl Iterator<Item = &Blob> {
-        self.steps.iter().filter_map(|step| step.for_each.as_ref()?.data.as_ref()).flat_map(RowData::blobs)
     }
 }
 

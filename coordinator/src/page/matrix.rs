@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
+use indexmap::IndexMap;
 use longshore_core::view::{StepView, Verdict};
 use longshore_pipeline::find_name;
 use longshore_protocol::RunId;
@@ -15,7 +16,6 @@ use super::failures::Failures;
 use super::grid::{Grid, label};
 use super::progress::{Progress, durations, histogram};
 use super::render::{Answer, page};
-use super::run::by_name_in_file;
 use super::table::{Asked, LINES, Line, Table, filled};
 use super::usual::command_ms;
 use crate::api::auth::Caller;
@@ -108,4 +108,16 @@ fn table<'a>(steps: &[&'a StepView], asked: &Asked, skip: usize) -> Result<Table
     let lines = wanted.into_iter().skip(skip).take(LINES as usize);
     let lines = lines.map(|(number, step)| Line::of_instance(step, number, label(&step.step)));
     Ok(Table::of(lines.collect(), next.map(|next| next.to_string())))
+}
+
+/// The instances of each step of the file. Those of a computed matrix take the place of their placeholder.
+pub(super) fn by_name_in_file(steps: &[StepView]) -> IndexMap<&str, Vec<&StepView>> {
+    let mut groups: IndexMap<&str, Vec<&StepView>> = IndexMap::new();
+    for step in steps {
+        groups.entry(step.step.base()).or_default().push(step);
+    }
+    for (name, steps) in groups.iter_mut().filter(|(_, steps)| steps.len() > 1) {
+        steps.retain(|step| step.step.as_str() != *name || !step.attempts.is_empty());
+    }
+    groups
 }

@@ -14,6 +14,7 @@ mod assets;
 mod failures;
 mod graph;
 mod grid;
+mod history;
 mod markdown;
 mod matrix;
 mod progress;

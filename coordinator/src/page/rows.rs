@@ -7,9 +7,9 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::failures::Failures;
+use super::history::earlier;
 use super::progress::{Progress, histogram};
 use super::render::{Answer, page};
-use super::step::earlier;
 use super::table::{Asked, LINES, Line, Table, filled};
 use crate::api::auth::Caller;
 use crate::api::find::FoundRun;

@@ -6,7 +6,6 @@ use axum::Extension;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect};
-use indexmap::IndexMap;
 use longshore_core::journal::Entry;
 use longshore_core::view::{StepView, Verdict};
 use longshore_protocol::RunId;
@@ -16,7 +15,7 @@ use serde_json::json;
 use super::failures::Failures;
 use super::graph::Graph;
 use super::grid::Grid;
-use super::matrix::WithRows;
+use super::matrix::{WithRows, by_name_in_file};
 use super::progress::Progress;
 use super::render::{Answer, page};
 use super::status::Status;
@@ -109,16 +108,4 @@ pub(super) async fn retry(
 fn has_rows_to_retry(step: &StepView) -> bool {
     let mut verdicts = step.rows.iter().flat_map(|rows| rows.counts.verdicts.keys());
     verdicts.any(|verdict| !matches!(verdict, Verdict::Passed | Verdict::Skipped))
-}
-
-/// The instances of each step of the file. Those of a computed matrix take the place of their placeholder.
-pub(super) fn by_name_in_file(steps: &[StepView]) -> IndexMap<&str, Vec<&StepView>> {
-    let mut groups: IndexMap<&str, Vec<&StepView>> = IndexMap::new();
-    for step in steps {
-        groups.entry(step.step.base()).or_default().push(step);
-    }
-    for (name, steps) in groups.iter_mut().filter(|(_, steps)| steps.len() > 1) {
-        steps.retain(|step| step.step.as_str() != *name || !step.attempts.is_empty());
-    }
-    groups
 }

@@ -13,6 +13,7 @@ use longshore_protocol::{RunId, StepName};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::history::earlier;
 use super::render::{Answer, page};
 use super::rows;
 use super::status::Status;
@@ -25,10 +26,6 @@ use crate::api::steps::step_of;
 use crate::api::{ApiError, ApiState};
 use crate::results::{Member, text_of};
 use crate::store::results::Rows;
-use crate::store::runs::{Cursor, RunFilter};
-
-/// The history covers so many earlier runs of the pipeline.
-const HISTORY: u32 = 20;
 
 /// Whose log is shown.
 #[derive(Deserialize)]
@@ -113,28 +110,7 @@ async fn row_of(found: &FoundRun, name: &StepName) -> Result<Option<RowView>, Ap
     Ok(member.row(id).await?)
 }
 
-/// The step in the tenant's earlier runs of the same name, newest first.
-pub(super) async fn earlier(
-    state: &ApiState,
-    run: &RunSummary,
-    name: &StepName,
-) -> Result<Vec<(RunSummary, StepView)>, ApiError> {
-    let filter = RunFilter {
-        tenant: Some(run.tenant.clone()),
-        name: Some(run.name.clone()),
-        before: Some(Cursor::at(run)),
-        ..RunFilter::default()
-    };
-    let mut found = Vec::new();
-    for run in state.list_runs(&filter, HISTORY).await? {
-        if let Some(FoundRun { store, .. }) = state.find(run.run).await? {
-            found.extend(store.step(run.run, name).await?.map(|step| (run, step)));
-        }
-    }
-    Ok(found)
-}
-
-/// The same for a row. It is found by its key, because its number changes with the file.
+/// Like [`earlier`], for a row. It is found by its key, because its number changes with the file.
 async fn earlier_rows(
     state: &ApiState,
     run: &RunSummary,

@@ -13,7 +13,8 @@ use crate::cli::{GetArgs, Output};
 use crate::failure::Failure;
 use crate::outputs::{self, Unpacked};
 use crate::render::format::{bytes, counted};
-use crate::render::steps::{computed_instances, printable};
+use crate::render::sanitize::printable;
+use crate::render::steps::computed_instances;
 use crate::render::{json, screen};
 use crate::runs;
 

@@ -6,7 +6,7 @@ use longshore_core::view::{RowsView, RunView, StepView, Verdict};
 use longshore_protocol::Outcome;
 
 use super::format::{counted_rows, number, percent};
-use super::steps::printable;
+use super::sanitize::printable;
 use super::style::{Colour, Style, mark};
 use super::table::{Align, Table};
 

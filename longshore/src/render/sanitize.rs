@@ -86,6 +86,11 @@ pub(super) fn visible(c: char) -> char {
     }
 }
 
+/// A reason or a value may quote what a step wrote, which must not control the terminal.
+pub(crate) fn printable(text: &str) -> String {
+    text.lines().map(|line| sanitize(line.as_bytes(), false)).collect::<Vec<_>>().join("\n    ")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,7 +7,7 @@ use longshore_protocol::{Outcome, StepName, WorkerId};
 
 use super::format::duration;
 use super::rows::totals;
-use super::sanitize::{sanitize, visible};
+use super::sanitize::{printable, visible};
 use super::style::{Colour, Style, mark, short_outcome};
 use super::table::{Align, Table};
 
@@ -139,11 +139,6 @@ pub(crate) fn failure<'a>(
         let _ = writeln!(text, "    {line}");
     }
     text
-}
-
-/// A reason or a value may quote what a step wrote, which must not control the terminal.
-pub(crate) fn printable(text: &str) -> String {
-    text.lines().map(|line| sanitize(line.as_bytes(), false)).collect::<Vec<_>>().join("\n    ")
 }
 
 /// A row's key, field or value as a table's cell: on one line, and cut if it is long.

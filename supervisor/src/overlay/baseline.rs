@@ -6,7 +6,6 @@ use std::io;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use super::diff::{Diff, Difference};
 use super::entry::{Entry, Stamp};
 use super::mount::Overlay;
 use super::unfit::{Obstacle, Unfit};
@@ -16,13 +15,6 @@ use crate::wire::FileTime;
 /// Each reset looks at all entries again, some microseconds each. Beyond this, a container from the snapshot soon pays
 /// off: its upper directory starts empty.
 const ENTRIES_MAX: usize = 2_000;
-
-/// So many entries that no step has changed cost a comparison little beside its two messages.
-const IDLE_FREE: usize = 100;
-
-/// Looking at so many more, in all comparisons together, has taken as long as a new container. It then gets one, which
-/// wastes at most twice as much as the best choice would.
-const IDLE_MAX: usize = 40_000;
 
 /// The kernel's clock for files advances every 10 ms or sooner. Two changes within one tick get the same time.
 const TICK_MAX: Duration = Duration::from_millis(20);
@@ -40,9 +32,9 @@ pub struct Baseline {
     pub(super) copies: HashMap<PathBuf, Stamp>,
     /// Whether the change times of the upper directory show every change.
     has_exact_times: bool,
-    /// See [`IDLE_MAX`].
-    idle: usize,
-    commits_exactly: bool,
+    /// See `IDLE_MAX` in [`diff`](super::diff).
+    pub(super) idle: usize,
+    pub(super) commits_exactly: bool,
 }
 
 impl Baseline {
@@ -70,25 +62,6 @@ impl Baseline {
         Ok(baseline)
     }
 
-    /// What leads back to the baseline. Notes the files that equal the image's, so that the next call need not read them.
-    pub fn diff(&mut self, root: Option<FileTime>) -> Result<Difference, Unfit> {
-        self.check_root(root)?;
-        if let Some(layer) = self.overlay.lost_layer() {
-            return Err(Obstacle::Unreadable.because(&format!("its layer {} was deleted", layer.display())));
-        }
-        if self.idle > IDLE_MAX {
-            return Err(Obstacle::Worn.because("earlier steps left too many files to compare"));
-        }
-        let Diff { mut difference, mut copies, idle, .. } = Diff::of(self)?;
-        // Waiting for the clock's next tick would take longer than all the rest. A young copy is read once more.
-        copies.retain(|_, stamp| self.times_show_changes(stamp.changed) && until_tick(stamp.changed).is_zero());
-        self.copies = copies;
-        self.idle += idle.saturating_sub(IDLE_FREE);
-        self.commits_exactly &= difference.commits_exactly;
-        difference.commits_exactly = self.commits_exactly;
-        Ok(difference)
-    }
-
     /// Makes sure that a file that is changed from now on gets another change time.
     fn ensure_changes_show(&self) -> Result<(), Unfit> {
         let times = self.entries.values().filter_map(|entry| match entry {
@@ -105,13 +78,13 @@ impl Baseline {
     }
 
     /// With small inodes, ext4 keeps only seconds.
-    fn times_show_changes(&self, sample: FileTime) -> bool {
+    pub(super) fn times_show_changes(&self, sample: FileTime) -> bool {
         self.has_exact_times && sample.nanos != 0
     }
 
     /// Checks that the upper directory is the root that the supervisor sees. The Engine may have another mount namespace,
     /// in which the same path is another directory.
-    fn check_root(&self, changed: Option<FileTime>) -> Result<(), Unfit> {
+    pub(super) fn check_root(&self, changed: Option<FileTime>) -> Result<(), Unfit> {
         let changed = changed.ok_or_else(|| Obstacle::Unreadable.because("its supervisor is of an earlier release"))?;
         if changed == FileTime::changed(&fs::metadata(&self.overlay.upper)?) {
             Ok(())
@@ -122,7 +95,7 @@ impl Baseline {
 }
 
 /// How long another change of a file may still get the same change time.
-fn until_tick(changed: FileTime) -> Duration {
+pub(super) fn until_tick(changed: FileTime) -> Duration {
     TICK_MAX.saturating_sub(age(changed).unwrap_or_default())
 }
 

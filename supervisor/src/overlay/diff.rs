@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::baseline::Baseline;
+use super::baseline::{Baseline, until_tick};
 use super::entry::{self, Details, Directory, Entry, Stamp};
 use super::image::{self, Found, Layers};
 use super::unfit::{Obstacle, Unfit};
@@ -27,6 +27,13 @@ const COMPARED_BYTES_MAX: u64 = 2 * RESTORED_BYTES_MAX;
 
 /// Of paths, link targets and attributes. As JSON a byte takes up to four, and an [`Undo`] must fit into one frame.
 const NAME_BYTES_MAX: usize = 512 * 1024;
+
+/// So many entries that no step has changed cost a comparison little beside its two messages.
+const IDLE_FREE: usize = 100;
+
+/// Looking at so many more, in all comparisons together, has taken as long as a new container. It then gets one, which
+/// wastes at most twice as much as the best choice would.
+const IDLE_MAX: usize = 40_000;
 
 /// How a container differs from its baseline.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -49,6 +56,27 @@ impl Difference {
             }
         }
         Ok(())
+    }
+}
+
+impl Baseline {
+    /// What leads back to the baseline. Notes the files that equal the image's, so that the next call need not read them.
+    pub fn diff(&mut self, root: Option<FileTime>) -> Result<Difference, Unfit> {
+        self.check_root(root)?;
+        if let Some(layer) = self.overlay.lost_layer() {
+            return Err(Obstacle::Unreadable.because(&format!("its layer {} was deleted", layer.display())));
+        }
+        if self.idle > IDLE_MAX {
+            return Err(Obstacle::Worn.because("earlier steps left too many files to compare"));
+        }
+        let Diff { mut difference, mut copies, idle, .. } = Diff::of(self)?;
+        // Waiting for the clock's next tick would take longer than all the rest. A young copy is read once more.
+        copies.retain(|_, stamp| self.times_show_changes(stamp.changed) && until_tick(stamp.changed).is_zero());
+        self.copies = copies;
+        self.idle += idle.saturating_sub(IDLE_FREE);
+        self.commits_exactly &= difference.commits_exactly;
+        difference.commits_exactly = self.commits_exactly;
+        Ok(difference)
     }
 }
 

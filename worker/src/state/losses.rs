@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use longshore_protocol::reuse::ContainerUse;
 use parking_lot::Mutex;
 
-use super::pool::Fork;
+use super::fork::Fork;
 
 /// A fork has about one for each slot at a time. The rest belong to forks that have ended.
 const LOSSES_MAX: usize = 256;

@@ -6,6 +6,7 @@ pub mod attempts;
 pub mod cleanup;
 pub mod containers;
 pub mod context;
+pub(crate) mod fork;
 pub mod handle;
 pub mod host_caches;
 pub mod host_disk;

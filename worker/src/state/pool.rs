@@ -10,33 +10,20 @@ use std::time::Duration;
 use futures_util::future::select_all;
 use longshore_engine::ContainerName;
 use longshore_engine::clock::now_ms;
-use longshore_protocol::SnapshotId;
 use longshore_protocol::event::AttemptId;
-use longshore_protocol::fit::MadeWith;
 use longshore_protocol::reuse::ContainerUse;
 use parking_lot::Mutex;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, OwnedMutexGuard};
 use tokio::time::Instant;
 
+use super::fork::Fork;
 use super::losses::Losses;
 use crate::chain::Chain;
 use crate::disk::log::{Durable, RecordLog};
 use crate::disk::records::{AttemptKey, Entry, ParkedContainer};
 use crate::metrics::PARKED;
 use crate::policy::{Kind, Limit};
-
-/// What steps must have in common to use one container.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Fork {
-    /// The snapshot's name is not enough: a cache key may get other files. `None` for rows that start from an image.
-    pub(crate) parent: Option<AttemptKey>,
-    /// Or the id of that image.
-    pub(crate) snapshot: SnapshotId,
-    /// Of rows from an image: the directories above a container's mounts belong to the user for whom it was made.
-    pub(crate) user: Option<String>,
-    pub(crate) made_with: MadeWith,
-}
 
 /// A container that can be reset to the files of a fork's parent.
 #[derive(Clone, Debug)]
@@ -336,6 +323,8 @@ impl Pool {
 
 #[cfg(test)]
 mod tests {
+    use longshore_protocol::SnapshotId;
+
     use super::*;
     use crate::disk::records::tests::parked_of;
 

@@ -17,8 +17,9 @@ use crate::metrics::{COMMITS_AVOIDED, PARENTS};
 use crate::output::writer::SpoolWriter;
 use crate::policy::Cause;
 use crate::state::context::Context;
+use crate::state::fork::Fork;
 use crate::state::handle::AttemptHandle;
-use crate::state::pool::{Fork, Next, Waiting};
+use crate::state::pool::{Next, Waiting};
 
 /// Where a child finds its parent's files.
 pub(crate) enum Inherited {

@@ -14,8 +14,9 @@ use super::{Workspace, container};
 use crate::disk::records::ParkedContainer;
 use crate::policy::{self, Kind};
 use crate::state::context::Context;
+use crate::state::fork::Fork;
 use crate::state::handle::AttemptHandle;
-use crate::state::pool::{Fork, Next, Spare};
+use crate::state::pool::{Next, Spare};
 
 /// How long a step waits for a container that is being reset: about what a new one takes.
 const RESET_WAIT: Duration = Duration::from_millis(150);

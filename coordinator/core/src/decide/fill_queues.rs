@@ -8,6 +8,7 @@ use std::sync::Arc;
 use longshore_protocol::capacity::Size;
 use longshore_protocol::{PoolName, RunId, WorkerId};
 
+use super::ready_step::ready_step;
 use super::room::SizedStep;
 use super::{Core, Decision};
 use crate::journal::{JobQueue, Millis};
@@ -314,9 +315,4 @@ pub(crate) fn group_member(run: &Run, id: RunId, index: usize) -> Option<(GroupN
     let name = (Arc::clone(&run.tenant), concurrency.group.clone());
     let (priority, since) = (planned.priority, run.steps[index].ready_at);
     Some((name, GroupMember { step: (id, index), priority, since, max: concurrency.max }))
-}
-
-pub(super) fn ready_step(run: &Run, id: RunId, index: usize) -> ReadyStep {
-    let depth = run.graph.depth[run.node(index)];
-    ReadyStep { tenant: Arc::clone(&run.tenant), priority: run.planned(index).priority, run: id, step: index, depth }
 }

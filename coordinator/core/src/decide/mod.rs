@@ -29,6 +29,7 @@ mod images;
 mod logs;
 mod next;
 mod placement;
+mod ready_step;
 mod rebuild;
 mod retry;
 mod room;

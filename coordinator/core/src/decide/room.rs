@@ -7,7 +7,7 @@ use longshore_protocol::job::Handover;
 use longshore_protocol::{RunId, WorkerId};
 
 use super::Core;
-use super::fill_queues::ready_step;
+use super::ready_step::ready_step;
 use crate::journal::JobQueue;
 use crate::schedule::{Lane, Needs, Reservation, WorkerSlots};
 use crate::state::{AttemptKey, Run, Stage};

@@ -9,8 +9,8 @@ use longshore_protocol::control::Control;
 use longshore_protocol::transfer::{Fetch, Push};
 use longshore_protocol::{EngineId, PoolName, RunId, WorkerId};
 
-use super::fill_queues::ready_step;
 use super::placement::Placement;
+use super::ready_step::ready_step;
 use super::{Core, Decision};
 use crate::journal::Millis;
 use crate::schedule::{Demand, DemandKey, Lane, Needs, WorkerSlots};

@@ -14,9 +14,6 @@ use super::effect::JobQueue;
 use super::outcome::NotPassed;
 use super::rows::{RowsAnswer, RowsAsker};
 
-/// Milliseconds since the Unix epoch, as the driver passed them in. The core compares them with each other only.
-pub type Millis = u64;
-
 /// Something happened. Every input may come twice, late, or never.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Input {

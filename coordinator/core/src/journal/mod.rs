@@ -10,6 +10,7 @@ mod outcome;
 mod row_counts;
 mod row_fields;
 mod rows;
+mod time;
 
 pub use attempt::{CacheLook, End, JournaledBase, LogGap, RetryCause};
 pub use cache::{CacheChange, CacheKey, CacheRecord, ImageName, Origin, ResolvedImage, SharedResult};
@@ -17,10 +18,11 @@ pub use effect::{Effect, JobQueue, SecretsWanted};
 pub use entry::Entry;
 pub(crate) use evaluation::input_bytes;
 pub use evaluation::{Evaluation, PlannedInstance, Rendered, Runs};
-pub use input::{Input, Millis};
+pub use input::Input;
 pub use outcome::{NotPassed, RunOutcome};
 pub use row_counts::{Counted, RowCounts, Verdict};
 pub use row_fields::short_fields;
 pub use rows::{
     Checkpoint, Earlier, OpenedRow, RowCursor, RowStep, RowsAnswer, RowsAsker, RowsQuestion, RowsWanted, StoredRow,
 };
+pub use time::Millis;

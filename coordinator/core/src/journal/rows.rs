@@ -5,8 +5,8 @@ use longshore_protocol::features::OutputFiles;
 use longshore_protocol::{BlobHash, ExecutionId, Outcome, RunId, StepName};
 use serde::{Deserialize, Serialize};
 
-use super::input::Millis;
 use super::row_counts::{Counted, RowCounts, Verdict};
+use super::time::Millis;
 
 /// Which row of a step opens next.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,10 +8,10 @@ use longshore_protocol::event::Hello;
 use longshore_protocol::outcome::{CancelledBy, InfraCause};
 use longshore_protocol::{Attempt, ExecutionId, Incarnation, Outcome, RunId, WorkerId};
 
+use super::attempt_state::Follows;
 use super::check::{Checked, Illegal, ensure};
 use super::compact::CompactPipeline;
 use super::rows::Rows;
-use super::shared::Follows;
 use super::steps::{Steps, is_of_row};
 use super::{AttemptKey, AttemptState, Graph, Run, Stage, State, Step, Tally, Worker, recipes};
 use crate::journal::{Entry, LogGap, Millis, RunOutcome};

@@ -1,11 +1,10 @@
 //! What the journal says of one attempt.
 
-use longshore_protocol::event::AttemptResult;
+use longshore_protocol::event::{AttemptId, AttemptResult};
 use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::{InfraStage, Outcome, WorkerId};
 
-use super::shared::Follows;
-use crate::journal::{End, JobQueue, JournaledBase, LogGap, Millis};
+use crate::journal::{End, JobQueue, JournaledBase, LogGap, Millis, Origin};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct AttemptState {
@@ -79,4 +78,11 @@ impl AttemptState {
         let Some(End::Finished(AttemptResult { outcome, .. })) = &self.end else { return false };
         sent_after && outcome.cause() == Some(InfraCause::SnapshotLost)
     }
+}
+
+/// Whom an attempt follows.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Follows {
+    pub(crate) origin: Origin,
+    pub(crate) log: AttemptId,
 }

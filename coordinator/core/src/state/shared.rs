@@ -4,20 +4,13 @@
 
 use longshore_pipeline::SnapshotRule;
 use longshore_protocol::cache::RecipeHash;
-use longshore_protocol::event::AttemptId;
 use longshore_protocol::{Attempt, ExecutionId, RunId, SnapshotId};
 
+use super::attempt_state::Follows;
 use super::check::{Checked, ensure};
 use super::evaluated::hash_of;
 use super::{AttemptState, Run, Stage, State, Step, is_of_row};
 use crate::journal::{CacheKey, End, Millis, Origin, SharedResult};
-
-/// Whom an attempt follows.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Follows {
-    pub(crate) origin: Origin,
-    pub(crate) log: AttemptId,
-}
 
 impl Run {
     /// The key of a cached step that is ready, once its image is resolved.

@@ -2,11 +2,11 @@
 
 use longshore_protocol::{Outcome, RunId};
 
+use super::RowView;
 use super::steps::step_view;
-use super::{RowView, RowsView};
 use crate::decide::Core;
 use crate::journal::{Counted, Earlier, Verdict};
-use crate::state::{AttemptState, Run, member_of};
+use crate::state::{AttemptState, member_of};
 
 impl Core {
     /// The step of a row, by its index; `None` for any other. The caller adds its [last line](RowView::last_line).
@@ -33,25 +33,6 @@ impl Core {
             view: step_view(run, index),
         })
     }
-}
-
-/// `None` unless the step stands for rows.
-pub(super) fn rows_view(run: &Run, member: usize) -> Option<RowsView> {
-    let head = run.rows.head_of(member)?;
-    let set = &run.rows.sets[&head];
-    let unopened = if run.steps[head].outcome.is_some() { 0 } else { set.unopened() };
-    Some(RowsView {
-        head: run.planned(head).name.clone(),
-        repeat: set.for_each.repeat,
-        min_passed_percent: set.for_each.min_passed_percent,
-        total: set.total(),
-        data: set.for_each.data.clone(),
-        counts: set.checkpoint.counts[set.place(member)].clone(),
-        open: set.open,
-        began_at_ms: set.checkpoint.began_at,
-        done: set.checkpoint.closed,
-        left: set.open + unopened,
-    })
 }
 
 impl RowView {

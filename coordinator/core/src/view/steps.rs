@@ -4,9 +4,8 @@ use longshore_protocol::capabilities::Capability;
 use longshore_protocol::event::AttemptResult;
 use longshore_protocol::{RunId, WorkerId};
 
-use super::row_views::rows_view;
 use super::{
-    AttemptView, RebuildView, RunSummary, RunView, RunningStep, SnapshotView, StepPhase, StepView, WorkerView,
+    AttemptView, RebuildView, RowsView, RunSummary, RunView, RunningStep, SnapshotView, StepPhase, StepView, WorkerView,
 };
 use crate::decide::Core;
 use crate::journal::End;
@@ -135,6 +134,25 @@ pub(super) fn step_view(run: &Run, index: usize) -> StepView {
         rebuilds: step.rebuilds.iter().map(|rebuild| rebuild_view(run, *rebuild)).collect(),
         rows: rows_view(run, index).map(Box::new),
     }
+}
+
+/// `None` unless the step stands for rows.
+fn rows_view(run: &Run, member: usize) -> Option<RowsView> {
+    let head = run.rows.head_of(member)?;
+    let set = &run.rows.sets[&head];
+    let unopened = if run.steps[head].outcome.is_some() { 0 } else { set.unopened() };
+    Some(RowsView {
+        head: run.planned(head).name.clone(),
+        repeat: set.for_each.repeat,
+        min_passed_percent: set.for_each.min_passed_percent,
+        total: set.total(),
+        data: set.for_each.data.clone(),
+        counts: set.checkpoint.counts[set.place(member)].clone(),
+        open: set.open,
+        began_at_ms: set.checkpoint.began_at,
+        done: set.checkpoint.closed,
+        left: set.open + unopened,
+    })
 }
 
 fn rebuild_view(run: &Run, index: usize) -> RebuildView {

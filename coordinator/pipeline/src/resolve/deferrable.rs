@@ -2,9 +2,10 @@
 //! comparison that is never true would skip a step without a word.
 
 use crate::deferred::{check_code, subject_of};
-use crate::expression::Token::{Quoted, Sign, Word};
-use crate::expression::{self, Token};
+use crate::expression;
 use crate::scope::{FILTERS, OUTCOMES, TESTS};
+use crate::tokens::Token::{Quoted, Sign, Word};
+use crate::tokens::{Token, tokens};
 
 /// `names` are its variables. The error has a message and a hint.
 pub(super) fn check_deferred(code: &str, names: &[String]) -> Result<(), (String, Option<String>)> {
@@ -15,7 +16,7 @@ pub(super) fn check_deferred(code: &str, names: &[String]) -> Result<(), (String
         let hint = "give it a `${{ … }}` of its own".to_owned();
         return Err((format!("`hash` cannot be part of {subject}"), Some(hint)));
     }
-    let tokens = expression::tokens(code);
+    let tokens = tokens(code);
     let found =
         (0..tokens.len()).find_map(|at| unavailable(subject, &tokens[at..]).or_else(|| never_equal(&tokens[at..])));
     found.map_or(Ok(()), |(message, hint)| Err((message, Some(hint))))

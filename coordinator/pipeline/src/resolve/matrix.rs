@@ -2,8 +2,8 @@
 
 use indexmap::IndexMap;
 
+use super::misplaced::Misplaced;
 use super::pairing::Pairing;
-use super::rows::Misplaced;
 use super::template::{Matrix, Templates};
 use crate::deferred::{Axis, ComputedMatrix, Known};
 use crate::diagnostic::{Diagnostic, Diagnostics};

@@ -16,6 +16,7 @@ mod features;
 mod images;
 mod links;
 mod matrix;
+mod misplaced;
 mod names;
 mod pairing;
 mod parameters;

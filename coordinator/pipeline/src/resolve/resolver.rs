@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use longshore_protocol::StepName;
 
 use super::matrix::Expansion;
+use super::misplaced::Misplaced;
 use super::names::Names;
-use super::rows::Misplaced;
 use super::template::{Matrix, TemplateError, Templates};
 use crate::deferred::{Deferred, Template};
 use crate::diagnostic::{Diagnostic, Diagnostics};

@@ -4,9 +4,9 @@ use longshore_protocol::StepName;
 
 use super::condition::Condition;
 use super::links::{Links, Named};
+use super::misplaced::Misplaced;
 use super::names::{Link, Target};
 use super::resolver::Resolver;
-use super::rows::Misplaced;
 use super::template::Matrix;
 use crate::deferred::{ComputedMatrix, Deferred};
 use crate::diagnostic::Diagnostic;

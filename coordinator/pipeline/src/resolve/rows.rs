@@ -6,8 +6,8 @@ use indexmap::IndexSet;
 use longshore_protocol::StepName;
 
 use super::links::Links;
+use super::misplaced::Misplaced;
 use super::resolver::Resolver;
-use super::template::TemplateError;
 use crate::deferred::Template;
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::features::for_each;
@@ -18,40 +18,6 @@ use crate::model::PlannedStep;
 use crate::row_value::{named_fields, required_fields, uses_row};
 use crate::rows::ForEach;
 use crate::syntax::tree::Node;
-
-/// Why `row` cannot stand in a text.
-#[derive(Clone, Copy)]
-pub(super) enum Misplaced {
-    InScript,
-    InCondition,
-    WithoutRows,
-    Elsewhere,
-}
-
-impl Misplaced {
-    pub(super) fn error(self, code: &str) -> TemplateError {
-        let (why, hint) = match self {
-            Self::InScript => (
-                "cannot stand in `run`: a row's text would become shell code",
-                "put it under `env` and use the variable, or read the file $LONGSHORE_ROW",
-            ),
-            Self::InCondition => (
-                "cannot stand in `when`",
-                "let the command decide: give it the field under `env`, or read the file $LONGSHORE_ROW",
-            ),
-            Self::WithoutRows => (
-                "cannot stand in a step without rows",
-                "only a step with `for_each` has them, and those that continue `from` it",
-            ),
-            Self::Elsewhere => (
-                "cannot stand here",
-                "`row` can stand in a step's `env`, `command` and `timeout`, the name of its `image`, and its `cpus`, \
-                 `memory`, `pids` and `gpus`; the command can also read the file $LONGSHORE_ROW",
-            ),
-        };
-        TemplateError { message: format!("`{code}` {why}"), part: code.to_owned(), hint: Some(hint.to_owned()) }
-    }
-}
 
 impl Resolver<'_> {
     /// `None` if the template uses `row`.

@@ -4,8 +4,8 @@ use indexmap::IndexMap;
 use longshore_protocol::PoolName;
 use longshore_protocol::job::{Command, StepSpec};
 
+use super::misplaced::Misplaced;
 use super::resolver::Resolver;
-use super::rows::Misplaced;
 use crate::deferred::Template;
 use crate::diagnostic::Diagnostic;
 use crate::features::shape::{self, Limits};

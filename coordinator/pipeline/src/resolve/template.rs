@@ -18,11 +18,12 @@ use serde_json::Value as Json;
 use super::deferrable::check_deferred;
 use crate::deferred::{Known, Part, Template};
 use crate::diagnostic::nearest;
-use crate::expression::{self, CLOSE, Failure, OPEN, Piece, Token};
+use crate::expression::{self, CLOSE, Failure, OPEN, Piece};
 use crate::matrix::Values;
 use crate::operators::{self, Refusal};
 use crate::row_value::{ROW, uses_row};
 use crate::submission::{Checkout, Git, Submission};
+use crate::tokens::{Token, tokens};
 
 const NO_DIRECTORY: &str = "the pipeline has no directory";
 
@@ -229,7 +230,7 @@ fn group<const N: usize>(values: [(&str, String); N]) -> Group {
 
 /// How the result of an expression is written. Those that 0.1.0 could evaluate keep its spelling of booleans.
 fn text_in(code: &str) -> fn(&Value) -> Result<String, Failure> {
-    let tokens = expression::tokens(code);
+    let tokens = tokens(code);
     let is_new_root = |at: usize| {
         matches!(&tokens[at], Token::Word(word) if matches!(word.as_str(), "parameters" | "run" | "git" | "hash"))
             && (at == 0 || tokens[at - 1] != Token::Sign('.'))
@@ -246,9 +247,7 @@ fn hint_for_operators(code: &str) -> Option<String> {
 }
 
 fn allows_undefined(code: &str) -> bool {
-    expression::tokens(code)
-        .iter()
-        .any(|token| matches!(token, Token::Word(word) if word == "default" || word == "defined"))
+    tokens(code).iter().any(|token| matches!(token, Token::Word(word) if word == "default" || word == "defined"))
 }
 
 /// `hash("Cargo.lock", …)`. Each pattern is read once, however many instances use it.

@@ -7,12 +7,13 @@ use longshore_engine::{Adopted, ContainerName, EngineError};
 use longshore_protocol::output::Offsets;
 use tokio::sync::oneshot;
 
-use super::create::{MOUNTED_AT, OOM_SCORE_ADJ};
+use super::create::OOM_SCORE_ADJ;
 use super::errors::broken;
 use super::files::Files;
 use super::limits::limits_of;
 use super::link::Opening;
-use super::supervisors::{Begun, ImageDefaults, Supervised, Supervisors};
+use super::start::{Begun, MOUNTED_AT};
+use super::supervisors::{ImageDefaults, Supervised, Supervisors};
 
 impl Supervisors {
     /// Takes over a step's container. `have` is how much of its command's output is on the worker's disk.

@@ -17,15 +17,9 @@ use tokio::sync::oneshot;
 use super::errors::{broken, disk};
 use super::files::Files;
 use super::link::{self, Identity, Opening};
-use super::supervisors::{Begun, ImageDefaults, Supervised, Supervisors};
+use super::start::{Begun, MOUNTED_AT, START};
+use super::supervisors::{ImageDefaults, Supervised, Supervisors};
 use crate::containers::{self, layer_of};
-
-/// Where a container sees its directory. It is under `/dev`, the container's own tmpfs: a mount point there is in no
-/// commit.
-pub(crate) const MOUNTED_AT: &str = "/dev/longshore";
-
-/// A start is 0.1 to 0.3 s; on a host that swaps, seconds.
-pub(super) const START: Duration = Duration::from_mins(2);
 
 /// With this score the kernel's OOM killer ends the step's processes before the supervisor, which resets the score for
 /// all that it starts. If the Engine cannot set it, a supervisor of 1 MB is still the last to be killed in a container

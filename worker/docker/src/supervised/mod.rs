@@ -19,8 +19,9 @@ mod inject;
 mod limits;
 mod link;
 mod reset;
+mod start;
 mod supervisors;
 mod viewer;
 
-pub(crate) use self::create::MOUNTED_AT;
+pub(crate) use self::start::MOUNTED_AT;
 pub(crate) use self::supervisors::{Supervisors, volumes_of};

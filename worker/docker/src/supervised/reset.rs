@@ -9,19 +9,12 @@ use std::sync::Arc;
 use longshore_engine::{ContainerName, EngineError, Reset};
 use longshore_protocol::process::blocking;
 use longshore_protocol::reuse::ContainerUse;
-use longshore_supervisor::overlay::viewer::Viewed;
 use longshore_supervisor::overlay::{Baseline, Difference, Obstacle, Overlay, Unfit};
 use longshore_supervisor::wire::{FileTime, ORIGINALS_FILE, Undo};
 use parking_lot::Mutex;
 
 use super::files::create_private;
-use super::supervisors::{Supervised, Supervisors};
-
-/// A container's baseline, by who compares with it.
-pub(super) enum Notes {
-    Own(Baseline),
-    Viewed(Viewed),
-}
+use super::supervisors::{Notes, Supervised, Supervisors};
 
 /// Why a container is not reset.
 enum Failure {

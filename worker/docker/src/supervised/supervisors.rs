@@ -10,14 +10,15 @@ use bollard::models::{HostConfig, ImageConfig};
 use longshore_engine::{ContainerName, EngineError, ExecMode, WorkerSetup};
 use longshore_protocol::job::Resources;
 use longshore_protocol::process::{blocking, watch};
-use longshore_supervisor::overlay::Overlay;
+use longshore_supervisor::overlay::viewer::Viewed;
+use longshore_supervisor::overlay::{Baseline, Overlay};
 use longshore_supervisor::wire::Contents;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::errors::broken;
 use super::files::Files;
 use super::link::{Link, Request};
-use super::reset::Notes;
+use super::start::Begun;
 use super::viewer::Viewer;
 use crate::api::{Api, ProxyEnvironment};
 use crate::containers::{Ipv6, has_cache_at};
@@ -43,12 +44,6 @@ pub(crate) struct Supervisors {
     containers: Mutex<HashMap<String, Supervised>>,
 }
 
-/// What a worker needs supervisors for, and their files.
-pub(super) struct Begun {
-    pub(super) duty: WorkerSetup,
-    pub(super) files: Arc<Files>,
-}
-
 /// A container with a supervisor.
 #[derive(Clone)]
 pub(super) struct Supervised {
@@ -68,6 +63,12 @@ pub(super) struct Supervised {
     pub(super) baseline: Option<Arc<Mutex<Notes>>>,
     /// Locked while files are extracted: there is one socket for them.
     pub(super) extracting: Arc<tokio::sync::Mutex<()>>,
+}
+
+/// A container's baseline, by who compares with it.
+pub(super) enum Notes {
+    Own(Baseline),
+    Viewed(Viewed),
 }
 
 /// What an image sets for commands.

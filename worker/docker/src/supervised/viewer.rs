@@ -18,10 +18,9 @@ use tokio::net::UnixListener;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-use super::create::{MOUNTED_AT, START};
 use super::errors::broken;
 use super::files::Files;
-use super::supervisors::Begun;
+use super::start::{Begun, MOUNTED_AT, START};
 use crate::api::Api;
 use crate::containers;
 use crate::images::{EMPTY_IMAGE, ensure_empty_image};

@@ -1,0 +1,13 @@
+//! A step as its lane orders it.
+
+use std::sync::Arc;
+
+use longshore_protocol::RunId;
+
+use crate::schedule::ReadyStep;
+use crate::state::Run;
+
+pub(super) fn ready_step(run: &Run, id: RunId, index: usize) -> ReadyStep {
+    let depth = run.graph.depth[run.node(index)];
+    ReadyStep { tenant: Arc::clone(&run.tenant), priority: run.planned(index).priority, run: id, step: index, depth }
+}

@@ -1,0 +1,28 @@
+//! The rows of a whole pipeline: which of them run, and the blobs that hold them.
+
+use super::blob::Blob;
+use super::features::for_each::check_selection;
+use super::model::Pipeline;
+use super::rows::RowData;
+
+impl Pipeline {
+    /// Lets each step with `for_each` run only the rows with these keys, if any are given, and only the first `limit` of
+    /// those. Call it before the rows are read. It fails if something is selected and no step has rows.
+    pub fn select_rows(&mut self, limit: Option<u64>, keys: &[String]) -> Result<(), String> {
+        if limit.is_none() && keys.is_empty() {
+            return Ok(());
+        }
+        check_selection(limit, keys)?;
+        let mut heads = self.steps.iter_mut().filter_map(|step| step.for_each.as_deref_mut()).peekable();
+        heads.peek().ok_or("no step has `for_each`, so there are no rows to select")?;
+        for for_each in heads {
+            (for_each.limit, for_each.only_keys) = (limit, keys.to_vec());
+        }
+        Ok(())
+    }
+
+    /// The blobs with the rows that the submitter has read. Several steps may have the same.
+    pub fn row_blobs(&self) -> impl Iterator<Item = &Blob> {
+        self.steps.iter().filter_map(|step| step.for_each.as_ref()?.data.as_ref()).flat_map(RowData::blobs)
+    }
+}
