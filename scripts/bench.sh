@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Compares Longshore with what people use today, on this machine, in one run. Starts RabbitMQ, two Docker Engines, Celery
-# and the Docker SDK for this run. Writes target/bench/report.json, a table, and docs/reference/benchmarks.md. Takes about 90
-# minutes, a third of them for the rows `core` and `scale`. Other work on the machine changes the results.
+# and the Docker SDK for this run. Writes target/bench/report.json, a table, and docs/reference/benchmarks.md. Takes hours, most
+# of them for the rows `core`, `scale` and `million`. Other work on the machine changes the results.
 #
 #   bench.sh [--rows NAME,...] [--runs N]
 #   bench.sh --list
