@@ -133,7 +133,11 @@ impl Checker<'_> {
 pub fn may_stay(plan: &Plan, host: &str, snapshot: &SnapshotId) -> bool {
     let mut steps = plan.runs.iter().flat_map(|run| run.steps.iter().map(move |step| (run, step)));
     match snapshot.owner() {
-        None => snapshot.is_image() || steps.any(|(_, step)| step.cache.is_some()),
+        None => {
+            snapshot.is_image()
+                || steps.any(|(_, step)| step.cache.is_some())
+                || plan.runs.iter().filter_map(|run| run.rows.as_ref()).any(|rows| rows.caches_check)
+        }
         Some(owner) if owner == host => {
             !plan.is_quiet()
                 || steps.any(|(run, step)| step.always && snapshot.as_str().contains(&run.execution(step).to_hex()))
