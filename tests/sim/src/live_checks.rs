@@ -49,6 +49,10 @@ pub struct LiveChecks {
     not_held: BTreeSet<(WorkerId, Key)>,
     /// Runs with a saved outcome.
     settled_runs: BTreeSet<RunId>,
+    /// The steps of each open row, by its first step.
+    open_rows: BTreeMap<ExecutionId, Vec<ExecutionId>>,
+    /// The steps of rows with saved results.
+    of_closed_rows: BTreeSet<ExecutionId>,
     /// The highest epoch whose control messages each worker executed.
     obeyed: BTreeMap<usize, u64>,
 }
@@ -121,8 +125,9 @@ impl LiveChecks {
 
     fn control(&self, message: ControlMessage) -> Option<Violation> {
         let Control::Settled { claim } = message.control else { return None };
-        // A worker may forget everything of a run that is over.
-        let right = self.closed.contains(&key(&claim)) || self.settled_runs.contains(&claim.run);
+        // A worker may forget everything of a run that is over, and the ended attempts of a closed row (P32).
+        let row_closed = self.of_closed_rows.contains(&claim.execution) && self.ended.contains(&key(&claim));
+        let right = self.closed.contains(&key(&claim)) || self.settled_runs.contains(&claim.run) || row_closed;
         (!right).then(|| format!("{claim:?} is reported as settled, but that is not saved (P3)"))
     }
 
@@ -159,6 +164,11 @@ impl LiveChecks {
             Entry::RunSettled { run, .. } => {
                 self.settled_runs.insert(*run);
             }
+            Entry::RowOpened { opened, .. } => {
+                let steps: Vec<_> = opened.steps.iter().map(|step| step.execution).collect();
+                self.open_rows.insert(*steps.first()?, steps);
+            }
+            Entry::RowClosed { row, .. } => self.of_closed_rows.extend(self.open_rows.remove(row)?),
             Entry::Joined { worker, incarnation, .. } => {
                 self.joined.insert(worker.clone(), *incarnation);
                 self.heard.insert(worker.clone(), Instant::now());
