@@ -33,6 +33,8 @@ pub struct CoreConfig {
     /// Shares of slot-time by tenant: while both have steps waiting, weight 3 gets three times what weight 1 gets.
     /// Others have 1.
     pub weights: BTreeMap<String, u32>,
+    /// Whether further workers may join. If not, a step does not wait for one with more GPUs.
+    pub may_grow: bool,
 }
 
 impl Default for CoreConfig {
@@ -47,6 +49,7 @@ impl Default for CoreConfig {
             infra_backoff_max_ms: 30_000,
             resend_ticks: 10,
             weights: BTreeMap::new(),
+            may_grow: true,
         }
     }
 }

@@ -18,6 +18,7 @@ use longshore_pipeline::Pipeline;
 use longshore_protocol::RunId;
 use longshore_protocol::broker::Broker;
 use longshore_protocol::broker::memory::MemoryBroker;
+use longshore_protocol::capabilities::Capability;
 use longshore_worker::{BlobSource, Config as WorkerConfig, Worker, WorkerError};
 use longshore_worker_docker::DockerEngine;
 use tokio::task::{JoinError, JoinHandle};
@@ -72,15 +73,7 @@ impl Settings {
     pub(crate) fn new(slots: Option<u32>, grants: &GrantArgs, pipeline: &Pipeline) -> Result<Self, Failure> {
         let secrets = secrets::given(pipeline, grants.secrets_file.as_deref())?;
         let capacity = grants.capacity.clone();
-        // No other worker will come, so the step would wait for ever.
-        if let Some(step) = pipeline.steps.iter().find(|step| step.spec.features.shape.gpus as usize > capacity.gpus())
-        {
-            let (name, gpus, given) = (&step.name, step.spec.features.shape.gpus, capacity.gpus());
-            return Err(Failure::input(format!(
-                "step `{name}` has `gpus: {gpus}`, and this machine was given {given}"
-            ))
-            .hint("name its devices, as in `--gpus 0,1` (for `batch`: `--host-gpus`), or in LONGSHORE_GPUS"));
-        }
+        check_gpus(pipeline, capacity.gpus())?;
         Ok(Self {
             slots: slots.unwrap_or_else(default_slots),
             capacity,
@@ -88,6 +81,18 @@ impl Settings {
             allow_privileged: grants.allow_privileged,
         })
     }
+}
+
+/// No other worker will come, so a step that lacks devices here is refused.
+fn check_gpus(pipeline: &Pipeline, given: usize) -> Result<(), Failure> {
+    let too_large = pipeline.steps.iter().find(|step| step.spec.features.shape.gpus as usize > given);
+    let wanted = match too_large {
+        Some(step) => format!("step `{}` has `gpus: {}`", step.name, step.spec.features.shape.gpus),
+        None if given == 0 && pipeline.needs().has(Capability::Gpus) => "the rows of a step have `gpus`".to_owned(),
+        None => return Ok(()),
+    };
+    Err(Failure::input(format!("{wanted}, and this machine was given {given}"))
+        .hint("name its devices, as in `--gpus 0,1` (for `batch`: `--host-gpus`), or in LONGSHORE_GPUS"))
 }
 
 /// How many steps run at the same time by default: one per core.
@@ -166,7 +171,9 @@ impl Embedded {
 
 fn coordinator_config(state: &StateDir, run: RunId, secrets: SecretSource) -> CoordinatorConfig {
     let history = state.history();
-    CoordinatorConfig { secrets, ..CoordinatorConfig::in_history(PREFIX, history, history.run_store(run)) }
+    let mut config = CoordinatorConfig::in_history(PREFIX, history, history.run_store(run));
+    (config.secrets, config.core.may_grow) = (secrets, false);
+    config
 }
 
 fn worker_config(state: &StateDir, run: RunId, slots: u32, starts_before: u64) -> WorkerConfig {

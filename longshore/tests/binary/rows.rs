@@ -90,6 +90,18 @@ fn a_bad_flag_or_row_is_named_before_anything_runs() {
 }
 
 #[test]
+fn a_row_does_not_wait_for_gpus_that_this_machine_lacks() {
+    let sandbox = Sandbox::new();
+    sandbox.file("tasks.csv", "id,want\na,0\nb,2\n");
+    sandbox.file("eval/check", CHECK);
+    let gpus = ["--gpus", "${{ row.want }}"];
+    assert!(ends_with(2, batch(&sandbox, &gpus, "9")).contains("this machine was given 0"));
+    let printed = ends_with(3, batch(&sandbox, &[&gpus[..], &["--host-gpus", "0"]].concat(), "9"));
+    assert!(printed.contains("it has `gpus: 2`, and this machine was given 1"), "{printed}");
+    assert_eq!(column(&records(&sandbox), "outcome"), json!(["passed", "infra"]));
+}
+
+#[test]
 fn a_killed_run_goes_on_where_it_was() {
     let sandbox = Sandbox::new();
     let pipeline = format!(

@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use longshore_pipeline::SnapshotRule;
 use longshore_protocol::capabilities::{Capabilities, Capability};
 use longshore_protocol::fit::MadeWith;
-use longshore_protocol::job::{Handover, Job, Source, StepSpec};
+use longshore_protocol::job::{Base, Handover, Job, Source, StepSpec};
 use longshore_protocol::{RunId, Shard, WorkerId};
 
 use super::placement::Placement;
+use super::room::SizedStep;
 use super::{Core, Decision};
 use crate::journal::{CacheLook, Effect, Entry, JobQueue, JournaledBase, Millis, Rendered};
 use crate::state::{Run, Stage};
@@ -16,24 +17,40 @@ use crate::state::{Run, Stage};
 impl Core {
     /// Dispatches the next step of a lane. If no queue has room for it any more, takes it out of the lane and decides again
     /// where it can run.
-    pub(super) fn dispatch(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
+    pub(super) fn dispatch(
+        &mut self,
+        id: RunId,
+        index: usize,
+        sized: Option<&SizedStep>,
+        now: Millis,
+        out: &mut Decision,
+    ) {
         let run = &self.state.runs[&id];
-        let step = &run.steps[index];
-        let (execution, attempt) = (step.execution, step.last().next());
-        let pool = &run.planned(index).spec.pool;
-        let sized = self.sized(id, index);
         let placed = match self.place(run, index) {
-            Placement::Pool(base) => self.queue_anywhere(run, index, sized.as_ref()).map(|queue| (queue, base)),
+            Placement::Pool(base) => self.queue_anywhere(run, index, sized).map(|queue| (queue, base)),
             Placement::Beside(beside) => {
-                self.choose(pool, &beside, sized.as_ref()).map(|worker| (JobQueue::Worker(worker), beside.base))
+                let worker = self.choose(&run.planned(index).spec.pool, &beside, sized);
+                worker.map(|worker| (JobQueue::Worker(worker), beside.base))
             }
             _ => None,
         };
-        let Some((queue, base)) = placed else {
-            self.leave_lane(id, index);
-            self.changed.insert((id, index));
-            return;
-        };
+        match placed {
+            Some((JobQueue::Worker(worker), base)) if self.pulls.contains(id, index) => {
+                let (row, base) = self.row_for(&worker, id, index).unwrap_or((index, base));
+                self.send_job(id, row, (JobQueue::Worker(worker.clone()), base), now, out);
+                self.pull_ahead(&worker, id, row, out);
+            }
+            Some(placed) => self.send_job(id, index, placed, now, out),
+            None => {
+                self.leave_lane(id, index);
+                self.changed.insert((id, index));
+            }
+        }
+    }
+
+    fn send_job(&mut self, id: RunId, index: usize, (queue, base): (JobQueue, Base), now: Millis, out: &mut Decision) {
+        let run = &self.state.runs[&id];
+        let (execution, attempt) = (run.steps[index].execution, run.steps[index].last().next());
         let spec = match spec_of(run, index) {
             Ok(spec) => spec,
             Err(reason) => return self.fail_undispatched(id, index, reason.into(), now, out),

@@ -43,6 +43,7 @@ impl Core {
         if let Lane::Engine(_, engine, _) = &lane {
             self.add_demand(id, index, Some(engine.clone()), now);
         }
+        self.note_image_of_row(id, index, &lane);
         self.ready.put(lane, &step, self.state.step(id, index).ready_at);
     }
 
@@ -60,8 +61,9 @@ impl Core {
             && self.lane_has_room(&lane, None)
             && let Some(step) = self.ready.first(&lane, &self.shares)
         {
-            too_large = self.sized(step.run, step.step).filter(|sized| !self.lane_has_room(&lane, Some(sized)));
-            if too_large.is_some() {
+            let sized = self.sized(step.run, step.step);
+            if sized.is_some() && !self.lane_has_room(&lane, sized.as_ref()) {
+                too_large = sized;
                 break;
             }
             if self.yields(&lane, &step) {
@@ -72,7 +74,7 @@ impl Core {
                 break;
             }
             dispatched = true;
-            self.dispatch(step.run, step.step, now, out);
+            self.dispatch(step.run, step.step, sized.as_ref(), now, out);
         }
         // Only now: a lane whose turn has come fills all the room there is, and then goes to the end of the line.
         if dispatched {
@@ -233,6 +235,7 @@ impl Core {
         if self.ready.lane_of(id, index).is_none() {
             return;
         }
+        self.pulls.remove(id, index);
         let step = ready_step(&self.state.runs[&id], id, index);
         if let Some(lane) = self.ready.remove(&step) {
             self.shares.stops_waiting(lane.pool(), &step.tenant, id);
@@ -284,6 +287,7 @@ impl Core {
         {
             // It left, moved, has another capacity or takes no steps: what waits for it is placed again.
             self.drop_reservations(id);
+            self.pulls.release(id);
             self.place_again(&Lane::Worker(pool.clone(), id.clone(), Size::NONE));
             self.place_again(&Lane::Engine(pool, engine, Size::NONE));
         }

@@ -1,12 +1,12 @@
 //! Resolves an image's name once for a run (P24).
 //!
-//! One worker is asked, and pulls the image if it must. It is the same one each time, so that cache keys do not depend on
-//! which host is free. If it fails or takes long, the others are asked what they have.
+//! One worker is asked, and pulls the image if it must. It is the same one each time for a name, so that cache keys do
+//! not depend on which host is free. If it fails or takes long, the others are asked what they have.
 
 use std::collections::BTreeSet;
 
 use longshore_protocol::control::Control;
-use longshore_protocol::{ImageHash, RunId, SnapshotId, WorkerId};
+use longshore_protocol::{BlobHash, ImageHash, RunId, SnapshotId, WorkerId};
 
 use super::{Core, Decision};
 use crate::journal::{Entry, ImageName, Millis, ResolvedImage};
@@ -56,7 +56,13 @@ impl Core {
             self.stranded.insert((question.0, index));
             return true;
         }
-        let open = self.slots.transferring(pool).find(|(_, slots)| slots.slots > 0);
+        let mut open = self.slots.transferring(pool).filter(|(_, slots)| slots.slots > 0);
+        let open = if self.state.runs[&question.0].has_image_of_row(index) {
+            // One host could not hold the images of all rows.
+            open.max_by_key(|(worker, _)| BlobHash::of(format!("{worker} {}", question.1.reference).as_bytes()))
+        } else {
+            open.next()
+        };
         // Workers of 0.1.0 cannot answer. They look for cached files on their own Engines.
         let Some((first, _)) = open.or_else(|| self.slots.transferring(pool).next()) else { return false };
         let (first, since) = (first.clone(), self.fleet.tick);

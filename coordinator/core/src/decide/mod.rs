@@ -6,12 +6,13 @@
 //!
 //! `evaluate` looks at the results that a ready step uses, `secrets` says who may have which (P29).
 //!
-//! `fill_queues` chooses whose turn it is, `placement` where a step can run, `room` where it fits, and `dispatch` writes the job. `settle`
-//! retries, settles and skips. `rebuild` restores lost files (P20), `logs` closes logs (P14), `exclusive` starts
-//! exclusive steps (P18).
+//! `fill_queues` chooses whose turn it is, `placement` where a step can run, `room` where it fits, and `dispatch`
+//! writes the job. `settle` retries, settles and skips. `rebuild` restores lost files (P20), `logs` closes logs (P14),
+//! `exclusive` starts exclusive steps (P18).
 //!
 //! `spread` and `transfers` move snapshots to other hosts (P23), `cleanup` removes them (P27). `images`, `cache` and
-//! `follow` find the steps that need not run (P24 to P26). `rows` opens and closes the rows of a data set (P32).
+//! `follow` find the steps that need not run (P24 to P26). `rows` opens and closes the rows of a data set (P32),
+//! and `pull_ahead` has their images pulled in time.
 
 mod cache;
 mod cancel;
@@ -29,6 +30,7 @@ mod images;
 mod logs;
 mod next;
 mod placement;
+mod pull_ahead;
 mod ready_step;
 mod rebuild;
 mod retry;
@@ -54,7 +56,9 @@ use super::fleet::Fleet;
 use super::journal::{
     CacheChange, CacheKey, Effect, Entry, ImageName, Input, JobQueue, Millis, RowsWanted, SecretsWanted,
 };
-use super::schedule::{Demands, EqualSteps, FairShare, Groups, Lane, Loads, Ready, Reservations, RunGroups, Slots};
+use super::schedule::{
+    Demands, EqualSteps, FairShare, Groups, Lane, Loads, Pulls, Ready, Reservations, RunGroups, Slots,
+};
 use super::state::{AttemptKey, Graph, Illegal, Ownership, State};
 
 /// The state, and whatever is derived from it and from heartbeats.
@@ -82,6 +86,7 @@ pub struct Core {
     pub(super) reservations: Reservations,
     pub(super) demands: Demands,
     equal: EqualSteps,
+    pulls: Pulls,
     resolving: BTreeMap<(RunId, ImageName), Resolving>,
     /// By pool: lanes of a worker or an Engine that have a free slot and still wait, because a step in the pool's lane goes
     /// first.
@@ -189,6 +194,7 @@ impl Core {
             reservations: Reservations::default(),
             demands: Demands::default(),
             equal: EqualSteps::default(),
+            pulls: Pulls::default(),
             resolving: BTreeMap::new(),
             yielding: BTreeMap::new(),
             reading_rows: BTreeSet::new(),

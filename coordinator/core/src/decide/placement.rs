@@ -106,7 +106,14 @@ impl Core {
     }
 
     pub(super) fn place(&self, run: &Run, index: usize) -> Placement {
-        if self.lacking(run, index).is_some() || self.too_few_gpus(run, index).is_some() {
+        let gpus = self.too_few_gpus(run, index);
+        if let Some(given) = gpus.filter(|_| !self.config.may_grow) {
+            let wanted = run.planned(index).spec.features.shape.gpus;
+            return Placement::Impossible(
+                format!("it has `gpus: {wanted}`, and this machine was given {given}").into(),
+            );
+        }
+        if gpus.is_some() || self.lacking(run, index).is_some() {
             return Placement::Stranded;
         }
         match (run.parent(index), &run.planned(index).image) {

@@ -85,7 +85,11 @@ impl Core {
             return usize::from(open == 0);
         }
         let slots = |member: &usize| self.slots.of_pool(&run.planned(*member).spec.pool).slots;
-        let window = set.members.iter().map(slots).max().unwrap_or(0) * OPEN_PER_SLOT + OPEN_BESIDE_SLOTS;
+        // P24: a cache key needs the row's image, so each row that opens is a pull.
+        let pulls =
+            !set.for_each.image_fields.is_empty() && set.members.iter().any(|it| run.planned(*it).cached.is_some());
+        let beside = if pulls { 0 } else { OPEN_BESIDE_SLOTS };
+        let window = set.members.iter().map(slots).max().unwrap_or(0) * OPEN_PER_SLOT + beside;
         let taken = run.rows.open_in.get(&run.planned(head).spec.pool).copied().unwrap_or(0);
         let shared = Some(window.saturating_sub(taken)).filter(|room| *room >= worth).unwrap_or(0);
         let allowed = set.for_each.parallel.map_or(usize::MAX, |parallel| (parallel as usize).saturating_sub(open));

@@ -4,7 +4,8 @@
 //! has room ([`Slots`]) and its tenant and run have received the least slot-time ([`FairShare`]).
 //! One with a size also waits until it fits beside a worker's [`Loads`] and [`Reservations`].
 //!
-//! [`Demands`] groups the same steps by the snapshot that they start from, [`EqualSteps`] by their cache key.
+//! [`Demands`] groups the same steps by the snapshot that they start from, [`EqualSteps`] by their cache key, and
+//! [`Pulls`] by the worker that pulls their image.
 
 mod demand;
 mod equal;
@@ -12,6 +13,7 @@ mod fair_share;
 mod groups;
 mod least_first;
 mod loads;
+mod pulls;
 mod ready;
 mod run_groups;
 mod slots;
@@ -22,6 +24,7 @@ pub use self::fair_share::WEIGHT_MAX;
 pub(crate) use self::fair_share::{FairShare, is_behind};
 pub(crate) use self::groups::{GroupMember, GroupName, Groups};
 pub(crate) use self::loads::{Loads, Reservation, Reservations};
+pub(crate) use self::pulls::Pulls;
 pub(crate) use self::ready::{Lane, Ready, ReadyStep};
 pub(crate) use self::run_groups::RunGroups;
 pub(crate) use self::slots::{Needs, Slots, WorkerSlots};

@@ -39,6 +39,7 @@ mod computed_matrices;
 mod conditions;
 mod inputs_and_values;
 mod random_pipelines;
+mod row_images;
 mod rows;
 
 // Steps that need not run.

@@ -1,0 +1,46 @@
+//! Rows in a lane that name their own image, and the worker that pulls it for each. That binds nobody: any worker can
+//! still get the row.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use longshore_protocol::{RunId, WorkerId};
+
+#[derive(Debug, Default)]
+pub(crate) struct Pulls {
+    worker_of: BTreeMap<(RunId, usize), Option<WorkerId>>,
+    /// INVARIANT: the exact reverse of `worker_of`.
+    by_worker: BTreeSet<(Option<WorkerId>, RunId, usize)>,
+}
+
+impl Pulls {
+    pub(crate) fn contains(&self, run: RunId, row: usize) -> bool {
+        self.worker_of.contains_key(&(run, row))
+    }
+
+    /// `None`: no worker pulls its image yet.
+    pub(crate) fn put(&mut self, run: RunId, row: usize, worker: Option<WorkerId>) {
+        self.remove(run, row);
+        self.worker_of.insert((run, row), worker.clone());
+        self.by_worker.insert((worker, run, row));
+    }
+
+    pub(crate) fn remove(&mut self, run: RunId, row: usize) {
+        if let Some(worker) = self.worker_of.remove(&(run, row)) {
+            self.by_worker.remove(&(worker, run, row));
+        }
+    }
+
+    /// The rows of a run whose images this worker pulls, or nobody, in the order of their turns.
+    pub(crate) fn rows_of(&self, worker: Option<&WorkerId>, run: RunId) -> impl Iterator<Item = usize> {
+        let [first, last] = [0, usize::MAX].map(|row| (worker.cloned(), run, row));
+        self.by_worker.range(first..=last).map(|(.., row)| *row)
+    }
+
+    /// A worker takes no steps any more, so others may pull for its rows.
+    pub(crate) fn release(&mut self, worker: &WorkerId) {
+        let own = self.by_worker.iter().filter(|(of, ..)| of.as_ref() == Some(worker));
+        for (run, row) in own.map(|(_, run, row)| (*run, *row)).collect::<Vec<_>>() {
+            self.put(run, row, None);
+        }
+    }
+}

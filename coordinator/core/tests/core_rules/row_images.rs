@@ -1,0 +1,112 @@
+//! P32: rows with images of their own. A host pulls each once, ahead of its turn.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use longshore_core::Decision;
+use longshore_core::journal::JobQueue;
+use longshore_protocol::control::Control;
+use longshore_protocol::event::Event;
+use longshore_protocol::job::{Base, Job};
+use longshore_protocol::{Outcome, RunId};
+
+use crate::harness::{ReadDecision, TestCore, claim_of, image, own_queue};
+
+const HOSTS: [&str; 2] = ["a", "b"];
+
+#[derive(Default)]
+struct Host {
+    jobs: VecDeque<Job>,
+    /// The images that it was told to pull.
+    told: BTreeSet<String>,
+    /// Those of its jobs, in their order, and whether it was told before.
+    ran: Vec<(String, bool)>,
+}
+
+struct Fleet {
+    core: TestCore,
+    run: RunId,
+    hosts: BTreeMap<&'static str, Host>,
+}
+
+impl Fleet {
+    /// Two hosts with one slot each, and a step whose rows name their images.
+    fn new(keys: &str) -> Self {
+        let mut core = TestCore::new();
+        for host in HOSTS {
+            core.join_newest(host, 1);
+        }
+        let (run, submitted) = core.submit_file(&format!("steps:\n- {{name: s, image: 'i${{{{ row.n }}}}', {keys}}}"));
+        let mut fleet = Self { core, run, hosts: HOSTS.map(|host| (host, Host::default())).into() };
+        fleet.follow(&submitted);
+        fleet
+    }
+
+    fn follow(&mut self, decision: &Decision) {
+        let name = |queue: &JobQueue| HOSTS.into_iter().find(|host| own_queue(host) == *queue).unwrap();
+        for (queue, job) in decision.jobs() {
+            let Base::Image { reference, .. } = &job.base else { panic!("{job:?}") };
+            let host = self.hosts.get_mut(name(&queue)).unwrap();
+            host.ran.push((reference.clone(), host.told.contains(reference)));
+            host.jobs.push_back(job);
+        }
+        for (worker, command) in decision.commands() {
+            if let Control::Resolve { reference, pull: true, .. } = command {
+                assert!(self.hosts.get_mut(worker.as_str()).unwrap().told.insert(reference));
+            }
+        }
+    }
+
+    /// Ends one job of each of these hosts in turn, until they have none.
+    fn work(&mut self, turns: &[&'static str]) {
+        while turns.iter().any(|host| !self.hosts[host].jobs.is_empty()) {
+            for host in turns {
+                let Some(job) = self.hosts.get_mut(host).unwrap().jobs.pop_front() else { continue };
+                let accepted = self.core.accept(host, &claim_of(&job));
+                self.follow(&accepted);
+                let finished = self.core.finish(host, &claim_of(&job), Outcome::Passed);
+                self.follow(&finished);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_busy_host_pulls_the_image_of_its_next_row() {
+    let mut fleet = Fleet::new("for_each: {range: 12}");
+    assert!(fleet.hosts.values().all(|host| host.told.len() == 1), "one ahead for each slot");
+    fleet.work(&["b", "a"]);
+    assert!(fleet.core.run_outcome(fleet.run).is_some());
+    for host in fleet.hosts.values() {
+        let told: Vec<bool> = host.ran.iter().map(|(_, told)| *told).collect();
+        assert_eq!((told, host.told.len()), (vec![false, true, true, true, true, true], 5));
+    }
+}
+
+#[test]
+fn the_repeats_of_a_row_stay_on_one_host() {
+    let mut fleet = Fleet::new("for_each: {range: 12, repeat: 3}");
+    fleet.work(&["a", "b"]);
+    let [a, b] = HOSTS.map(|host| fleet.hosts[host].ran.iter().map(|(image, _)| image).collect::<BTreeSet<_>>());
+    assert_eq!((a.len(), b.len(), a.intersection(&b).count()), (6, 6, 0));
+}
+
+#[test]
+fn no_row_waits_for_the_host_that_pulls_its_image() {
+    let mut fleet = Fleet::new("for_each: {range: 12}");
+    fleet.work(&["a"]);
+    assert_eq!(HOSTS.map(|host| fleet.hosts[host].ran.len()), [11, 1]);
+}
+
+#[test]
+fn cached_rows_are_resolved_by_all_hosts_and_few_at_a_time() {
+    let mut fleet = Fleet::new("cache: true, for_each: {range: 100}");
+    let told = HOSTS.map(|host| fleet.hosts[host].told.clone());
+    assert!(told[0].len() + told[1].len() == 8 && told.iter().all(|told| !told.is_empty()), "{told:?}");
+    for (host, told) in HOSTS.into_iter().zip(told) {
+        for reference in told {
+            let decision = fleet.core.event(host, Event::Resolved { run: fleet.run, reference, image: Some(image()) });
+            fleet.follow(&decision);
+        }
+    }
+    assert!(fleet.hosts.values().all(|host| host.jobs.len() == 1));
+}
