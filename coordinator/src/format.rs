@@ -30,10 +30,13 @@ pub fn count(number: u64) -> String {
     if number < 1_000 { number.to_string() } else { format!("{},{:03}", count(number / 1_000), number % 1_000) }
 }
 
-/// `66.5 %` for a share from 0 to 1. Only all is `100.0 %`, and only none is `0.0 %`.
+/// `66.5%` for a share from 0 to 1. Only all is `100.0%`, and only none is `0.0%`.
 pub fn percent(share: f64) -> String {
-    let shown = if share > 0.0 && share < 1.0 { share.clamp(0.001, 0.999) } else { share };
-    format!("{:.1} %", 100.0 * shown)
+    match share * 100.0 {
+        percent if percent > 99.9 && percent < 100.0 => ">99.9%".to_owned(),
+        percent if percent > 0.0 && percent < 0.1 => "<0.1%".to_owned(),
+        percent => format!("{percent:.1}%"),
+    }
 }
 
 /// About four digits that matter: `0.6646`, `12.5`, `48211`, `1.500e-9`.
@@ -70,7 +73,7 @@ mod tests {
     #[test]
     fn counts_shares_and_means_read_well() {
         assert_eq!([0, 999, 1_000, 10_020_003].map(count), ["0", "999", "1,000", "10,020,003"]);
-        assert_eq!([0.0, 1e-6, 0.6646, 0.999_999, 1.0].map(percent), ["0.0 %", "0.1 %", "66.5 %", "99.9 %", "100.0 %"]);
+        assert_eq!([0.0, 1e-6, 0.6646, 0.999_999, 1.0].map(percent), ["0.0%", "<0.1%", "66.5%", ">99.9%", "100.0%"]);
         let means = [0.0, 0.664_63, -12.5, 100.0, 48_210.7, 1.5e-9];
         assert_eq!(means.map(number), ["0", "0.6646", "-12.5", "100", "48211", "1.500e-9"]);
     }

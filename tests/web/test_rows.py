@@ -173,7 +173,7 @@ printf '%s\001\n' "$TEXT"; [ $LONGSHORE_REPEAT -le $PASSES ]
     expect(page.locator(".grid .cell")).to_have_text(["0/3", "1/3", "2/3", "3/3"])
     expect(page.get_by_role("rowheader")).to_have_text(ODD)
     page.goto(f"/runs/{run}/steps/odd")
-    expect(page.locator(".scores")).to_contain_text("pass@375.0 %")
+    expect(page.locator(".scores")).to_contain_text("pass@375.0%")
     expect(page.locator("main img")).to_have_count(0)
     page.get_by_label("Key begins with").fill(ODD[3])
     page.keyboard.press("Enter")

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-pub(crate) use longshore_coordinator::format::{bytes, count as number, duration};
+pub(crate) use longshore_coordinator::format::{bytes, count as number, duration, percent};
 
 /// `1 step`, `3 steps`.
 pub(crate) fn counted(count: u64, noun: &str) -> String {
@@ -12,15 +12,6 @@ pub(crate) fn counted(count: u64, noun: &str) -> String {
 /// `1 row`, `12,000 rows`.
 pub(crate) fn counted_rows(count: u64) -> String {
     format!("{} row{}", number(count), if count == 1 { "" } else { "s" })
-}
-
-/// A share from 0 to 1 as `66.5%`. Only all is 100%, and only none is 0%.
-pub(crate) fn percent(share: f64) -> String {
-    match share * 100.0 {
-        percent if percent > 99.9 && percent < 100.0 => ">99.9%".to_owned(),
-        percent if percent > 0.0 && percent < 0.1 => "<0.1%".to_owned(),
-        percent => format!("{percent:.1}%"),
-    }
 }
 
 /// Quotes a step's name for a shell: it may hold spaces, or the brackets of a matrix step.
@@ -46,13 +37,6 @@ pub(crate) fn local_date_and_time(at_ms: u64) -> (String, String) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn one_failure_in_a_million_is_not_rounded_away() {
-        assert_eq!([0, 999, 1_000, 10_020_003].map(number), ["0", "999", "1,000", "10,020,003"]);
-        let shares = [0.0, 1e-6, 2.0 / 3.0, 1.0 - 1e-6, 1.0];
-        assert_eq!(shares.map(percent), ["0.0%", "<0.1%", "66.7%", ">99.9%", "100.0%"]);
-    }
 
     #[test]
     fn a_shell_reads_a_quoted_name_as_one_word() {

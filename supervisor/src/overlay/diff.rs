@@ -102,7 +102,7 @@ struct Pending<'a> {
     path: PathBuf,
     /// The lower layers that showed through it in the parent.
     layers: Layers<'a>,
-    /// Whether they no longer do, because it was removed or made anew, or one above it.
+    /// Whether they no longer do, because it was removed or recreated, or one above it.
     hides: bool,
     /// Its time in the parent.
     modified: FileTime,

@@ -31,7 +31,7 @@ impl Undo {
     }
 }
 
-/// A file or directory as the parent had it. A directory that exists keeps its entries; anything else is made anew.
+/// A file or directory as the parent had it. A directory that exists keeps its entries; anything else is recreated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Original {
     /// Its type and permissions, as in `st_mode`: a directory, a regular file, a symbolic link or a named pipe.
