@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# The part of test-platforms.sh that runs in the newer Debian: the test programs of DIR/programs, then the demo.
-# Appends a row for each to DIR/table.
+# The part of test-platforms.sh that runs in the newer Debian: the test programs of DIR/programs, a pipeline
+# with devices, then the demo. Appends a row for each to DIR/table.
 #
 #   platform-suites.sh DIR NAME     with DOCKER_STORE and LONGSHORE_TEST_BINARY
 set -euo pipefail
@@ -57,6 +57,18 @@ run_program() {
     row "$suite" "$(grep -c '^test .* ok$' "$log" || true)" "$failed" $((SECONDS - began))
 }
 
+run_devices() {
+    local began=$SECONDS
+    say "$name: devices"
+    if LONGSHORE_STATE=$logs/state "$LONGSHORE_TEST_BINARY" run "$root/tests/platforms/devices.yaml" --slots 3 \
+        --docker "$LONGSHORE_TEST_DOCKER_1" --gpus example.com/harmless=a,example.com/harmless=b >"$logs/devices.log" 2>&1; then
+        row devices 1 0 $((SECONDS - began))
+    else
+        tail -n 30 "$logs/devices.log" >&2
+        row devices 0 1 -
+    fi
+}
+
 run_demo() {
     say "$name: demo"
     if "$root/scripts/demo.sh" >"$logs/demo.log" 2>&1; then
@@ -69,6 +81,8 @@ run_demo() {
 
 mkdir -p "$logs"
 at_exit stop
+# This /run is not the machine's: see debian-root.sh.
+install -D -m 644 "$root/tests/platforms/devices.json" /run/cdi/harmless.json
 "$root/scripts/services.sh" up "$services" --only rabbitmq,docker-1,docker-2,registry
 load_env "$services/env"
 for engine in "$LONGSHORE_TEST_DOCKER_1" "$LONGSHORE_TEST_DOCKER_2"; do
@@ -80,5 +94,6 @@ inventory >"$logs/before"
 # Flattened once: the containerd store takes several times as long for each step.
 export LONGSHORE_CHAIN_STEPS=110
 while read -r crate program module <&3; do run_program "$crate" "$program" "$module" 3<&-; done 3<"$dir/programs"
+run_devices
 run_demo
 [ "$failures" = 0 ]

@@ -73,9 +73,9 @@ docker_start() {
     if dockerd --version | grep -qE 'version (1[0-9]|2[0-3])\.'; then
         echo "{\"deprecated-key-path\": \"$data/docker-$n.key\"}" >"$data/docker-$n.json"
     elif [ "${DOCKER_STORE:-}" = containerd ]; then
-        echo '{"features": {"containerd-snapshotter": true}}' >"$data/docker-$n.json"
+        echo '{"features": {"cdi": true, "containerd-snapshotter": true}}' >"$data/docker-$n.json"
     else
-        echo '{}' >"$data/docker-$n.json"
+        echo '{"features": {"cdi": true}}' >"$data/docker-$n.json"
     fi
     if [ "${HOST_NETWORK:-}" ]; then
         host_bridge
