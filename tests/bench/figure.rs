@@ -82,6 +82,9 @@ pub(crate) struct Entry {
     pub(crate) goal: String,
     pub(crate) holds: bool,
     pub(crate) runs: Vec<Pair>,
+    /// Whether one run is enough.
+    #[serde(skip)]
+    pub(crate) is_long: bool,
     /// Why it missed its goal.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) limit: Option<String>,
@@ -107,6 +110,7 @@ impl Entry {
             goal: figure.goal.text(figure.unit),
             holds,
             runs,
+            is_long: false,
             limit: figure.limit.filter(|_| !holds).map(str::to_owned),
             profile: None,
         }
@@ -120,7 +124,7 @@ impl Entry {
     pub(crate) fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
         let mut add = |problem: String| problems.push(format!("{}: {problem}", self.name));
-        if self.runs.len() < RUNS_MIN {
+        if self.runs.len() < RUNS_MIN && !self.is_long {
             add(format!("has {} runs, needs {RUNS_MIN}", self.runs.len()));
         }
         if !self.value.is_finite() || self.value <= 0.0 {

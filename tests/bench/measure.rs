@@ -22,6 +22,9 @@ pub(crate) trait Row: Sized {
     /// The figures that [`ours`](Self::ours) and [`baseline`](Self::baseline) return, in this order.
     const FIGURES: &'static [Figure];
 
+    /// Whether a run takes so many minutes that it evens out its own noise. Then there is one, without a warm-up.
+    const IS_LONG: bool = false;
+
     async fn set_up(testbed: &Testbed) -> Result<Self>;
 
     /// One run of Longshore.
@@ -55,9 +58,12 @@ pub(crate) async fn measure<R: Row>(testbed: &Testbed, runs: usize) -> Result<Ve
 async fn alternate<R: Row>(testbed: &Testbed, runs: usize) -> Result<Vec<Entry>> {
     let began = Instant::now();
     let mut row = R::set_up(testbed).await?;
-    // The first run of each side fills page caches, connections and allocators. It does not count.
-    row.ours().await.map_err(|failure| failure.during("warming up"))?;
-    row.baseline().await.map_err(|failure| failure.during("warming up the baseline"))?;
+    let runs = if R::IS_LONG { 1 } else { runs };
+    if !R::IS_LONG {
+        // The first run of each side fills page caches, connections and allocators. It does not count.
+        row.ours().await.map_err(|failure| failure.during("warming up"))?;
+        row.baseline().await.map_err(|failure| failure.during("warming up the baseline"))?;
+    }
     let mut pairs: Vec<Vec<Pair>> = vec![Vec::new(); R::FIGURES.len()];
     for run in 1..=runs {
         let shown = measure_once(&mut row, &mut pairs).await?;
@@ -65,7 +71,7 @@ async fn alternate<R: Row>(testbed: &Testbed, runs: usize) -> Result<Vec<Entry>>
     }
     let settings = row.settings();
     let measured = R::FIGURES.iter().zip(pairs).map(|(figure, runs)| Entry::of(figure, runs, &settings));
-    let mut entries: Vec<Entry> = measured.collect();
+    let mut entries: Vec<Entry> = measured.map(|entry| Entry { is_long: R::IS_LONG, ..entry }).collect();
     if entries.iter().any(|entry| !entry.holds) {
         let file = profile_once(&mut row, testbed).await?;
         for entry in entries.iter_mut().filter(|entry| !entry.holds) {

@@ -9,7 +9,7 @@ use longshore_tests::Fleet;
 use super::noop;
 use crate::client;
 use crate::failure::{Failure, Result};
-use crate::figure::{Figure, Goal};
+use crate::figure::{Figure, Goal, median};
 use crate::measure::Row;
 use crate::proc::peak_mib;
 use crate::testbed::Testbed;
@@ -19,6 +19,9 @@ const FEW: u64 = 10_000;
 
 /// How often the run is looked at: a tenth of the few rows takes about half a second.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+/// How often the pages are opened.
+const LOOKS: usize = 21;
 
 /// For four tenths of the rows.
 const PATIENCE: Duration = Duration::from_mins(30);
@@ -55,7 +58,17 @@ impl Row for Million {
             goal: Goal::AtMost(5.0),
             limit: None,
         },
+        Figure {
+            name: "million-pages",
+            title: "then the run's page, its step's page and the answer for `show`, together",
+            unit: "ms",
+            baseline: "10,000 rows",
+            goal: Goal::RatioAtMost(1.5),
+            limit: None,
+        },
     ];
+
+    const IS_LONG: bool = true;
 
     async fn set_up(testbed: &Testbed) -> Result<Self> {
         Ok(Self { testbed: testbed.clone(), rows_per_second: 0.0 })
@@ -73,7 +86,7 @@ impl Row for Million {
 
     fn settings(&self) -> String {
         format!(
-            "a new coordinator and store for each; every row must have one passed result; {:.0} rows a second at first",
+            "one run, a new coordinator and store for each side; every row must have one passed result; {:.0} rows a second at first",
             self.rows_per_second
         )
     }
@@ -102,13 +115,14 @@ async fn run(testbed: &Testbed, rows: u64) -> Result<(Vec<f64>, f64)> {
 
     let last = rate(&fleet, run, rows - rows / 10, rows).await?;
     let peak = peak_mib(fleet.coordinator().pid())?.max(peak_before);
+    let pages = pages_ms(&fleet, run).await?;
     let records = count_records(&fleet, run).await?;
     noop::stop_workers(workers).await?;
     fleet.kill_coordinator().await;
     if records != rows {
         return Err(Failure::new(format!("{rows} rows have {records} results")));
     }
-    Ok((vec![peak, last / first, (serves - killed).as_secs_f64()], first))
+    Ok((vec![peak, last / first, (serves - killed).as_secs_f64(), pages], first))
 }
 
 /// Waits until at least so many rows have passed. Returns how many had, and when.
@@ -126,6 +140,18 @@ async fn passed(fleet: &Fleet, run: RunId, least: u64) -> Result<(u64, Instant)>
 async fn rate(fleet: &Fleet, run: RunId, from: u64, to: u64) -> Result<f64> {
     let ((before, began), (after, ended)) = (passed(fleet, run, from).await?, passed(fleet, run, to).await?);
     Ok((after - before) as f64 / (ended - began).as_secs_f64())
+}
+
+async fn pages_ms(fleet: &Fleet, run: RunId) -> Result<f64> {
+    let (http, mut times) = (client::http()?, Vec::new());
+    for _ in 0..LOOKS {
+        let began = Instant::now();
+        for path in [format!("/runs/{run}"), format!("/runs/{run}/steps/s"), format!("/v1/runs/{run}")] {
+            http.get(fleet.url(&path)).send().await?.error_for_status()?.bytes().await?;
+        }
+        times.push(began.elapsed().as_secs_f64() * 1e3);
+    }
+    Ok(median(times))
 }
 
 async fn count_records(fleet: &Fleet, run: RunId) -> Result<u64> {
