@@ -1,4 +1,4 @@
-# For a worker with the two devices of devices.json. Each step fails unless it has exactly its own.
+# For a worker with the two devices of devices.json. Each step fails unless it has as many as it asks for.
 name: devices
 defaults: {image: "longshore-test/busybox:latest"}
 steps:

@@ -23,8 +23,8 @@ const IDLE_MS_MIN: u64 = 10 * 60 * 1000;
 /// The time between two looks at the Engine without pressure.
 const ROUND: Duration = Duration::from_hours(1);
 
-/// Under pressure it is so many heartbeats: a minute. A pulled image stays as long after a use, which is time enough for
-/// the job that it was pulled for. Rows with an image each would fill a disk within [`IDLE_MS_MIN`].
+/// Under pressure it is so many heartbeats: a minute. A pulled image stays as long after a use: rows with an image each
+/// would fill a disk within [`IDLE_MS_MIN`]. One that was pulled further ahead may then be pulled again.
 const ROUND_HEARTBEATS: u32 = 12;
 
 /// The least time between two writes of the uses.

@@ -151,5 +151,8 @@ async fn resolve<E: Engine>(context: &Context<E>, reference: &str, pull: bool) -
             found => Ok(found),
         }
     };
-    Some(found.await.inspect_err(|error| tracing::info!(reference, %error, "cannot resolve an image")).ok()??.hash)
+    let image =
+        found.await.inspect_err(|error| tracing::info!(reference, %error, "cannot resolve an image")).ok()??;
+    context.host_caches.note_image(image.hash);
+    Some(image.hash)
 }

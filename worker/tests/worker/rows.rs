@@ -62,6 +62,8 @@ async fn an_unscored_row_keeps_its_values_and_hands_over_no_files_whatever_its_e
 
     let failed = fleet.run_job(&row(fleet.job("b#1", "echo v=1 >> $LONGSHORE_OUTPUT; exit 3"), "k")).await.result;
     assert_eq!((failed.outcome, failed.outputs.unwrap().values), (Outcome::Failed { exit: 3 }, texts(&[("v", "1")])));
+    let spoilt = row(fleet.job("d#1", &format!("{UNSCORED}; echo 'try later' >> $LONGSHORE_OUTPUT")), "k");
+    assert_eq!(fleet.run_job(&spoilt).await.result.outcome.cause(), Some(InfraCause::Unscored));
     let no_row = fleet.run_job(&with(fleet.job("c", UNSCORED), json!({"values": true}))).await;
     assert_eq!(no_row.result.outcome, Outcome::Passed);
     worker.stop().await;

@@ -2,6 +2,7 @@
 //! keeps the timeout of a command.
 //!
 //! Both follow from the journal: a run's time counts from its submission or last retry, a step's from when it was ready.
+//! A row opens long before its turn, so its time does not count while other rows of its run get workers.
 
 use longshore_pipeline::duration_text;
 use longshore_protocol::RunId;
@@ -9,7 +10,7 @@ use longshore_protocol::outcome::CancelledBy;
 
 use super::{Core, Decision, group_member};
 use crate::journal::{End, Entry, Millis};
-use crate::state::{AttemptKey, Run, Stage};
+use crate::state::{AttemptKey, Run, Stage, Step, is_of_row};
 use crate::view::WaitsFor;
 
 impl Run {
@@ -41,6 +42,20 @@ impl Core {
         self.timers.extend(self.state.runs[&id].queue_deadline(step).map(|at| (at, id, step)));
     }
 
+    /// A step is settled. A million rows must not leave a timer each.
+    pub(super) fn end_queue_timeout(&mut self, id: RunId, step: usize) {
+        if let Some(at) = self.state.runs[&id].queue_deadline(step) {
+            self.timers.remove(&(at, id, step));
+        }
+    }
+
+    /// For a row: until when it may wait because other rows of its run have had a worker.
+    fn deadline_behind_rows(&self, run: &Run, index: usize, now: Millis) -> Option<Millis> {
+        let is_claimed = |step: &Step| step.attempts.last().is_some_and(|it| it.owner.is_some() && it.end.is_none());
+        let last = if run.steps.of_rows.values().any(is_claimed) { now } else { *self.row_ended_at.get(&run.id)? };
+        Some(last + run.planned(index).queue_timeout_ms?)
+    }
+
     pub(super) fn cancel_late_runs(&mut self, now: Millis, out: &mut Decision) {
         while let Some(&(at, run)) = self.deadlines.first() {
             if at > now {
@@ -60,17 +75,21 @@ impl Core {
         }
         let key = AttemptKey { run: id, step: index, attempt: step.last() };
         let unclaimed = || self.state.attempt(self.leader_of(key).unwrap_or(key)).owner.is_none();
-        match step.stage {
-            Stage::Waiting { .. } => {
-                let (execution, attempt) = (step.execution, step.last().next());
-                let end = End::Expired { reason: self.why_expired(id, index) };
-                self.append(Entry::Ended { run: id, execution, attempt, end }, now, out);
-            }
-            Stage::Attempting if unclaimed() => {
-                let end = End::Expired { reason: self.why_expired(id, index) };
-                self.end_attempt(key, end, now, out);
-            }
-            _ => return false,
+        let is_waiting = matches!(step.stage, Stage::Waiting { .. });
+        if !is_waiting && (step.stage != Stage::Attempting || !unclaimed()) {
+            return false;
+        }
+        let later = is_of_row(index).then(|| self.deadline_behind_rows(run, index, now)).flatten();
+        if let Some(at) = later.filter(|at| now < *at) {
+            self.timers.insert((at, id, index));
+            return false;
+        }
+        let (execution, attempt) = (step.execution, step.last().next());
+        let end = End::Expired { reason: self.why_expired(id, index) };
+        if is_waiting {
+            self.append(Entry::Ended { run: id, execution, attempt, end }, now, out);
+        } else {
+            self.end_attempt(key, end, now, out);
         }
         true
     }

@@ -332,6 +332,7 @@ impl Core {
         }
         if let Some(owner) = owner {
             self.update_slots(&owner);
+            self.row_ended_at.extend(is_of_row(key.step).then_some((key.run, at)));
         }
         self.changed.insert((key.run, key.step));
         self.shown(key.run, key.step)
@@ -346,6 +347,7 @@ impl Core {
 
     fn run_settled(&mut self, run: RunId) -> Shown {
         self.shares.forget(run);
+        self.row_ended_at.remove(&run);
         self.fleet.transfers.forget(run);
         for name in self.state.runs[&run].images.keys() {
             self.resolving.remove(&(run, name.clone()));
@@ -362,6 +364,7 @@ impl Core {
     fn settled(&mut self, id: RunId, execution: &ExecutionId, passed: bool) -> Shown {
         let step = self.state.runs[&id].index(execution);
         self.stop_waiting(id, step);
+        self.end_queue_timeout(id, step);
         self.use_files(id, self.state.runs[&id].original(step));
         self.look_up_parent_again(id, step);
         self.changed.extend(is_of_row(step).then_some((id, step)));

@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use longshore_pipeline::SnapshotRule;
 use longshore_protocol::capabilities::{Capabilities, Capability};
 use longshore_protocol::fit::MadeWith;
-use longshore_protocol::job::{Base, Handover, Job, Source, StepSpec};
+use longshore_protocol::job::{Base, Handover, Job, Network, Source, StepSpec};
 use longshore_protocol::{RunId, Shard, WorkerId};
 
 use super::placement::Placement;
 use super::room::SizedStep;
 use super::{Core, Decision};
 use crate::journal::{CacheLook, Effect, Entry, JobQueue, JournaledBase, Millis, Rendered};
-use crate::state::{Run, Stage};
+use crate::state::{Run, Stage, is_of_row};
 
 impl Core {
     /// Dispatches the next step of a lane. If no queue has room for it any more, takes it out of the lane and decides again
@@ -38,7 +38,7 @@ impl Core {
             Some((JobQueue::Worker(worker), base)) if self.pulls.contains(id, index) => {
                 let (row, base) = self.row_for(&worker, id, index).unwrap_or((index, base));
                 self.send_job(id, row, (JobQueue::Worker(worker.clone()), base), now, out);
-                self.pull_ahead(&worker, id, row, out);
+                self.assign_group(&worker, id, row);
             }
             Some(placed) => self.send_job(id, index, placed, now, out),
             None => {
@@ -130,7 +130,9 @@ fn only_child_can_continue(run: &Run, parent: usize) -> bool {
     let mut children = run.children_of(parent).filter(|child| run.steps[*child].stage != Stage::Settled);
     let Some(child) = children.next() else { return false };
     let (from, to) = (run.planned(parent), run.planned(child));
-    let once = to.retry.max == 0 || run.steps[child].rebuild_of.is_some();
+    // A row with a network may be unscored, and a rebuild of its parent would be another answer.
+    let may_repeat = to.retry.max > 0 || (is_of_row(child) && to.spec.network != Network::None);
+    let once = !may_repeat || run.steps[child].rebuild_of.is_some();
     let misfit = MadeWith::of(&run.tenant, &from.spec).misfit(&run.tenant, &to.spec);
     let fits = from.spec.features.shares_containers() && misfit.is_none();
     let is_several = to.is_placeholder() || run.rows.head_of(child).is_some();
@@ -158,9 +160,9 @@ pub(crate) fn spec_of(run: &Run, index: usize) -> Result<StepSpec, String> {
     let is_unmounted = |path: &&String| planned.spec.features.shape.mount_points().all(|own| own != *path);
     spec.features.unmounted = of_parent.filter(is_unmounted).cloned().collect();
     if run.steps[index].rebuild_of.is_some() {
-        // P20: what the step handed out stays.
+        // P20: what the step handed out stays. A row may still declare itself unscored.
         spec.features.outputs.clear();
-        spec.features.values = false;
+        spec.features.values &= spec.features.row.is_some();
     }
     Ok(spec)
 }

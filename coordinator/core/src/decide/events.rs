@@ -181,6 +181,7 @@ impl Core {
             let AttemptId { run, execution, attempt } = claim.clone();
             let container = started.container.clone();
             self.append(Entry::Started { run, execution, attempt, container }, now, out);
+            self.pull_ahead(sender.worker, run, key.step, out);
         }
     }
 

@@ -57,9 +57,11 @@ impl Core {
             return true;
         }
         let mut open = self.slots.transferring(pool).filter(|(_, slots)| slots.slots > 0);
-        let open = if self.state.runs[&question.0].has_image_of_row(index) {
+        let run = &self.state.runs[&question.0];
+        let open = if run.has_image_of_row(index) {
             // One host could not hold the images of all rows.
-            open.max_by_key(|(worker, _)| BlobHash::of(format!("{worker} {}", question.1.reference).as_bytes()))
+            let able = open.filter(|(worker, _)| self.could_get(worker, run, index));
+            able.max_by_key(|(worker, _)| BlobHash::of(format!("{worker} {}", question.1.reference).as_bytes()))
         } else {
             open.next()
         };

@@ -93,6 +93,8 @@ pub struct Core {
     yielding: BTreeMap<PoolName, BTreeSet<Lane>>,
     /// The steps that wait for the answer to a [`RowsWanted`].
     reading_rows: BTreeSet<(RunId, ExecutionId)>,
+    /// By open run: when a worker last ended an attempt of one of its rows.
+    row_ended_at: BTreeMap<RunId, Millis>,
 }
 
 /// What one input led to.
@@ -198,6 +200,7 @@ impl Core {
             resolving: BTreeMap::new(),
             yielding: BTreeMap::new(),
             reading_rows: BTreeSet::new(),
+            row_ended_at: BTreeMap::new(),
         }
     }
 

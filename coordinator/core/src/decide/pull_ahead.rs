@@ -1,7 +1,7 @@
 //! A busy worker pulls the images of its next rows, and gets those rows when a slot is free (P32).
 //!
-//! Only the rows of one run change places for that, so fair shares hold. No row waits for a worker: one without rows of its
-//! own takes those of others.
+//! Only the rows of one run change places for that, so fair shares hold. A worker without rows of its own takes
+//! those of others, and a row is overtaken only so often.
 
 use longshore_protocol::control::Control;
 use longshore_protocol::job::Base;
@@ -9,10 +9,10 @@ use longshore_protocol::{RunId, WorkerId};
 
 use super::placement::Placement;
 use super::{Core, Decision};
-use crate::schedule::Lane;
+use crate::schedule::{Lane, WorkerSlots};
 use crate::state::{Run, is_of_row};
 
-/// A worker pulls ahead for one row in each slot, up to so many. Their images take room on its disk.
+/// A worker pulls ahead for one row of a run in each slot, up to so many. Their images take room on its disk.
 const ROWS_AHEAD_MAX: usize = 4;
 
 /// So many rows with one image stay on one host: the repeats of a task, or its models. More are worth a second pull.
@@ -31,20 +31,30 @@ impl Run {
 }
 
 impl Core {
-    /// A step has entered a lane. A later attempt keeps its place, and avoids the host of the last.
+    /// A step has entered a lane. A later attempt is left out: it must avoid the host of the last.
     pub(super) fn note_image_of_row(&mut self, id: RunId, index: usize, lane: &Lane) {
         let run = &self.state.runs[&id];
         if matches!(lane, Lane::Able(..)) && run.has_image_of_row(index) && run.steps[index].attempts.is_empty() {
             // P24: the host that resolved the image has it.
-            let beside = run.resolved_image(index).into_iter().flat_map(|found| self.slots.beside(&found.engine));
-            let mut serving = beside.filter(|it| self.slots.of_worker(it).is_some_and(|it| it.pool == *lane.pool()));
-            self.pulls.put(id, index, serving.next().cloned());
+            let mut beside = run.resolved_image(index).into_iter().flat_map(|found| self.slots.beside(&found.engine));
+            let worker = beside.find(|worker| self.could_get(worker, run, index)).cloned();
+            self.pulls.put(id, index, worker);
         }
     }
 
+    /// Whether a worker may get a step, however busy it is.
+    pub(super) fn could_get(&self, worker: &WorkerId, run: &Run, index: usize) -> bool {
+        let serves = |slots: &WorkerSlots| slots.slots > 0 && slots.pool == run.planned(index).spec.pool;
+        self.slots.of_worker(worker).is_some_and(serves) && self.can_run(worker, self.needs(run, index))
+    }
+
     /// The row that a worker gets in place of the `first` of a lane: one of its own, else one that is nobody's.
-    pub(super) fn row_for(&self, worker: &WorkerId, id: RunId, first: usize) -> Option<(usize, Base)> {
+    pub(super) fn row_for(&mut self, worker: &WorkerId, id: RunId, first: usize) -> Option<(usize, Base)> {
         let run = &self.state.runs[&id];
+        // By then every slot has taken a row, and a group has ended. The one that pulled for it is slow.
+        if self.pulls.count_turn(id, first) > self.slots.of_pool(&run.planned(first).spec.pool).slots + GROUP_MAX {
+            return None;
+        }
         let turn = |row: usize| (self.ready.lane_of(id, row), run.planned(row).priority);
         let fits = |row: usize| {
             let sized = self.sized(id, row);
@@ -57,41 +67,48 @@ impl Core {
         })
     }
 
-    /// A worker got a row. It gets the next ones with the same image too, and once it is full, pulls for further ones.
+    /// A worker has started a step. If that is such a row, its own pull is over, and the next ones can begin.
     pub(super) fn pull_ahead(&mut self, worker: &WorkerId, id: RunId, started: usize, out: &mut Decision) {
-        self.assign_group(worker, id, started);
-        let Some(slots) = self.slots.of_worker(worker) else { return };
-        let size = self.state.runs[&id].size(started);
-        // Before that, the rows that it starts need the network.
-        if slots.spare() > 0 && slots.capacity.admits(slots.used, size) {
+        if !self.state.runs[&id].has_image_of_row(started) {
             return;
         }
-        let wanted = slots.slots.min(ROWS_AHEAD_MAX);
-        while self.pulls.rows_of(Some(worker), id).take(wanted).count() < wanted {
-            let Some(next) = self.unassigned(worker, id).next() else { return };
-            let reference = self.state.runs[&id].image_name(next).reference;
-            self.tell(worker, Control::Resolve { run: id, reference, pull: true }, out);
+        let wanted = self.slots.of_worker(worker).map_or(0, |slots| slots.slots.min(ROWS_AHEAD_MAX));
+        loop {
+            let Some(next) = self.rows_like(None, worker, id, started).next() else { return };
+            if self.rows_like(Some(worker), worker, id, started).take_while(|own| *own < next).count() >= wanted {
+                return;
+            }
+            let [had, reference] = [started, next].map(|row| self.state.runs[&id].image_name(row).reference);
+            if reference != had {
+                self.tell(worker, Control::Resolve { run: id, reference, pull: true }, out);
+            }
             self.pulls.put(id, next, Some(worker.clone()));
             self.assign_group(worker, id, next);
         }
     }
 
     /// Gives a worker the waiting rows that have the image of this one, until it has [`GROUP_MAX`].
-    fn assign_group(&mut self, worker: &WorkerId, id: RunId, like: usize) {
+    pub(super) fn assign_group(&mut self, worker: &WorkerId, id: RunId, like: usize) {
         let run = &self.state.runs[&id];
-        let room = GROUP_MAX - self.pulls.rows_of(Some(worker), id).take(GROUP_MAX).count();
-        let group = self.unassigned(worker, id).filter(|row| run.planned(*row).image == run.planned(like).image);
+        let room = GROUP_MAX - self.rows_like(Some(worker), worker, id, like).take(GROUP_MAX).count();
+        let unassigned = self.rows_like(None, worker, id, like);
+        let group = unassigned.filter(|row| run.planned(*row).image == run.planned(like).image);
         for row in group.take(room).collect::<Vec<_>>() {
             self.pulls.put(id, row, Some(worker.clone()));
         }
     }
 
-    /// The next rows of a run for which nobody pulls, and which a worker could get.
-    fn unassigned(&self, worker: &WorkerId, id: RunId) -> impl Iterator<Item = usize> {
-        let (run, pool) = (&self.state.runs[&id], self.slots.of_worker(worker).map(|slots| &slots.pool));
-        let rows = self.pulls.rows_of(None, id).take(LOOK_MAX);
+    /// The next rows `of` a worker or of nobody, as far as this worker could get them and they are as urgent as `like`.
+    fn rows_like(
+        &self,
+        of: Option<&WorkerId>,
+        worker: &WorkerId,
+        id: RunId,
+        like: usize,
+    ) -> impl Iterator<Item = usize> {
+        let (run, rows) = (&self.state.runs[&id], self.pulls.rows_of(of, id).take(LOOK_MAX));
         rows.filter(move |row| {
-            Some(&run.planned(*row).spec.pool) == pool && self.can_run(worker, self.needs(run, *row))
+            run.planned(*row).priority >= run.planned(like).priority && self.could_get(worker, run, *row)
         })
     }
 }

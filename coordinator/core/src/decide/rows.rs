@@ -85,15 +85,15 @@ impl Core {
             return usize::from(open == 0);
         }
         let slots = |member: &usize| self.slots.of_pool(&run.planned(*member).spec.pool).slots;
-        // P24: a cache key needs the row's image, so each row that opens is a pull.
-        let pulls =
-            !set.for_each.image_fields.is_empty() && set.members.iter().any(|it| run.planned(*it).cached.is_some());
-        let beside = if pulls { 0 } else { OPEN_BESIDE_SLOTS };
-        let window = set.members.iter().map(slots).max().unwrap_or(0) * OPEN_PER_SLOT + beside;
+        let busy = set.members.iter().map(slots).max().unwrap_or(0) * OPEN_PER_SLOT;
         let taken = run.rows.open_in.get(&run.planned(head).spec.pool).copied().unwrap_or(0);
-        let shared = Some(window.saturating_sub(taken)).filter(|room| *room >= worth).unwrap_or(0);
-        let allowed = set.for_each.parallel.map_or(usize::MAX, |parallel| (parallel as usize).saturating_sub(open));
-        shared.max(OPEN_MIN.saturating_sub(open)).min(allowed)
+        let shared = Some((busy + OPEN_BESIDE_SLOTS).saturating_sub(taken)).filter(|room| *room >= worth).unwrap_or(0);
+        let mut allowed = set.for_each.parallel.map_or(usize::MAX, |parallel| parallel as usize);
+        // P24: a cache key needs the row's image, so each row that opens is a pull.
+        if !set.for_each.image_fields.is_empty() && set.members.iter().any(|it| run.planned(*it).cached.is_some()) {
+            allowed = allowed.min(busy.max(OPEN_MIN));
+        }
+        shared.max(OPEN_MIN.saturating_sub(open)).min(allowed.saturating_sub(open))
     }
 
     pub(super) fn on_rows(&mut self, by: RowsAsker, answer: &RowsAnswer, now: Millis, out: &mut Decision) {

@@ -30,7 +30,7 @@ pub enum Verdict {
     Passed,
     /// Scored: it failed by the user's fault, which includes timeouts and lack of memory.
     Failed,
-    /// The fleet could not run it.
+    /// The fleet could not run it, or an `error` kept its command from starting.
     Infra,
     /// It declared itself unscored in its last attempt.
     Unscored,

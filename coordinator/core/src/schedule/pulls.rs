@@ -10,6 +10,8 @@ pub(crate) struct Pulls {
     worker_of: BTreeMap<(RunId, usize), Option<WorkerId>>,
     /// INVARIANT: the exact reverse of `worker_of`.
     by_worker: BTreeSet<(Option<WorkerId>, RunId, usize)>,
+    /// How often it was a row's turn. INVARIANT: only rows of `worker_of`.
+    turns: BTreeMap<(RunId, usize), usize>,
 }
 
 impl Pulls {
@@ -19,15 +21,22 @@ impl Pulls {
 
     /// `None`: no worker pulls its image yet.
     pub(crate) fn put(&mut self, run: RunId, row: usize, worker: Option<WorkerId>) {
-        self.remove(run, row);
-        self.worker_of.insert((run, row), worker.clone());
+        if let Some(before) = self.worker_of.insert((run, row), worker.clone()) {
+            self.by_worker.remove(&(before, run, row));
+        }
         self.by_worker.insert((worker, run, row));
     }
 
     pub(crate) fn remove(&mut self, run: RunId, row: usize) {
         if let Some(worker) = self.worker_of.remove(&(run, row)) {
             self.by_worker.remove(&(worker, run, row));
+            self.turns.remove(&(run, row));
         }
+    }
+
+    /// It is a row's turn, and another one may overtake it. Returns how often it was so far.
+    pub(crate) fn count_turn(&mut self, run: RunId, row: usize) -> usize {
+        *self.turns.entry((run, row)).and_modify(|turns| *turns += 1).or_insert(1)
     }
 
     /// The rows of a run whose images this worker pulls, or nobody, in the order of their turns.

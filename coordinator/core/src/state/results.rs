@@ -57,13 +57,28 @@ impl Run {
 
     /// A step's outcome; of one that was skipped because of another, that one's.
     fn first_cause(&self, step: usize) -> Option<&Outcome> {
-        let mut outcome = self.steps[step].outcome.as_ref()?;
-        while let Outcome::Skipped { because } = outcome
+        self.steps[self.first_to_blame(step)].outcome.as_ref()
+    }
+
+    fn first_to_blame(&self, step: usize) -> usize {
+        let mut first = step;
+        while let Some(Outcome::Skipped { because }) = &self.steps[first].outcome
             && let Some(before) = self.blamed(step, because)
         {
-            outcome = self.steps[before].outcome.as_ref()?;
+            first = before;
         }
-        Some(outcome)
+        first
+    }
+
+    /// How a row's step counts. An error before its command, such as a missing secret, says nothing about the answer.
+    fn verdict_of_row(&self, step: usize) -> Verdict {
+        let first = &self.steps[self.first_to_blame(step)];
+        match &first.outcome {
+            Some(Outcome::Error { .. }) if first.attempts.last().is_none_or(|it| it.started_at.is_none()) => {
+                Verdict::Infra
+            }
+            outcome => outcome.as_ref().map_or(Verdict::Skipped, Verdict::of),
+        }
     }
 
     /// The step that a skipped one names.
@@ -80,7 +95,7 @@ impl Run {
         let result = last.and_then(|attempt| attempt.result());
         let has_started = last.is_some_and(|attempt| attempt.started_at.is_some());
         Counted {
-            verdict: self.first_cause(step).map_or(Verdict::Skipped, Verdict::of),
+            verdict: self.verdict_of_row(step),
             cached: result.is_some_and(|result| result.cached),
             container: result.and_then(|result| result.container_use),
             exec_ms: result.filter(|_| has_started).map(|result| result.phases.exec_ms),

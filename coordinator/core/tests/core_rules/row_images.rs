@@ -31,11 +31,15 @@ struct Fleet {
 impl Fleet {
     /// Two hosts with one slot each, and a step whose rows name their images.
     fn new(keys: &str) -> Self {
+        Self::of(&format!("- {{name: s, image: 'i${{{{ row.n }}}}', {keys}}}"))
+    }
+
+    fn of(steps: &str) -> Self {
         let mut core = TestCore::new();
         for host in HOSTS {
             core.join_newest(host, 1);
         }
-        let (run, submitted) = core.submit_file(&format!("steps:\n- {{name: s, image: 'i${{{{ row.n }}}}', {keys}}}"));
+        let (run, submitted) = core.submit_file(&format!("steps:\n{steps}"));
         let mut fleet = Self { core, run, hosts: HOSTS.map(|host| (host, Host::default())).into() };
         fleet.follow(&submitted);
         fleet
@@ -47,7 +51,9 @@ impl Fleet {
             let Base::Image { reference, .. } = &job.base else { panic!("{job:?}") };
             let host = self.hosts.get_mut(name(&queue)).unwrap();
             host.ran.push((reference.clone(), host.told.contains(reference)));
-            host.jobs.push_back(job);
+            host.jobs.push_back(job.clone());
+            let started = self.core.start_in(name(&queue), &claim_of(&job), "c");
+            self.follow(&started);
         }
         for (worker, command) in decision.commands() {
             if let Control::Resolve { reference, pull: true, .. } = command {
@@ -61,8 +67,6 @@ impl Fleet {
         while turns.iter().any(|host| !self.hosts[host].jobs.is_empty()) {
             for host in turns {
                 let Some(job) = self.hosts.get_mut(host).unwrap().jobs.pop_front() else { continue };
-                let accepted = self.core.accept(host, &claim_of(&job));
-                self.follow(&accepted);
                 let finished = self.core.finish(host, &claim_of(&job), Outcome::Passed);
                 self.follow(&finished);
             }
@@ -91,10 +95,24 @@ fn the_repeats_of_a_row_stay_on_one_host() {
 }
 
 #[test]
-fn no_row_waits_for_the_host_that_pulls_its_image() {
-    let mut fleet = Fleet::new("for_each: {range: 12}");
+fn the_row_of_a_slow_host_is_overtaken_only_so_often() {
+    let mut fleet = Fleet::new("for_each: {range: 40}");
     fleet.work(&["a"]);
-    assert_eq!(HOSTS.map(|host| fleet.hosts[host].ran.len()), [11, 1]);
+    let (ran, of_b) = (&fleet.hosts["a"].ran, fleet.hosts["b"].told.first().unwrap());
+    assert_eq!(ran.len(), 39);
+    assert!(ran.iter().position(|(image, _)| image == of_b).is_some_and(|place| (10..24).contains(&place)), "{ran:?}");
+}
+
+#[test]
+fn urgent_rows_are_pulled_ahead_beside_others() {
+    let mut fleet = Fleet::of(
+        "- {name: s, image: 'i${{ row.n }}', for_each: {range: 8}}
+         - {name: u, image: 'u${{ row.n }}', for_each: {range: 8}, priority: 10}",
+    );
+    fleet.work(&["a", "b"]);
+    let ran = fleet.hosts.values().flat_map(|host| &host.ran);
+    let urgent: Vec<bool> = ran.filter(|(image, _)| image.starts_with('u')).map(|(_, told)| *told).collect();
+    assert!(urgent.len() == 8 && urgent.iter().filter(|told| **told).count() >= 6, "{urgent:?}");
 }
 
 #[test]

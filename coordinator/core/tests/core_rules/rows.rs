@@ -7,11 +7,11 @@ use longshore_core::Decision;
 use longshore_core::journal::{Input, NotPassed, RowsAnswer, RunOutcome, Verdict};
 use longshore_core::view::RowView;
 use longshore_protocol::control::Control;
-use longshore_protocol::job::Job;
+use longshore_protocol::job::{Handover, Job};
 use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::{InfraStage, Outcome, RunId};
 
-use crate::harness::{FAILED, ReadDecision, TestCore, engine_failure, image, names, outputs};
+use crate::harness::{FAILED, ReadDecision, TestCore, claim_of, engine_failure, image, names, outputs};
 
 /// A core, and a worker that runs its jobs in order.
 struct Batch {
@@ -127,6 +127,51 @@ fn a_job_has_its_row_and_the_rows_fields_stay_text() {
     assert_eq!((job.step.as_str(), row.repeat, &row.json), ("s#1.2", 2, &batch.core.rows.edited[&1]));
     assert_eq!((job.spec.env["N"].as_str(), job.spec.timeout_ms), ("${{ 7 }}", 5000));
     assert!(matches!(&job.base, longshore_protocol::job::Base::Image { reference, .. } if reference == "other"));
+}
+
+#[test]
+fn an_error_before_the_command_is_no_wrong_answer() {
+    let mut batch = Batch::new();
+    batch.core.rows.edited.insert(1, r#"{"n":""}"#.to_owned());
+    let run = batch.submit(
+        "- {name: s, for_each: {range: 3, min_passed: 0%}, timeout: '${{ row.n }}s'}
+         - {name: t, from: s}",
+    );
+    let (started, error) = (claim_of(&batch.jobs[1]), || Outcome::Error { reason: "no".to_owned() });
+    batch.does(|core| core.start_in("a", &started, "c"));
+    batch.finish(run, |_| error());
+    assert_eq!((batch.verdicts(run, "s"), batch.verdicts(run, "t")), ("iif".into(), "iif".into()));
+    assert_eq!(batch.core.run_outcome(run), Some(RunOutcome::Infra));
+}
+
+#[test]
+fn a_row_expires_only_if_no_row_gets_a_worker() {
+    let mut batch = Batch::new();
+    let run = batch.submit("- {name: s, for_each: {range: 12}, queue_timeout: 10s}");
+    for _ in 0..5 {
+        for job in batch.jobs.clone() {
+            batch.does(|core| core.accept("a", &claim_of(&job)));
+        }
+        batch.core.now += 11_000;
+        batch.does(|core| core.input(&Input::WakeUp));
+        batch.step(|_| Outcome::Passed);
+    }
+    assert_eq!(batch.core.view(run, "s").rows.unwrap().counts.verdicts, [(Verdict::Passed, 5)].into());
+    batch.step(|_| Outcome::Passed);
+    batch.core.now += 11_000;
+    batch.does(|core| core.input(&Input::WakeUp));
+    assert_eq!(batch.verdicts(run, "s"), "ppppppiiiiii");
+}
+
+#[test]
+fn the_files_of_a_row_are_committed_for_a_child_that_may_be_unscored() {
+    for (network, handover) in [("none", Handover::Live), ("bridge", Handover::Snapshot)] {
+        let mut batch = Batch::new();
+        batch.submit(&format!(
+            "- {{name: s, for_each: {{range: 1}}, network: {network}}}\n- {{name: t, from: s, network: {network}}}"
+        ));
+        assert_eq!(batch.jobs[0].handover, handover);
+    }
 }
 
 #[test]

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use futures_util::FutureExt as _;
 use longshore_engine::{Engine, StepFile};
 use longshore_protocol::encoding::decode;
-use longshore_protocol::features::{VALUES_BYTES_MAX, VALUES_VARIABLE};
+use longshore_protocol::features::{UNSCORED_VALUE, VALUES_BYTES_MAX, VALUES_VARIABLE};
 
 use super::problem::Problem;
 use crate::state::context::Context;
@@ -29,7 +29,9 @@ pub(super) async fn read<E: Engine>(context: &Context<E>, task: &Task) -> Result
     let Some(file) = file.map_err(Problem::infra)? else {
         return Err(refused(format!("it has more than {VALUES_BYTES_MAX} bytes; hand out large data with `outputs`")));
     };
-    let (values, masker) = (parse(&file).map_err(refused)?, task.masker());
+    let is_row = task.job.spec.features.row.is_some();
+    let values = parse(&file).or_else(|why| only_unscored(&file).filter(|_| is_row).ok_or(why));
+    let (values, masker) = (values.map_err(refused)?, task.masker());
     match values.iter().find(|(key, value)| masker.finds(format!("{key}={value}").as_bytes())) {
         Some((key, _)) => {
             Err(refused(format!("the value `{key}` contains a secret; give later steps the secret itself")))
@@ -86,6 +88,13 @@ fn parse(file: &[u8]) -> Result<BTreeMap<String, String>, String> {
         values.insert(key.to_owned(), value);
     }
     Ok(values)
+}
+
+/// An API's answer of several lines spoils the file. That must not turn an unscored row into a wrong answer.
+fn only_unscored(file: &[u8]) -> Option<BTreeMap<String, String>> {
+    let text = String::from_utf8_lossy(file);
+    let reason = text.lines().find_map(|line| line.strip_prefix(UNSCORED_VALUE)?.strip_prefix('='))?;
+    Some([(UNSCORED_VALUE.to_owned(), reason.replace('\0', ""))].into())
 }
 
 fn is_key_char(c: char) -> bool {
