@@ -95,6 +95,9 @@ fn what_looks_like_another_layout_is_read_as_it_is_meant() {
         ("id\n\"a,b\"\nc\n", "for_each: t", r#"{"id":"a,b"}"#),
         ("[draft] Tasks\nid,size\na, 5\" \n", with_key, r#"{"id":"a","size":" 5\" "}"#),
         ("id,n\ntotal,n/a\nb,1\ntotal ,x\n", with_key, r#"{"id":"total","n":"n/a"}"#),
+        ("Tasks, March\n\nid,text\na,x\n", with_key, r#"{"id":"a","text":"x"}"#),
+        ("# exported\nid\na\n", with_key, r#"{"id":"a"}"#),
+        ("#,id\n\n1,a\n\n2,b\n", "for_each: t", r##"{"#":"1","id":"a"}"##),
         (",id\n0,a\n", with_key, r#"{"":"0","id":"a"}"#),
         (
             "{\"id\": 1.10, \"big\": 123456789012345678901234567890}",
@@ -154,6 +157,8 @@ fn what_is_wrong_is_refused_with_its_line() {
         ("t", b"ID,b\n1,2\n", keyed, "line 1: the header has no column `id`, only `ID`, `b`"),
         ("t.csv", b"text\nx, y\nz, w\n", plain, "line 2: it has 2 cells, and line 1 only `text`"),
         ("t.csv", b"x,1\ny,2\n", plain, "line 1: the first row must name the columns"),
+        ("t.csv", b"Tasks, March\n\nid,text\na,x\n", plain, "line 1: this may be a title or the header"),
+        ("t.csv", b"# exported\ntext\na\n", plain, "line 1: this may be a title or the header"),
         ("t.txt", b"x\ny\n", plain, "line 1: the first row must name the columns"),
         ("t", b"PK\x03\x04....", plain, "t: it is a spreadsheet"),
         ("t", b"", keyed, "t: there are no rows"),

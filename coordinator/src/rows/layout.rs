@@ -30,6 +30,9 @@ pub(super) fn find(lines: &[(u64, String)], extension: &str, wanted: &[&str]) ->
     let best = [read(stated.unwrap_or(usual))].into_iter().chain(others).max_by_key(rank);
     let Some(Reading { dialect, mut records, error, header, width, has_wanted, .. }) = best else { return Ok(None) };
     let Some(at) = header else { return error.map_or(Ok(None), Err) };
+    if wanted.is_empty() {
+        check_is_no_title(&records[at..], lines)?;
+    }
     let header = records.swap_remove(at);
     if !has_wanted {
         check_title(&records[..at], &header, lines)?;
@@ -76,8 +79,8 @@ impl Reading {
         Self::in_dialect(lines, Dialect { separator, is_padded: false }, wanted)
     }
 
-    fn in_dialect(lines: &[(u64, String)], dialect: Dialect, wanted: &[&str]) -> Self {
-        let (mut lines, mut records, mut error) = (lines.iter(), Vec::new(), None);
+    fn in_dialect(all: &[(u64, String)], dialect: Dialect, wanted: &[&str]) -> Self {
+        let (mut lines, mut records, mut error) = (all.iter(), Vec::new(), None);
         while records.len() < RECORDS_MAX
             && let Some(record) = dialect.next_record(&mut lines).map_err(|it| error = Some(it)).ok().flatten()
         {
@@ -91,6 +94,9 @@ impl Reading {
         let widest = widths.iter().position(|own| *own >= width);
         let names_all = |record: &Record| wanted.iter().all(|name| record.names().any(|own| own == *name));
         let named = widest.filter(|_| !wanted.is_empty()).and_then(|at| records[..=at].iter().position(names_all));
+        // A title may have as many cells as the table.
+        let below_title = |at: &usize| has_gap(&records[*at], all) || records[..*at].iter().all(is_comment);
+        let named = named.or_else(|| records.iter().position(names_all).filter(|at| *at > 0).filter(below_title));
         let header = named.or(widest);
         let fitting_percent = header.map_or(0, |at| {
             let cells = records[at].cells.len();
@@ -114,9 +120,7 @@ impl Reading {
 /// be the header, and the rows have too many cells.
 fn check_title(above: &[Record], header: &Record, lines: &[(u64, String)]) -> Result<(), RowsError> {
     let Some(first) = above.first() else { return Ok(()) };
-    let is_blank = |line: &str| line.chars().all(|c| c.is_whitespace() || c == '"' || SEPARATORS.contains(&c));
-    let has_gap = lines.iter().any(|(number, line)| number + 1 == header.line && is_blank(line));
-    if has_gap || above.iter().all(|record| record.cells[0].starts_with('#')) {
+    if has_gap(header, lines) || above.iter().all(is_comment) {
         return Ok(());
     }
     let (names, line) = (listed(first.names()), first.line);
@@ -126,6 +130,27 @@ fn check_title(above: &[Record], header: &Record, lines: &[(u64, String)]) -> Re
         header.width()
     );
     Err(RowsError::at(header.line, reason))
+}
+
+/// Whether a blank line stands above a record.
+fn has_gap(record: &Record, lines: &[(u64, String)]) -> bool {
+    let is_blank = |line: &str| line.chars().all(|c| c.is_whitespace() || c == '"' || SEPARATORS.contains(&c));
+    lines.iter().any(|(number, line)| number + 1 == record.line && is_blank(line))
+}
+
+fn is_comment(record: &Record) -> bool {
+    record.cells[0].starts_with('#')
+}
+
+/// Without a column to look for, a title that is as wide as the table would pass for its header.
+fn check_is_no_title(from_header: &[Record], lines: &[(u64, String)]) -> Result<(), RowsError> {
+    let [header, next, below @ ..] = from_header else { return Ok(()) };
+    let stands_apart = has_gap(next, lines) && below.first().is_some_and(|third| !has_gap(third, lines));
+    if stands_apart || header.cells[0].starts_with("# ") {
+        let reason = "this may be a title or the header; name a column of the header as the `key`";
+        return Err(RowsError::at(header.line, reason));
+    }
+    Ok(())
 }
 
 /// Without a column to look for, a file without a header would lose its first row.
