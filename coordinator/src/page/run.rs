@@ -6,8 +6,8 @@ use axum::Extension;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect};
-use longshore_core::journal::Entry;
-use longshore_core::view::{StepView, Verdict};
+use longshore_core::journal::{Entry, NotPassed};
+use longshore_core::view::{RowsView, StepView, Verdict};
 use longshore_protocol::RunId;
 use longshore_protocol::process::wall_ms;
 use serde_json::json;
@@ -75,6 +75,7 @@ pub(super) async fn show(
         "failures": failures,
         "with_rows": with_rows,
         "has_rows_to_retry": view.steps.iter().any(has_rows_to_retry),
+        "has_rows_without_score": view.steps.iter().any(has_rows_without_score),
         "summaries": summaries,
         "graph": Graph::of(&pipeline, &groups),
         "timeline": Timeline::of(&pipeline, view, rows.into_iter(), wall_ms()),
@@ -100,8 +101,18 @@ pub(super) async fn retry(
     run: RunPath,
 ) -> Answer {
     caller.require(Scope::Submit)?;
-    let run = state.retry(&caller, run?.0, Vec::new()).await?.run;
+    let Path(run) = run?;
+    // Another sample for each failed row would raise the score.
+    let has_gaps = state.run_of(&caller, run).await?.state().await?.view.steps.iter().any(has_rows_without_score);
+    let only = if has_gaps { vec![NotPassed::Infra, NotPassed::NotRun] } else { Vec::new() };
+    let run = state.retry(&caller, run, only).await?.run;
     Ok(Redirect::to(&format!("/runs/{run}")).into_response())
+}
+
+fn has_rows_without_score(step: &StepView) -> bool {
+    let apart = [Verdict::Infra, Verdict::Unscored, Verdict::Cancelled];
+    let is_cut_short = |rows: &RowsView| rows.counts.results() > 0 && rows.left > 0;
+    step.rows.iter().any(|rows| is_cut_short(rows) || apart.iter().any(|verdict| rows.counts.of(*verdict) > 0))
 }
 
 /// A step may pass though some of its rows did not.
