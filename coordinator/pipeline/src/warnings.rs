@@ -4,6 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::path::{Component, Path};
 
 use indexmap::IndexSet;
+use longshore_protocol::StepName;
 use longshore_protocol::job::Command;
 
 use super::deferred::Template;
@@ -12,6 +13,7 @@ use super::file::keys::RawPipeline;
 use super::members::heads_of;
 use super::model::{Parent, Pipeline, PlannedStep, SnapshotRule, SourceDir};
 use super::row_value::uses_row;
+use super::rows::RowSource;
 
 /// Once for each step of the file, however many instances it has.
 pub(super) fn of(raw: &RawPipeline, pipeline: &Pipeline) -> Vec<String> {
@@ -27,6 +29,7 @@ pub(super) fn of(raw: &RawPipeline, pipeline: &Pipeline) -> Vec<String> {
             value_in_script(step),
             sources_in_cache(step),
             heads[at].and_then(|_| image_for_each_row(step)),
+            heads[at].and_then(|head| rows_in_key(step, &pipeline.steps[head], &by_name)),
             parent.and_then(|parent| old_sources(step, parent)),
             parent.filter(|_| !with_pool.contains(name)).and_then(|parent| other_pool(step, parent)),
         ];
@@ -70,6 +73,21 @@ fn image_for_each_row(member: &PlannedStep) -> Option<String> {
         "`snapshot: always` keeps an image for each row; to keep some of its files, list them under `outputs`"
             .to_owned()
     })
+}
+
+/// The sources of a step and its ancestors are part of each row's cache key.
+fn rows_in_key(member: &PlannedStep, head: &PlannedStep, by_name: &HashMap<&StepName, &PlannedStep>) -> Option<String> {
+    let RowSource::File { path } = &head.for_each.as_ref().filter(|_| member.is_cached())?.source else { return None };
+    let parent = |step: &&PlannedStep| match &step.parent {
+        Parent::Step(parent) => by_name.get(parent).copied(),
+        Parent::Image(_) => None,
+    };
+    let mut sources = std::iter::successors(Some(member), parent).flat_map(|step| &step.sources);
+    let dir = &sources.find(|source| is_within(path, &source.path))?.path;
+    Some(format!(
+        "{path} is among the sources in `{dir}`, so an edit of one row runs all rows again; move it, unless \
+         .longshoreignore names it"
+    ))
 }
 
 fn sources_in_cache(step: &PlannedStep) -> Option<String> {

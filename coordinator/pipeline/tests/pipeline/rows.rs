@@ -188,6 +188,7 @@ fn a_row_as_shell_code_and_an_image_for_each_row_get_a_warning() {
         pipeline::parse_for(&Submission::default(), "p.yaml", &text).unwrap().warnings.join("\n")
     };
     assert!(warnings("command: [sh, -c, '${{ row.a }}']").contains("`row.a` becomes shell code"));
+    assert!(warnings("run: x, cache: true, sources: [{path: ., target: /a}]").contains("an edit of one row runs all"));
     assert!(warnings("run: x, snapshot: always").contains("an image for each row"));
     assert_eq!(warnings("command: [sh, -c, 'echo $0', '${{ row.a }}']"), "");
 }
