@@ -2,7 +2,7 @@
 # Installs what a profile needs and this machine lacks. Says what it installs first. Starts no service.
 #
 #   setup.sh demo    an engine, a broker, and what builds a base image
-#   setup.sh test    that, an image registry, postgres, pgbouncer, and cargo-nextest
+#   setup.sh test    that, an image registry, postgres, pgbouncer, cargo-nextest, and the tasks of human-eval
 #   setup.sh chaos   what demo needs, and postgres
 #   setup.sh fleet   what demo needs, an image registry, moto as an S3 server, and what examples/ci.yaml needs:
 #                    postgres, crane and some Python packages
@@ -65,7 +65,7 @@ have curl           | curl
 END
     if [[ $1 =~ ^(test|chaos|fleet|charts|dashboards|compose)$ ]]; then echo 'have_postgres       | postgresql'; fi
     if [[ $1 =~ ^(test|fleet|bench|compose)$ ]]; then echo 'have docker-registry| docker-registry'; fi
-    if [[ $1 =~ ^(fleet|bench|web|charts|dashboards)$ ]]; then echo 'python_venv         | python3-venv'; fi
+    if [[ $1 =~ ^(test|fleet|bench|web|charts|dashboards)$ ]]; then echo 'python_venv         | python3-venv'; fi
     if [[ $1 =~ ^(bench|web)$ ]]; then echo 'have chromium       | chromium fonts-dejavu-core'; fi
     if [ "$1" = web ]; then printf '%s\n' 'have nginx          | nginx' 'have openssl        | openssl' 'have git            | git'; fi
     if [[ $1 =~ ^(charts|dashboards|compose)$ ]]; then echo 'have prometheus     | prometheus'; fi
@@ -286,16 +286,23 @@ download_ci_packages() {
     mv "$dir.new" "$dir"
 }
 
-# The rows read the tasks from the wheel, and compare with the package's estimate of pass@k.
+# Tests read the tasks from the wheel.
+download_human_eval() {
+    local venv=$cache/human-eval
+    if [ -f "$venv/human-eval.whl" ]; then return; fi
+    say "downloading human-eval $human_eval_version from PyPI into $venv"
+    python3 -m venv --clear "$venv"
+    "$venv/bin/pip" download --quiet --disable-pip-version-check --no-deps --dest "$venv" "human-eval==$human_eval_version"
+    mv "$venv"/human_eval-*.whl "$venv/human-eval.whl"
+}
+
+# The fleet's rows also compare with the package's estimate of pass@k.
 install_human_eval() {
     local venv=$cache/human-eval
-    local -a quiet=(--quiet --disable-pip-version-check)
-    if [ -f "$venv/human-eval.whl" ]; then return; fi
+    download_human_eval
+    if "$venv/bin/python" -c 'import human_eval, pandas' 2>/dev/null; then return; fi
     say "installing human-eval $human_eval_version and pandas from PyPI into $venv"
-    python3 -m venv --clear "$venv"
-    "$venv/bin/pip" download "${quiet[@]}" --no-deps --dest "$venv" "human-eval==$human_eval_version"
-    "$venv/bin/pip" install "${quiet[@]}" --no-compile "$venv"/human_eval-*.whl pandas
-    mv "$venv"/human_eval-*.whl "$venv/human-eval.whl"
+    "$venv/bin/pip" install --quiet --disable-pip-version-check --no-compile "human-eval==$human_eval_version" pandas
 }
 
 # install_python_packages SUITE
@@ -331,7 +338,7 @@ case ${1:-} in
     demo | test | bench | chaos | fleet | web | charts | dashboards | compose | packages | kernel)
         # shellcheck disable=SC2046  # a list of package names
         install_packages $(needs "$1" | missing_packages)
-        if [ "$1" = test ]; then install_nextest; fi
+        if [ "$1" = test ]; then install_nextest; download_human_eval; fi
         if [ "$1" = charts ]; then install_helm; install_moto; fi
         if [ "$1" = fleet ]; then install_moto; install_crane; download_ci_packages; fi
         if [[ $1 =~ ^(bench|web)$ ]]; then install_python_packages web; fi

@@ -43,7 +43,7 @@ inside() {
     # The fleets' state and spools must be on a disk, and /tmp may be in memory.
     mkdir -p "$fleet/tmp"
     in_group env RUST_BACKTRACE=0 "TMPDIR=$fleet/tmp" "LONGSHORE_TEST_BINARY=$binary" \
-        "LONGSHORE_FLEET_PACKAGES=$cache/ci-packages" "LONGSHORE_FLEET_EVAL=$cache/human-eval" \
+        "LONGSHORE_FLEET_PACKAGES=$cache/ci-packages" "LONGSHORE_TEST_HUMAN_EVAL=$cache/human-eval" \
         "LONGSHORE_FLEET_ROWS=$2" "$1"
 }
 

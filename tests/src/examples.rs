@@ -1,9 +1,10 @@
 //! The pipelines in `examples/`, which tests run unchanged.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::engine::{docker, try_docker};
 use crate::fan_out::BUSYBOX;
+use crate::host::run_command;
 use crate::services;
 
 /// The path of an example, by its name without `.yaml`.
@@ -18,6 +19,22 @@ pub fn provide_busybox(engine: &str) {
             docker(engine, &["tag", BUSYBOX, name]);
         }
     }
+}
+
+/// The virtual environment of `scripts/setup.sh`, with the wheel of the package `human-eval`.
+pub fn human_eval() -> PathBuf {
+    std::env::var("LONGSHORE_TEST_HUMAN_EVAL").expect("set by scripts/test.sh and test-fleet.sh").into()
+}
+
+/// Copies `examples/batch` with its data into a directory, and gives two Engines its image.
+pub fn provide_batch(dir: &Path, [first, second]: [&str; 2]) {
+    let (dir, wheel) = (dir.display().to_string(), human_eval().join("human-eval.whl"));
+    run_command("cp", &["-r", &services::root().join("examples/batch").display().to_string(), &dir]);
+    run_command(&format!("{dir}/batch/fetch.py"), &[&wheel.display().to_string()]);
+    // As after a pull, both hosts have the same image.
+    make_image(first, "python");
+    docker(first, &["save", "--output", &format!("{dir}/python.tar"), "python:3.11-slim"]);
+    docker(second, &["load", "--input", &format!("{dir}/python.tar")]);
 }
 
 /// Makes the stand-in for a public image in an Engine. `scripts/base-image.sh` lists the names.

@@ -1,14 +1,12 @@
 //! `examples/batch/`, unchanged: the 164 tasks of `human-eval` on two hosts.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use longshore_core::view::{RunOutcome, RunView};
 use longshore_protocol::RunId;
 use longshore_tests::FleetBuilder;
-use longshore_tests::engine::docker;
-use longshore_tests::examples::make_image;
+use longshore_tests::examples::{human_eval, provide_batch};
 use longshore_tests::host::run_command;
 use longshore_tests::private_services::PrivateServices;
 use serde_json::{Value, json};
@@ -103,23 +101,14 @@ fn every_third() -> BTreeSet<String> {
 /// Two hosts with Python, and a copy of the example with its data.
 struct Eval {
     scenario: Scenario,
-    /// The virtual environment of `scripts/setup.sh fleet`, with pandas and the package.
-    tools: PathBuf,
 }
 
 impl Eval {
     async fn start(engines: &[String], amqp: Option<&str>) -> Self {
         let fleet = hosts_beside(engines, &["default"; 2], &[]);
         let fleet = amqp.into_iter().fold(fleet, FleetBuilder::amqp).prepare();
-        let tools = PathBuf::from(std::env::var("LONGSHORE_FLEET_EVAL").expect("set by scripts/test-fleet.sh"));
-        let (dir, wheel) = (fleet.dir().display().to_string(), tools.join("human-eval.whl"));
-        run_command("cp", &["-r", "examples/batch", &dir]);
-        run_command(&format!("{dir}/batch/fetch.py"), &[&wheel.display().to_string()]);
-        // As after a pull, both hosts have the same image.
-        make_image(&engines[0], "python");
-        docker(&engines[0], &["save", "--output", &format!("{dir}/python.tar"), "python:3.11-slim"]);
-        docker(&engines[1], &["load", "--input", &format!("{dir}/python.tar")]);
-        Self { scenario: Scenario::start(fleet, &HOSTS[..2]).await, tools }
+        provide_batch(fleet.dir(), [&engines[0], &engines[1]]);
+        Self { scenario: Scenario::start(fleet, &HOSTS[..2]).await }
     }
 
     async fn submit(&self, model: &str, samples: u32) -> RunId {
@@ -168,7 +157,7 @@ impl Eval {
             std::fs::write(&file, records).expect("writable");
             args.push(file.display().to_string());
         }
-        let python = self.tools.join("bin/python").display().to_string();
+        let python = human_eval().join("bin/python").display().to_string();
         let printed = run_command(&python, &args.iter().map(String::as_str).collect::<Vec<_>>());
         serde_json::from_str(&printed).expect("two numbers")
     }

@@ -7,7 +7,7 @@ use std::path::Path;
 use longshore_core::view::RunOutcome;
 use longshore_protocol::Outcome;
 use longshore_protocol::outcome::CancelledBy;
-use longshore_tests::examples::{example, provide_busybox};
+use longshore_tests::examples::{example, provide_batch, provide_busybox};
 use longshore_tests::host::run_command;
 use longshore_tests::{Fleet, Run};
 
@@ -47,6 +47,17 @@ async fn a_host_keeps_caches_and_built_images() {
     let fleet = two_hosts().await;
     caches(&fleet).await;
     built_image(&fleet).await;
+    fleet.check_and_stop().await;
+}
+
+#[tokio::test]
+async fn exactly_the_broken_answers_to_human_eval_fail() {
+    let fleet = two_hosts().await;
+    provide_batch(fleet.dir(), ["one", "two"].map(|worker| fleet.engine_of(worker)));
+    let (file, flags) = (fleet.dir().join("batch/human-eval.yaml"), ["--set=model=broken", "--limit=9"]);
+    let records = ends(&fleet, &file, &flags, RunOutcome::Passed).await.results("test").await;
+    let verdicts: Vec<_> = records.iter().map(|record| &record["verdict"]).collect();
+    assert_eq!(verdicts, ["failed", "passed", "passed"].repeat(3));
     fleet.check_and_stop().await;
 }
 
