@@ -136,6 +136,7 @@ impl Supervisor {
             return self.link.send(&FromSupervisor::CannotStart(cannot));
         }
         self.baseline.note_scratch(&start.volumes);
+        self.baseline.note_use();
         match Command::start(start, &self.memory) {
             Ok(command) => {
                 let started = Started { id: start.id.clone(), pid: command.pid() };
@@ -180,6 +181,7 @@ impl Supervisor {
         if self.is_busy() {
             return Err(InjectFailed { reason: "a command runs here".to_owned(), fault: Fault::Container });
         }
+        self.baseline.note_use();
         let user = inject.user.as_deref().unwrap_or_default();
         let identity = users::find(user).map_err(|reason| InjectFailed { reason, fault: Fault::Request })?;
         let owner = Owner { uid: identity.uid, gid: identity.gid };

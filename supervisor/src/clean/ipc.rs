@@ -15,7 +15,11 @@ pub(super) fn remove_all() -> Result<(), String> {
     for (kind, path, id_column) in TABLES {
         // A kernel without them has no table.
         let Ok(table) = fs::read_to_string(path) else { continue };
-        for (id, owner) in objects(&table, id_column) {
+        let found = objects(&table, id_column);
+        if found.is_empty() {
+            continue;
+        }
+        for (id, owner) in found {
             sys::remove_ipc(kind, id, owner).map_err(|error| format!("{kind:?} {id} of user {owner}: {error}"))?;
         }
         let left = fs::read_to_string(path).unwrap_or_default();

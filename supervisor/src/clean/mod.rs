@@ -34,6 +34,8 @@ pub(crate) struct Baseline {
     scratch: Option<scratch::ScratchDirs>,
     /// When the container began, in milliseconds since the Unix epoch: the image's files are older.
     began: u64,
+    /// Nothing has run and nothing was unpacked since the last clean. A reset has three in a row.
+    is_restored: bool,
 }
 
 impl Baseline {
@@ -41,12 +43,23 @@ impl Baseline {
     pub(crate) fn take() -> Self {
         let mounts = mounts::read();
         let began = clock::wall_ms().saturating_sub(CTIME_BEHIND_MS);
-        Self { dev: dev::DevNodes::take(&mounts), etc: etc::Files::take(&mounts), scratch: None, began }
+        Self {
+            dev: dev::DevNodes::take(&mounts),
+            etc: etc::Files::take(&mounts),
+            scratch: None,
+            began,
+            is_restored: false,
+        }
     }
 
     /// Called before each command; only the first call counts.
     pub(crate) fn note_scratch(&mut self, volumes: &[String]) {
         self.scratch.get_or_insert_with(|| scratch::ScratchDirs::take(volumes, &mounts::read()));
+    }
+
+    /// Called before anything may write into the container.
+    pub(crate) fn note_use(&mut self) {
+        self.is_restored = false;
     }
 
     /// Restores what other containers may share: in a joined network, these files belong to its first container.
@@ -63,15 +76,18 @@ impl Baseline {
         contents: &mut Option<Contents>,
         signals: &Signals,
     ) -> Result<(), String> {
+        // An `exec` through the Engine may run at any time.
+        self.is_restored &= !sys::signal_all(libc::SIGKILL);
         kill_all(signals)?;
-        self.note_scratch(&clean.volumes);
-        let scratch = self.scratch.as_ref().map_or(Ok(()), |scratch| scratch.restore(&clean.volumes));
-        scratch
-            .and(self.dev.restore())
-            .and(ipc::remove_all())
-            .and(self.etc.restore())
-            .and(sockets::remove(clean, self.began, contents))
-            .and(undo::apply(&clean.undo, originals))
+        let beside_files = if self.is_restored { Ok(()) } else { self.restore_beside_files(&clean.volumes) };
+        self.is_restored = beside_files.is_ok();
+        beside_files.and(sockets::remove(clean, self.began, contents)).and(undo::apply(&clean.undo, originals))
+    }
+
+    fn restore_beside_files(&mut self, volumes: &[String]) -> Result<(), String> {
+        self.note_scratch(volumes);
+        let scratch = self.scratch.as_ref().map_or(Ok(()), |scratch| scratch.restore(volumes));
+        scratch.and(self.dev.restore()).and(ipc::remove_all()).and(self.etc.restore())
     }
 }
 
