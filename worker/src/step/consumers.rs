@@ -10,29 +10,35 @@ use longshore_protocol::topology::Queue;
 
 use crate::state::context::Context;
 
+const SHARDS: usize = Shard::COUNT as usize;
+
 /// P4: a second job would wait for as long as the first is being claimed.
 const PREFETCH: u16 = 1;
 
-/// How many of the pool's jobs are claimed at once. A claim takes 3 ms, or 10 on a busy machine, so this is more than
+/// How many jobs of one queue are claimed at once. A claim takes 3 ms, or 10 on a busy machine, so this is more than
 /// any Engine starts. Concurrent claims share a write of the records and a message of events. Each consumer costs the
 /// broker a channel.
-const POOL_CONSUMERS_MAX: usize = 16;
+const CONSUMERS_MAX: usize = 16;
 
-/// All consumers of jobs. The pool's queue may have several.
+/// While its own queue delivers, a worker reads it with one consumer for so many free slots. Rows come that way. Fewer
+/// than for the pool, because both may deliver for the same slots.
+const SLOTS_PER_OWN_CONSUMER: usize = 4;
+
+/// All consumers of jobs. A queue may have several.
 pub(super) struct Consumers {
     /// Read first: no other worker can take a job from the worker's own queue.
     own: Vec<Consumer>,
     pool: Vec<Consumer>,
     /// P28. One for each shard is enough: preparing such a step takes much longer than its claim.
     pool2: Vec<Consumer>,
-    /// One more consumer of the pool's queue.
-    opening: Option<BoxFuture<'static, Result<Consumer, BrokerError>>>,
+    /// One more consumer, of the worker's own queue or of the pool's.
+    opening: Option<BoxFuture<'static, Result<(Consumer, FromConsumer), BrokerError>>>,
 }
 
 /// Which consumer a delivery came from.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum FromConsumer {
-    Own,
+    Own(usize),
     Pool(usize),
     Pool2,
 }
@@ -40,12 +46,11 @@ pub(super) enum FromConsumer {
 impl Consumers {
     /// Opens one consumer of the pool's queue per free slot. With `free` 0 it reads only the worker's own.
     pub(super) async fn open<E: Engine>(context: &Arc<Context<E>>, free: usize) -> Result<Self, BrokerError> {
-        let shards = || (0..Shard::COUNT).map(Shard);
-        let own: Vec<Queue> = shards().map(|shard| context.topology.worker_jobs(shard, &context.id)).collect();
-        let pool: Vec<Queue> = (0..free.min(POOL_CONSUMERS_MAX)).map(|n| pool_queue(context, n)).collect();
-        let pool2: Vec<Queue> = shards()
+        let own: Vec<Queue> = (0..SHARDS).map(|n| own_queue(context, n)).collect();
+        let pool: Vec<Queue> = (0..free.min(CONSUMERS_MAX)).map(|n| pool_queue(context, n)).collect();
+        let pool2: Vec<Queue> = (0..SHARDS)
             .filter(|_| free > 0)
-            .map(|shard| context.topology.pool2_jobs(shard, &context.config.pool))
+            .map(|n| context.topology.pool2_jobs(shard(n), &context.config.pool))
             .collect();
         let all = async |queues: &[Queue]| {
             try_join_all(queues.iter().map(|queue| context.broker.consume(queue, PREFETCH))).await
@@ -62,7 +67,7 @@ impl Consumers {
     ) -> Result<Option<(Delivery, FromConsumer)>, BrokerError> {
         loop {
             let Self { own, pool, pool2, opening } = self;
-            let of_own = own.iter_mut().map(|consumer| (consumer, FromConsumer::Own));
+            let of_own = own.iter_mut().enumerate().map(|(n, consumer)| (consumer, FromConsumer::Own(n)));
             let of_pool = pool.iter_mut().enumerate().map(|(n, consumer)| (consumer, FromConsumer::Pool(n)));
             let mut of_pool: Vec<_> = of_pool.collect();
             let at = if matches!(last, FromConsumer::Pool2) { of_pool.len() } else { 0 };
@@ -76,7 +81,7 @@ impl Consumers {
                     None => std::future::pending().await,
                 }
             };
-            let consumer = tokio::select! {
+            let opened = tokio::select! {
                 biased;
                 (delivery, ..) = select_all(next) => {
                     if let Some((_, source @ (FromConsumer::Pool(_) | FromConsumer::Pool2))) = &delivery {
@@ -84,29 +89,37 @@ impl Consumers {
                     }
                     return Ok(delivery);
                 }
-                consumer = opened => consumer,
+                opened = opened => opened,
             };
             self.opening = None;
-            self.pool.push(consumer?);
+            match opened? {
+                (consumer, FromConsumer::Own(_)) => self.own.push(consumer),
+                (consumer, _) => self.pool.push(consumer),
+            }
         }
     }
 
-    /// Keeps one consumer of the pool's queue per free slot. Returns the one that just delivered, if that is one too
-    /// many.
+    /// Fits the number of consumers to the free slots. Returns the one that just delivered, if that is one too many.
     pub(super) fn fit<E: Engine>(
         &mut self,
         context: &Arc<Context<E>>,
         delivered: FromConsumer,
         free: usize,
     ) -> Option<Consumer> {
-        let wanted = free.min(POOL_CONSUMERS_MAX);
-        if self.pool.len() < wanted && self.opening.is_none() {
-            let (context, queue) = (Arc::clone(context), pool_queue(context, self.pool.len()));
-            self.opening = Some(async move { context.broker.consume(&queue, PREFETCH).await }.boxed());
+        let (of_pool, of_own) = (free.min(CONSUMERS_MAX), (free / SLOTS_PER_OWN_CONSUMER).clamp(SHARDS, CONSUMERS_MAX));
+        let further = match (delivered, self.own.len(), self.pool.len()) {
+            (FromConsumer::Own(_), n, _) if n < of_own => Some((own_queue(context, n), FromConsumer::Own(n))),
+            (.., n) => (n < of_pool).then(|| (pool_queue(context, n), FromConsumer::Pool(n))),
+        };
+        if let Some((queue, source)) = further.filter(|_| self.opening.is_none()) {
+            let context = Arc::clone(context);
+            self.opening = Some(async move { Ok((context.broker.consume(&queue, PREFETCH).await?, source)) }.boxed());
         }
         match delivered {
-            FromConsumer::Pool(n) if self.pool.len() > wanted => Some(self.pool.remove(n)),
-            FromConsumer::Pool(_) | FromConsumer::Pool2 | FromConsumer::Own => None,
+            FromConsumer::Pool(n) if self.pool.len() > of_pool => Some(self.pool.remove(n)),
+            // Only when it has no slot at all, since the free slots vary all the time.
+            FromConsumer::Own(n) if n >= SHARDS && self.own.len() > free => Some(self.own.remove(n)),
+            FromConsumer::Pool(_) | FromConsumer::Pool2 | FromConsumer::Own(_) => None,
         }
     }
 
@@ -119,8 +132,15 @@ impl Consumers {
     }
 }
 
-/// The queue of the pool's `n`-th consumer: the shards in turn.
+/// The shard of a queue's `n`-th consumer: each in turn.
+fn shard(n: usize) -> Shard {
+    Shard(u16::try_from(n % usize::from(Shard::COUNT)).unwrap_or_default())
+}
+
+fn own_queue<E: Engine>(context: &Context<E>, n: usize) -> Queue {
+    context.topology.worker_jobs(shard(n), &context.id)
+}
+
 fn pool_queue<E: Engine>(context: &Context<E>, n: usize) -> Queue {
-    let shard = u16::try_from(n % usize::from(Shard::COUNT)).unwrap_or_default();
-    context.topology.pool_jobs(Shard(shard), &context.config.pool)
+    context.topology.pool_jobs(shard(n), &context.config.pool)
 }
