@@ -2,7 +2,6 @@
 //! a crash is on disk before it comes here.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use longshore_engine::Engine;
 use longshore_protocol::broker::Outgoing;
@@ -15,11 +14,6 @@ use crate::state::reporter::{Content, EventQueue, Queued};
 /// Batches grow with the broker's latency up to this many events, so that a batch of large `records` stays below some
 /// MiB.
 const BATCH_MAX: usize = 32;
-
-/// How long a `started` waits for the next event. A short command has ended by then, and both events take one publish,
-/// one confirm and one transaction. Sent at once, `started` would delay `finished` until it is confirmed, and the next
-/// step too.
-const LINGER: Duration = Duration::from_millis(10);
 
 /// Sends events until the worker flushes and the queue is empty.
 pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>, mut queue: EventQueue) {
@@ -60,14 +54,14 @@ async fn next_batch<E: Engine>(context: &Context<E>, queue: &mut EventQueue, bat
     true
 }
 
-/// Nothing depends on a `started`: it is only shown to people.
 fn can_linger(queued: &Queued) -> bool {
-    matches!(&queued.content, Content::Event(event) if matches!(**event, Event::Started(_)))
+    !queued.linger.is_zero()
 }
 
 /// Waits a moment for an event that cannot linger.
 async fn linger<E: Engine>(context: &Context<E>, queue: &mut EventQueue, batch: &mut Vec<Queued>) {
-    let mut waited = std::pin::pin!(tokio::time::sleep(LINGER));
+    let least = batch.iter().map(|queued| queued.linger).min().unwrap_or_default();
+    let mut waited = std::pin::pin!(tokio::time::sleep(least));
     while batch.len() < BATCH_MAX && batch.iter().all(can_linger) {
         let space = BATCH_MAX - batch.len();
         tokio::select! {

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use longshore_protocol::event::Event;
 use tokio::sync::{mpsc, oneshot};
@@ -28,6 +29,8 @@ pub(crate) struct EventQueue {
 /// An event in the queue.
 pub(crate) struct Queued {
     pub(crate) content: Content,
+    /// How long it may wait for the next event, to share its message.
+    pub(crate) linger: Duration,
     pub(crate) confirmed: oneshot::Sender<()>,
 }
 
@@ -64,20 +67,25 @@ pub(crate) fn queue(slots: u32, adopted: &Records) -> (Reporter, EventQueue) {
 impl Reporter {
     /// Queues an event. Events are sent in this order.
     pub(crate) async fn send(&self, event: Event) -> Confirmation {
-        self.push(Content::Event(Box::new(event))).await
+        self.push(Content::Event(Box::new(event)), Duration::ZERO).await
+    }
+
+    /// The same for an event that no step waits for.
+    pub(crate) async fn send_within(&self, event: Event, linger: Duration) {
+        drop(self.push(Content::Event(Box::new(event)), linger).await);
     }
 
     /// Queues the answer to a sync, unless one is in the queue already.
     pub(crate) async fn send_records(&self) {
         if !self.shared.records_queued.swap(true, Ordering::AcqRel) {
-            drop(self.push(Content::Records).await);
+            drop(self.push(Content::Records, Duration::ZERO).await);
         }
     }
 
-    async fn push(&self, content: Content) -> Confirmation {
+    async fn push(&self, content: Content, linger: Duration) -> Confirmation {
         let (confirmed, confirmation) = oneshot::channel();
         // Fails when the worker has ended: then the confirmation fails too.
-        let _ = self.queue.send(Queued { content, confirmed }).await;
+        let _ = self.queue.send(Queued { content, linger, confirmed }).await;
         confirmation
     }
 

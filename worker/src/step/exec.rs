@@ -31,6 +31,12 @@ const SHUTDOWN_GRACE_MAX: Duration = Duration::from_secs(10);
 const BUSY_WAIT_FIRST: Duration = Duration::from_millis(20);
 const BUSY_WAIT_MAX: Duration = Duration::from_millis(500);
 
+/// How long a `started` waits for the next event. A short command has ended by then, and both events take one publish,
+/// one confirm and one transaction. Sent at once, `started` would delay `finished` until it is confirmed, and the next
+/// step too. For rows the rate counts more than an exact start time: theirs is long enough for a test in Python.
+const LINGER: Duration = Duration::from_millis(10);
+const LINGER_OF_ROW: Duration = Duration::from_millis(50);
+
 type ExitReceiver = oneshot::Receiver<Result<Exit, EngineError>>;
 
 /// How a command ended.
@@ -160,8 +166,9 @@ async fn write_output_until_end<E: Engine>(
     // P15: once nothing of the command runs, its last output is written even if there is no space.
     let over = stop_reading.child_token();
     let (claim, image) = (task.attempt.claim.clone(), task.image);
+    let linger = if task.job.spec.features.row.is_some() { LINGER_OF_ROW } else { LINGER };
     let report_start = async {
-        drop(context.reporter.send(Event::Started(started)).await);
+        context.reporter.send_within(Event::Started(started), linger).await;
         context.attempts.running(&claim, image).await;
     };
     // Owns copies of what it needs from `task`, because `write_all` borrows `task.spool` meanwhile.
