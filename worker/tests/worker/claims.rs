@@ -171,6 +171,21 @@ async fn a_job_in_the_workers_own_queue_is_run() {
 }
 
 #[tokio::test]
+async fn p4_a_worker_with_many_free_slots_claims_several_of_its_own_jobs_at_once() {
+    let mut fleet = Fleet::new().await;
+    fleet.slots = 16;
+    let (worker, _) = fleet.started().await;
+    worker.tap.set(".events", Mode::Hold);
+    for name in ["a", "b", "c"] {
+        let job = fleet.job(name, "true");
+        fleet.publish(&fleet.topology.worker_jobs(Shard(0), &worker.id), wire::encode(&job)).await;
+    }
+    // No claim is confirmed, so each has a consumer of its own.
+    fleet.heartbeat_where(|heartbeat| heartbeat.attempts.len() == 3).await;
+    worker.crash().await;
+}
+
+#[tokio::test]
 async fn p1_a_garbage_job_is_dead_lettered_and_the_next_one_is_run() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
