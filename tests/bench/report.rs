@@ -16,7 +16,7 @@ const HEADLINES: [(&str, &str); 10] = [
     ("chain10", "BuildKit"),
     ("chain10-keys", "BuildKit"),
     ("fan64", "`docker run`"),
-    ("fan64-changing", "`docker run`"),
+    ("rows-patch", "`docker run`"),
     ("rerun", "its first run"),
     ("move300", "`docker push`, `pull`, `run`"),
     ("commits", "Celery, Docker SDK"),

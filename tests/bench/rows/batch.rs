@@ -73,7 +73,11 @@ impl Row for Batch {
             "1,000 rows that overwrite, add and delete files of their parent and run Python, as root",
             12.0,
         ),
-        figure("rows-patch-user", "the same rows as an ordinary user who may use Docker", 12.0),
+        figure(
+            "rows-patch-user",
+            "1,000 rows that change files and run Python, as an ordinary user who may use Docker",
+            12.0,
+        ),
         figure("rows-touch", "1,000 rows that only touch a file of their parent, as root", 25.0),
     ];
 
