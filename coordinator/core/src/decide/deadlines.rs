@@ -2,7 +2,7 @@
 //! keeps the timeout of a command.
 //!
 //! Both follow from the journal: a run's time counts from its submission or last retry, a step's from when it was ready.
-//! A row opens long before its turn, so its time does not count while other rows of its run get workers.
+//! A row opens long before its turn, so its time counts from when a row of its run last had a worker.
 
 use longshore_pipeline::duration_text;
 use longshore_protocol::RunId;

@@ -93,7 +93,8 @@ pub struct Core {
     yielding: BTreeMap<PoolName, BTreeSet<Lane>>,
     /// The steps that wait for the answer to a [`RowsWanted`].
     reading_rows: BTreeSet<(RunId, ExecutionId)>,
-    /// By open run: when a worker last ended an attempt of one of its rows.
+    /// By open run: when a worker last ended an attempt of one of its rows. A new leader cannot know that, and
+    /// takes the start of its term.
     row_ended_at: BTreeMap<RunId, Millis>,
 }
 
@@ -221,7 +222,7 @@ impl Core {
         let mut out = Decision::default();
         self.wake(now, &mut out);
         match input {
-            Input::Lead { epoch } => self.lead(*epoch),
+            Input::Lead { epoch } => self.lead(*epoch, now),
             Input::Submit { run, tenant, pipeline } => {
                 // A client may submit a run again. Invalid pipelines were refused earlier.
                 if !self.state.runs.contains_key(run) && Graph::of(pipeline).is_ok() {
@@ -287,13 +288,14 @@ impl Core {
     }
 
     /// P8: a new leader grants every worker a full lease, and looks at every unsettled step once.
-    fn lead(&mut self, epoch: Epoch) {
+    fn lead(&mut self, epoch: Epoch, now: Millis) {
         self.epoch = epoch;
         for worker in self.state.workers.keys() {
             self.fleet.heard_now(worker);
         }
         for (id, run) in &self.state.runs {
             self.changed.extend(run.unsettled().map(|step| (*id, step)));
+            self.row_ended_at.extend((run.rows.open() > 0).then_some((*id, now)));
         }
     }
 

@@ -57,6 +57,11 @@ impl Verdict {
         }
     }
 
+    /// The same for a row. An error before its command, such as a missing secret, says nothing about its answer.
+    pub(crate) fn of_row(outcome: &Outcome, has_run: bool) -> Self {
+        if matches!(outcome, Outcome::Error { .. }) && !has_run { Self::Infra } else { Self::of(outcome) }
+    }
+
     /// As in JSON, and in the store.
     pub fn word(self) -> &'static str {
         self.into()

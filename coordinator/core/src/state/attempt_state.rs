@@ -62,6 +62,11 @@ impl AttemptState {
         if let Some(End::Finished(result)) = &self.end { Some(result) } else { None }
     }
 
+    /// Whether its command was started. A result may overtake the event that says so (P9).
+    pub(crate) fn has_run(&self) -> bool {
+        self.started_at.is_some() || self.result().is_some_and(|it| it.usage.is_some() || it.phases.exec_ms > 0)
+    }
+
     /// Whether anybody writes its log.
     pub(crate) fn has_log(&self) -> bool {
         self.owner.is_some() || self.follows.is_some()

@@ -5,7 +5,7 @@ use longshore_protocol::features::Outputs;
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::{ExecutionId, Outcome, StepName};
 
-use super::{Run, Stage, is_of_row};
+use super::{AttemptState, Run, Stage, is_of_row};
 use crate::journal::{Counted, Verdict};
 
 impl Run {
@@ -70,15 +70,10 @@ impl Run {
         first
     }
 
-    /// How a row's step counts. An error before its command, such as a missing secret, says nothing about the answer.
     fn verdict_of_row(&self, step: usize) -> Verdict {
         let first = &self.steps[self.first_to_blame(step)];
-        match &first.outcome {
-            Some(Outcome::Error { .. }) if first.attempts.last().is_none_or(|it| it.started_at.is_none()) => {
-                Verdict::Infra
-            }
-            outcome => outcome.as_ref().map_or(Verdict::Skipped, Verdict::of),
-        }
+        let has_run = first.attempts.last().is_some_and(AttemptState::has_run);
+        first.outcome.as_ref().map_or(Verdict::Skipped, |outcome| Verdict::of_row(outcome, has_run))
     }
 
     /// The step that a skipped one names.

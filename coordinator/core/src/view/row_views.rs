@@ -1,9 +1,9 @@
 //! Makes the views of rows.
 
-use longshore_protocol::{Outcome, RunId};
+use longshore_protocol::RunId;
 
-use super::RowView;
 use super::steps::step_view;
+use super::{AttemptView, RowView};
 use crate::decide::Core;
 use crate::journal::{Counted, Earlier, Verdict};
 use crate::state::{AttemptState, member_of};
@@ -16,7 +16,9 @@ impl Core {
         let (row, member) = (run.rows.row_of(index)?, member_of(index));
         let earlier = row.earlier[run.rows.set_of(index)?.place(member)];
         let host = |attempt: &AttemptState| Some(self.state.workers.get(attempt.owner.as_ref()?)?.hello.host.clone());
-        let ended_as = |attempt: &AttemptState, verdict| attempt.outcome().as_ref().map(Verdict::of) == Some(verdict);
+        let ended_as = |attempt: &AttemptState, verdict| {
+            attempt.outcome().is_some_and(|outcome| Verdict::of_row(&outcome, attempt.has_run()) == verdict)
+        };
         let has_failed = step.attempts.iter().any(|attempt| ended_as(attempt, Verdict::Failed));
         Some(RowView {
             of: run.planned(member).name.clone(),
@@ -41,10 +43,14 @@ impl RowView {
         let attempts = &self.view.attempts;
         let container = attempts.last().and_then(|attempt| attempt.container_use);
         let (verdict, cached, exec_ms) = (self.verdict?, self.view.cached, self.exec_ms());
+        let has_failed = |attempt: &AttemptView| {
+            let has_run = attempt.started_at_ms.is_some();
+            attempt.outcome.as_ref().is_some_and(|outcome| Verdict::of_row(outcome, has_run) == Verdict::Failed)
+        };
         Some(Earlier {
             counted: Counted { verdict, cached, container, exec_ms },
             attempts: self.earlier_attempts.saturating_add(u32::try_from(attempts.len()).unwrap_or(u32::MAX)),
-            failed: self.flaky || attempts.iter().filter_map(|it| it.outcome.as_ref()).any(Outcome::is_users_failure),
+            failed: self.flaky || attempts.iter().any(has_failed),
         })
     }
 }

@@ -142,6 +142,10 @@ fn an_error_before_the_command_is_no_wrong_answer() {
     batch.finish(run, |_| error());
     assert_eq!((batch.verdicts(run, "s"), batch.verdicts(run, "t")), ("iif".into(), "iif".into()));
     assert_eq!(batch.core.run_outcome(run), Some(RunOutcome::Infra));
+    batch.core.rows.edited.clear();
+    batch.does(|core| core.retry(run, &[]));
+    batch.finish(run, |_| Outcome::Passed);
+    assert_eq!(batch.results(run, "s").iter().map(|row| row.flaky).collect::<Vec<_>>(), [false, false, true]);
 }
 
 #[test]
@@ -158,6 +162,8 @@ fn a_row_expires_only_if_no_row_gets_a_worker() {
     }
     assert_eq!(batch.core.view(run, "s").rows.unwrap().counts.verdicts, [(Verdict::Passed, 5)].into());
     batch.step(|_| Outcome::Passed);
+    batch.does(TestCore::restart);
+    assert_eq!(batch.core.view(run, "s").rows.unwrap().open, 6);
     batch.core.now += 11_000;
     batch.does(|core| core.input(&Input::WakeUp));
     assert_eq!(batch.verdicts(run, "s"), "ppppppiiiiii");
