@@ -98,6 +98,7 @@ fn what_looks_like_another_layout_is_read_as_it_is_meant() {
         ("Tasks, March\n\nid,text\na,x\n", with_key, r#"{"id":"a","text":"x"}"#),
         ("# exported\nid\na\n", with_key, r#"{"id":"a"}"#),
         ("#,id\n\n1,a\n\n2,b\n", "for_each: t", r##"{"#":"1","id":"a"}"##),
+        ("a,b\n,\nx,1\ny,2\n", "for_each: t", r#"{"a":"x","b":"1"}"#),
         (",id\n0,a\n", with_key, r#"{"":"0","id":"a"}"#),
         (
             "{\"id\": 1.10, \"big\": 123456789012345678901234567890}",
@@ -159,6 +160,7 @@ fn what_is_wrong_is_refused_with_its_line() {
         ("t.csv", b"x,1\ny,2\n", plain, "line 1: the first row must name the columns"),
         ("t.csv", b"Tasks, March\n\nid,text\na,x\n", plain, "line 1: this may be a title or the header"),
         ("t.csv", b"# exported\ntext\na\n", plain, "line 1: this may be a title or the header"),
+        ("t", b"ID,b\na,x\n\nid,b\nc,z\n", keyed, "line 1: the header has no column `id`"),
         ("t.txt", b"x\ny\n", plain, "line 1: the first row must name the columns"),
         ("t", b"PK\x03\x04....", plain, "t: it is a spreadsheet"),
         ("t", b"", keyed, "t: there are no rows"),

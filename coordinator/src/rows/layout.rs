@@ -95,7 +95,9 @@ impl Reading {
         let names_all = |record: &Record| wanted.iter().all(|name| record.names().any(|own| own == *name));
         let named = widest.filter(|_| !wanted.is_empty()).and_then(|at| records[..=at].iter().position(names_all));
         // A title may have as many cells as the table.
-        let below_title = |at: &usize| has_gap(&records[*at], all) || records[..*at].iter().all(is_comment);
+        let below_title = |at: &usize| {
+            (widest == Some(at - 1) && has_gap(&records[*at], all)) || records[..*at].iter().all(is_comment)
+        };
         let named = named.or_else(|| records.iter().position(names_all).filter(|at| *at > 0).filter(below_title));
         let header = named.or(widest);
         let fitting_percent = header.map_or(0, |at| {
@@ -145,9 +147,13 @@ fn is_comment(record: &Record) -> bool {
 /// Without a column to look for, a title that is as wide as the table would pass for its header.
 fn check_is_no_title(from_header: &[Record], lines: &[(u64, String)]) -> Result<(), RowsError> {
     let [header, next, below @ ..] = from_header else { return Ok(()) };
-    let stands_apart = has_gap(next, lines) && below.first().is_some_and(|third| !has_gap(third, lines));
+    // A line of separators is an empty row.
+    let follows_blank =
+        |record: &Record| lines.iter().any(|(at, line)| at + 1 == record.line && line.trim().is_empty());
+    let stands_apart = follows_blank(next) && below.first().is_some_and(|third| !follows_blank(third));
     if stands_apart || header.cells[0].starts_with("# ") {
-        let reason = "this may be a title or the header; name a column of the header as the `key`";
+        let reason = "this may be a title or the header. If it is a title, remove it; if it is the header, remove its `# ` \
+                      or the blank line below it. Or name a column as the `key`";
         return Err(RowsError::at(header.line, reason));
     }
     Ok(())
