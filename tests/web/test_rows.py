@@ -216,6 +216,17 @@ def test_a_row_counts_as_its_parent_does_and_is_retried_though_the_run_passed(pa
     assert [it["attempts"] for it in records(up, run, step="answer")] == [1, 2, 2]
 
 
+def test_the_rows_without_a_score_are_retried_alone(page, up):
+    step = {"name": "answer", "for_each": "gap.jsonl", "timeout": "${{ row.limit }}", "run": "false"}
+    run = submit(up, "gap", [{"limit": "1m"}, {"limit": "soon"}], [step])
+    assert up.settled(run)["outcome"] == "infra"
+    page.goto(f"/runs/{run}")
+    page.get_by_role("button", name="Retry the rows without a score").click()
+    expect(page.locator("#head")).to_contain_text("retried 1×")
+    up.settled(run)
+    assert [(it["verdict"], it["attempts"]) for it in records(up, run, step="answer")] == [("failed", 1), ("infra", 2)]
+
+
 def test_equal_failures_of_a_matrix_are_one_card_and_its_instances_a_table(page, up):
     step = {"name": "test", "matrix": {"cc": ["gcc", "tcc"], "part": list(range(13))}, "keep_going": True}
     step |= {"from": "base", "run": "[ ${{ matrix.cc }} = gcc ] || { echo no such flag; exit 2; }"}

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::rejection::PathRejection;
-use axum::extract::{Path, State};
+use axum::extract::{Path, RawQuery, State};
 use axum::response::{IntoResponse, Redirect};
 use longshore_core::journal::{Entry, NotPassed};
 use longshore_core::view::{RowsView, StepView, Verdict};
@@ -98,14 +98,14 @@ pub(super) async fn cancel(
 pub(super) async fn retry(
     State(state): State<Arc<ApiState>>,
     Extension(caller): Extension<Caller>,
+    RawQuery(query): RawQuery,
     run: RunPath,
 ) -> Answer {
     caller.require(Scope::Submit)?;
-    let Path(run) = run?;
     // Another sample for each failed row would raise the score.
-    let has_gaps = state.run_of(&caller, run).await?.state().await?.view.steps.iter().any(has_rows_without_score);
-    let only = if has_gaps { vec![NotPassed::Infra, NotPassed::NotRun] } else { Vec::new() };
-    let run = state.retry(&caller, run, only).await?.run;
+    let spares_failed = query.as_deref() == Some("without-score");
+    let only = if spares_failed { vec![NotPassed::Infra, NotPassed::NotRun] } else { Vec::new() };
+    let run = state.retry(&caller, run?.0, only).await?.run;
     Ok(Redirect::to(&format!("/runs/{run}")).into_response())
 }
 
