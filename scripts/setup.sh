@@ -286,24 +286,24 @@ download_ci_packages() {
     mv "$dir.new" "$dir"
 }
 
-# Tests read the tasks from the wheel.
-download_human_eval() {
-    local venv=$cache/human-eval
-    if [ -f "$venv/human-eval.whl" ]; then return; fi
-    say "downloading human-eval $human_eval_version from PyPI into $venv"
-    python3 -m venv --clear "$venv"
-    "$venv/bin/pip" download --quiet --disable-pip-version-check --no-deps --dest "$venv" "human-eval==$human_eval_version"
-    mv "$venv"/human_eval-*.whl "$venv/human-eval.whl"
-}
-
-# The fleet's rows also compare with the package's estimate of pass@k.
-install_human_eval() {
-    local venv=$cache/human-eval
-    download_human_eval
-    if "$venv/bin/python" -c 'import human_eval, pandas' 2>/dev/null; then return; fi
-    say "installing human-eval $human_eval_version and pandas from PyPI into $venv"
-    "$venv/bin/pip" install --quiet --disable-pip-version-check --no-compile "human-eval==$human_eval_version" pandas
-}
+# install_human_eval [all]: tests read the tasks from the wheel. With `all`, the package and pandas are installed too: the
+# fleet's rows compare with its estimate of pass@k.
+install_human_eval() (
+    local venv=$cache/human-eval package=human-eval==$human_eval_version
+    local -a quiet=(--quiet --disable-pip-version-check)
+    # Two profiles need it. In a subshell, so that the profile's own turn goes on.
+    take_turn human-eval
+    if [ ! -f "$venv/human-eval.whl" ]; then
+        say "downloading $package from PyPI into $venv"
+        python3 -m venv --clear "$venv"
+        "$venv/bin/pip" download "${quiet[@]}" --no-deps --dest "$venv" "$package"
+        mv "$venv"/human_eval-*.whl "$venv/human-eval.whl"
+    fi
+    if [ "${1:-}" ] && ! "$venv/bin/python" -c 'import human_eval, pandas' 2>/dev/null; then
+        say "installing $package and pandas from PyPI into $venv"
+        "$venv/bin/pip" install "${quiet[@]}" --no-compile "$package" pandas
+    fi
+)
 
 # install_python_packages SUITE
 install_python_packages() {
@@ -338,7 +338,7 @@ case ${1:-} in
     demo | test | bench | chaos | fleet | web | charts | dashboards | compose | packages | kernel)
         # shellcheck disable=SC2046  # a list of package names
         install_packages $(needs "$1" | missing_packages)
-        if [ "$1" = test ]; then install_nextest; download_human_eval; fi
+        if [ "$1" = test ]; then install_nextest; install_human_eval; fi
         if [ "$1" = charts ]; then install_helm; install_moto; fi
         if [ "$1" = fleet ]; then install_moto; install_crane; download_ci_packages; fi
         if [[ $1 =~ ^(bench|web)$ ]]; then install_python_packages web; fi
@@ -353,7 +353,7 @@ case ${1:-} in
         install_helm
         install_python_packages charts
         ;;
-    human-eval) install_human_eval ;;
+    human-eval) install_human_eval all ;;
     package) install_cargo_deb ;;
     lint)
         # shellcheck disable=SC2046

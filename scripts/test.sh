@@ -54,7 +54,7 @@ up=$!
 in_group cargo test --no-run "${others[@]}"
 wait "$up"
 load_env "$services/env"
-export LONGSHORE_TEST_HUMAN_EVAL=$cache/human-eval LONGSHORE_TEST_BINARY=${LONGSHORE_TEST_BINARY:-$target/debug/longshore}
+export LONGSHORE_TEST_BINARY=${LONGSHORE_TEST_BINARY:-$target/debug/longshore}
 
 if [ $# -gt 0 ]; then
     in_group cargo nextest run "${others[@]}" "$@"

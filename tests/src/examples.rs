@@ -23,7 +23,12 @@ pub fn provide_busybox(engine: &str) {
 
 /// The virtual environment of `scripts/setup.sh`, with the wheel of the package `human-eval`.
 pub fn human_eval() -> PathBuf {
-    std::env::var("LONGSHORE_TEST_HUMAN_EVAL").expect("set by scripts/test.sh and test-fleet.sh").into()
+    let of_home = || PathBuf::from(std::env::var_os("HOME").unwrap_or_default()).join(".cache");
+    let given = std::env::var_os("LONGSHORE_TEST_HUMAN_EVAL").map(PathBuf::from);
+    let cache = std::env::var_os("XDG_CACHE_HOME").map_or_else(of_home, PathBuf::from);
+    let dir = given.unwrap_or_else(|| cache.join("longshore/human-eval"));
+    assert!(dir.is_dir(), "{} is missing: run `scripts/setup.sh test`", dir.display());
+    dir
 }
 
 /// Copies `examples/batch` with its data into a directory, and gives two Engines its image.
