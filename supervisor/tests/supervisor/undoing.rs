@@ -5,7 +5,7 @@ use std::fs;
 use longshore_supervisor::wire::{Clean, Cleaned, FileTime, Original, Undo};
 use rustix::fs::XattrFlags;
 
-use crate::sandbox::{Sandbox, Worker};
+use crate::sandbox::{Sandbox, Worker, sh};
 
 const TIME: FileTime = FileTime { secs: 1_234_567_890, nanos: 987_654_321 };
 
@@ -67,6 +67,8 @@ fn a_volume_gets_its_time_back_and_must_keep_its_attributes() {
     let (mut worker, _) = sandbox.accept();
     let before = worker.script("stat -c %y /volume; touch -d @1 /volume");
     assert_eq!(worker.script("stat -c %y /volume"), before);
+    // In the place of this command: busybox has no `setfattr`.
+    worker.run(&sh("marks", "true"));
     rustix::fs::setxattr(sandbox.path("/volume"), "user.left", b"x", XattrFlags::empty()).unwrap();
     assert_eq!(worker.clean().unwrap(), "/volume: its extended attributes were changed");
 }
