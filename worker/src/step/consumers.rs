@@ -117,7 +117,7 @@ impl Consumers {
         }
         match delivered {
             FromConsumer::Pool(n) if self.pool.len() > of_pool => Some(self.pool.remove(n)),
-            // Only when it has no slot at all, since the free slots vary all the time.
+            // Not before they outnumber the free slots, which vary all the time.
             FromConsumer::Own(n) if n >= SHARDS && self.own.len() > free => Some(self.own.remove(n)),
             FromConsumer::Pool(_) | FromConsumer::Pool2 | FromConsumer::Own(_) => None,
         }
