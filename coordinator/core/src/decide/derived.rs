@@ -79,9 +79,10 @@ impl Core {
             Entry::Started { run, execution, .. } | Entry::FilesLost { run, execution, .. } => {
                 self.shown(*run, self.state.runs[run].index(execution))
             }
-            Entry::ImageResolved { run, found, .. } => {
+            Entry::ImageResolved { run, found, row, .. } => {
                 if let Some(found) = found {
-                    self.fleet.transfers.add_user(SnapshotId::of_image(found.image), *run, None);
+                    let row = row.map(|row| self.state.runs[run].index(&row));
+                    self.fleet.transfers.add_user(SnapshotId::of_image(found.image), *run, row);
                 }
                 Shown::Nothing
             }
@@ -349,9 +350,7 @@ impl Core {
         self.shares.forget(run);
         self.row_ended_at.remove(&run);
         self.fleet.transfers.forget(run);
-        for name in self.state.runs[&run].images.keys() {
-            self.resolving.remove(&(run, name.clone()));
-        }
+        self.resolving.retain(|(asker, _), _| *asker != run);
         if let Some(at) = self.state.runs[&run].deadline() {
             self.deadlines.remove(&(at, run));
         }

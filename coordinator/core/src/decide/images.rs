@@ -1,4 +1,4 @@
-//! Resolves an image's name once for a run (P24).
+//! Resolves an image's name once for a run, or for a row that names it (P24).
 //!
 //! One worker is asked, and pulls the image if it must. It is the same one each time for a name, so that cache keys do
 //! not depend on which host is free. If it fails or takes long, the others are asked what they have.
@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use longshore_protocol::control::Control;
-use longshore_protocol::{BlobHash, ImageHash, RunId, SnapshotId, WorkerId};
+use longshore_protocol::{BlobHash, ExecutionId, ImageHash, RunId, SnapshotId, WorkerId};
 
 use super::{Core, Decision};
 use crate::journal::{Entry, ImageName, Millis, ResolvedImage};
@@ -32,12 +32,12 @@ impl Core {
     /// Whether a step must wait until its images are resolved. Asks a worker, if none was asked yet.
     pub(super) fn waits_for_images(&mut self, id: RunId, index: usize, out: &mut Decision) -> bool {
         let run = &self.state.runs[&id];
-        if run.images.is_empty() {
+        if run.images.is_empty() && !run.has_image_of_row(index) {
             return false;
         }
-        let names =
-            run.parent(index).is_none().then(|| run.image_name(index)).into_iter().chain(run.other_images(index));
-        let open: Vec<_> = names.filter(|name| run.images.get(name).is_some_and(|image| !image.resolved)).collect();
+        let own = run.parent(index).is_none() && run.image(index).is_some_and(|image| !image.resolved);
+        let others = run.other_images(index).filter(|name| run.images.get(name).is_some_and(|image| !image.resolved));
+        let open: Vec<_> = own.then(|| run.image_name(index)).into_iter().chain(others).collect();
         // All at once, because each may be pulled.
         let mut waits = false;
         for name in open {
@@ -112,9 +112,26 @@ impl Core {
             None => self.ask_others(&question, out),
         }
         if found.is_some() || self.resolving[&question].silent.is_empty() {
+            let askers = self.askers(&question);
             self.end_question(&question);
-            self.append(Entry::ImageResolved { run, name: question.1, found }, now, out);
+            for row in askers {
+                self.append(
+                    Entry::ImageResolved { run, name: question.1.clone(), found: found.clone(), row },
+                    now,
+                    out,
+                );
+            }
         }
+    }
+
+    /// Who still needs an answer: rows that name the image, and as `None` the run.
+    fn askers(&self, question @ (id, name): &(RunId, ImageName)) -> BTreeSet<Option<ExecutionId>> {
+        let run = &self.state.runs[id];
+        let steps = self.resolving[question].steps.iter().filter(|step| run.steps.of_rows.contains_key(step));
+        let rows = steps.filter_map(|step| run.row_with_image(*step));
+        let rows = rows.filter(|row| run.image_name(*row) == *name && run.image(*row).is_some_and(|it| !it.resolved));
+        let for_run = run.images.get(name).is_some_and(|image| !image.resolved);
+        rows.map(|row| Some(run.steps[row].execution)).chain(for_run.then_some(None)).collect()
     }
 
     /// On each tick: asks more workers, asks again, or begins again if all that were asked are gone.

@@ -51,7 +51,8 @@ impl Core {
             Placement::Beside(Beside { lane, .. }) => return Some(lane.for_size(run.size(index))),
             Placement::Transfer => self.add_demand(id, index, None, now),
             Placement::ImageLost => {
-                self.append(Entry::ImageResolved { run: id, name: run.image_name(index), found: None }, now, out);
+                let row = run.row_with_image(index).map(|row| run.steps[row].execution);
+                self.append(Entry::ImageResolved { run: id, name: run.image_name(index), found: None, row }, now, out);
                 self.changed.insert((id, index));
             }
             Placement::Stranded => {

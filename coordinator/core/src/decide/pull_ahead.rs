@@ -10,7 +10,7 @@ use longshore_protocol::{RunId, WorkerId};
 use super::placement::Placement;
 use super::{Core, Decision};
 use crate::schedule::{Lane, WorkerSlots};
-use crate::state::{Run, is_of_row};
+use crate::state::Run;
 
 /// A worker pulls ahead for one row of a run in each slot, up to so many. Their images take room on its disk.
 const ROWS_AHEAD_MAX: usize = 4;
@@ -20,15 +20,6 @@ const GROUP_MAX: usize = 16;
 
 /// Waiting rows that one choice looks at.
 const LOOK_MAX: usize = 256;
-
-impl Run {
-    /// Whether a step is a row's first, and starts from an image that the row names.
-    pub(super) fn has_image_of_row(&self, index: usize) -> bool {
-        is_of_row(index)
-            && self.parent(index).is_none()
-            && self.rows.set_of(index).is_some_and(|set| !set.for_each.image_fields.is_empty())
-    }
-}
 
 impl Core {
     /// A step has entered a lane. A later attempt is left out: it must avoid the host of the last.

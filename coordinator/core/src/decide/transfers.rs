@@ -64,6 +64,7 @@ impl Core {
         let users = self.fleet.transfers.get(&transfer.snapshot).map(|copies| copies.users.clone());
         for (run, step) in users.unwrap_or_default() {
             if let TransferEnd::Pushed { to } = &transfer.end
+                && !transfer.snapshot.is_image()
                 && let Some(key) = step.and_then(|step| self.state.runs[&run].cache_key(step))
             {
                 out.cache.push((key, CacheChange::Pushed(transfer.snapshot.clone(), to.clone())));

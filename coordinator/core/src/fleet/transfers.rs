@@ -39,7 +39,7 @@ pub(crate) struct Transfers {
 /// What is known of one snapshot, beside what heartbeats list.
 #[derive(Debug, Default)]
 pub(crate) struct Copies {
-    /// The steps whose files it holds; `None` for a run's image.
+    /// The steps whose files it holds, or the rows whose image it is; `None` for a run's image.
     pub(crate) users: BTreeSet<(RunId, Option<usize>)>,
     /// Workers that fetched it. Their next heartbeat may be seconds away.
     pub(crate) fetched: BTreeSet<WorkerId>,

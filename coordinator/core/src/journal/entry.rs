@@ -225,7 +225,7 @@ pub enum Entry {
     Transferred {
         /// The run.
         run: RunId,
-        /// The step whose files they are; `None` for an image.
+        /// The step whose files they are, or the row whose image it is; `None` for a run's image.
         execution: Option<ExecutionId>,
         /// Who pushed or fetched.
         worker: WorkerId,
@@ -240,6 +240,9 @@ pub enum Entry {
         name: ImageName,
         /// `None`: no host has it (any more), so each worker takes what it finds under the name.
         found: Option<ResolvedImage>,
+        /// The first step of the row that names the image. Then this holds for that row alone, and leaves with it (P32).
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        row: Option<ExecutionId>,
     },
     /// An attempt gets no job: it follows an equal step, which has run (P25) or is running (P26).
     Followed {
@@ -332,9 +335,10 @@ impl Entry {
             Self::Submitted { run, .. }
             | Self::CancelAsked { run, .. }
             | Self::RetryAsked { run, .. }
-            | Self::RunSettled { run, .. }
-            | Self::ImageResolved { run, .. } => Some((*run, None)),
-            Self::Transferred { run, execution, .. } => Some((*run, *execution)),
+            | Self::RunSettled { run, .. } => Some((*run, None)),
+            Self::Transferred { run, execution, .. } | Self::ImageResolved { run, row: execution, .. } => {
+                Some((*run, *execution))
+            }
             Self::StepCancelAsked { run, execution }
             | Self::Evaluated { run, execution, .. }
             | Self::Dispatched { run, execution, .. }

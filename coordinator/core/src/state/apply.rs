@@ -51,7 +51,7 @@ impl State {
             Entry::FilesLost { run, execution, reason } => self.files_lost(*run, *execution, reason),
             Entry::RebuildStarted { run, execution, rebuild } => self.rebuild_started(*run, *execution, *rebuild, at),
             Entry::Transferred { run, .. } => self.run(*run).map(drop),
-            Entry::ImageResolved { run, name, found } => self.image_resolved(*run, name, found.as_ref()),
+            Entry::ImageResolved { run, name, found, row } => self.image_resolved(*run, name, found.as_ref(), *row),
             Entry::Followed { run, execution, attempt, origin, log } => {
                 self.followed(*run, *execution, *attempt, Follows { origin: origin.clone(), log: log.clone() }, at)
             }

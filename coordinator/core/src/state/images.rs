@@ -2,11 +2,11 @@
 
 use longshore_protocol::event::AttemptResult;
 use longshore_protocol::features::{Build, ImageContents};
-use longshore_protocol::{ImageHash, RunId};
+use longshore_protocol::{ExecutionId, ImageHash, RunId};
 
 use super::check::{Checked, ensure};
 use super::compact::CompactStep;
-use super::{Run, State};
+use super::{Run, State, is_of_row};
 use crate::journal::{ImageName, ResolvedImage};
 
 /// An image whose name must be resolved: cache keys depend on it, or a host lacked it.
@@ -20,8 +20,24 @@ pub(crate) struct RunImage {
 
 impl Run {
     /// A step's ancestor that starts from an image, or the step itself.
+    fn root_index(&self, step: usize) -> usize {
+        self.seen_from(step, self.graph.root[self.node(step)])
+    }
+
     fn root(&self, step: usize) -> &CompactStep {
-        self.planned(self.seen_from(step, self.graph.root[self.node(step)]))
+        self.planned(self.root_index(step))
+    }
+
+    /// Whether a step is a row's first, and starts from an image that the row names.
+    pub(crate) fn has_image_of_row(&self, index: usize) -> bool {
+        is_of_row(index)
+            && self.parent(index).is_none()
+            && self.rows.set_of(index).is_some_and(|set| !set.for_each.image_fields.is_empty())
+    }
+
+    /// The first step of a step's row, if the row names its image. P32: the run remembers nothing of such an image.
+    pub(crate) fn row_with_image(&self, step: usize) -> Option<usize> {
+        is_of_row(step).then(|| self.root_index(step)).filter(|root| self.has_image_of_row(*root))
     }
 
     /// The image that a step's files start from.
@@ -33,6 +49,9 @@ impl Run {
 
     /// `None` if each worker may resolve the name by itself.
     pub(crate) fn image(&self, step: usize) -> Option<&RunImage> {
+        if let Some(row) = self.row_with_image(step) {
+            return self.rows.row_of(row)?.image.as_ref();
+        }
         if self.images.is_empty() { None } else { self.images.get(&self.image_name(step)) }
     }
 
@@ -99,18 +118,32 @@ impl Run {
     }
 
     pub(super) fn must_resolve(&mut self, step: usize) -> &mut RunImage {
-        self.images.entry(self.image_name(step)).or_default()
+        match self.row_with_image(step) {
+            Some(row) => self.rows.row_mut(row).image.get_or_insert_default(),
+            None => self.images.entry(self.image_name(step)).or_default(),
+        }
     }
 }
 
 impl State {
-    pub(super) fn image_resolved(&mut self, run: RunId, name: &ImageName, found: Option<&ResolvedImage>) -> Checked {
+    pub(super) fn image_resolved(
+        &mut self,
+        run: RunId,
+        name: &ImageName,
+        found: Option<&ResolvedImage>,
+        row: Option<ExecutionId>,
+    ) -> Checked {
         let run = self.run(run)?;
-        // P32: the row that needed it may have left the journal.
-        if !run.rows.sets.is_empty() {
-            run.images.entry(name.clone()).or_default();
-        }
-        let image = run.images.get_mut(name).ok_or("the run need not resolve this image")?;
+        let image = match row {
+            Some(row) => {
+                let row = run.find(&row).and_then(|step| run.row_with_image(step)).ok_or("no row names an image")?;
+                run.rows.row_mut(row).image.as_mut()
+            }
+            // P32: the row that needed it may have left the journal.
+            None if !run.rows.sets.is_empty() => Some(run.images.entry(name.clone()).or_default()),
+            None => run.images.get_mut(name),
+        };
+        let image = image.ok_or("the run need not resolve this image")?;
         ensure(!image.resolved || (image.found.is_some() && found.is_none()), "the image is resolved")?;
         (image.resolved, image.found) = (true, found.cloned());
         Ok(())

@@ -13,6 +13,7 @@ use serde_json::Value;
 use super::check::{Checked, ensure};
 use super::compact::CompactStep;
 use super::evaluated::hash_of;
+use super::images::RunImage;
 use super::steps::{in_same_row, is_of_row, member_of, of_opening};
 use super::{Graph, Run, Stage, State, Step};
 use crate::journal::{Checkpoint, Earlier, Millis, OpenedRow, RowCounts, RowStep, Verdict, short_fields};
@@ -59,6 +60,8 @@ pub(crate) struct OpenRow {
     pub(crate) hash: BlobHash,
     /// For each member.
     pub(crate) earlier: Vec<Option<Earlier>>,
+    /// The image that it names, if that must be resolved.
+    pub(super) image: Option<RunImage>,
     pub(crate) is_closed: bool,
 }
 
@@ -100,6 +103,11 @@ impl Rows {
     /// The row of a step; `None` for a listed one.
     pub(crate) fn row_of(&self, step: usize) -> Option<&OpenRow> {
         is_of_row(step).then(|| &self.in_memory[&self.row_index(step)])
+    }
+
+    pub(super) fn row_mut(&mut self, step: usize) -> &mut OpenRow {
+        let row = self.row_index(step);
+        self.in_memory.get_mut(&row).expect("a row is in memory while its steps are")
     }
 
     /// How many rows of all steps are open.
@@ -258,6 +266,7 @@ impl OpenRow {
             fields: short_fields(&row.json),
             hash: hash_of(&(&row.json, repeat)),
             earlier: steps.iter().map(|step| step.earlier).collect(),
+            image: None,
             is_closed: false,
         }
     }

@@ -15,14 +15,18 @@ impl<'a> Timeline<'a> {
             (Entry::Transferred { execution: Some(of), worker, transfer, .. }, _)
                 if *of == self.execution || (waits && self.is_own_or_parent(*of)) =>
             {
-                let what = format!("the files of {}", self.name_of(*of));
+                let kind = if transfer.snapshot.is_image() { "image" } else { "files" };
+                let what = format!("the {kind} of {}", self.name_of(*of));
                 self.add(at, About::Files, transfer::sentence(worker, &what, transfer));
             }
             (Entry::Transferred { execution: None, worker, transfer, .. }, Parent::Image(_)) if waits => {
                 self.add(at, About::Files, transfer::sentence(worker, "an image of the run", transfer));
             }
-            (Entry::ImageResolved { name, found, .. }, Parent::Image(image))
-                if waits && name.reference == *image && name.pool == *self.pool() =>
+            (Entry::ImageResolved { name, found, row, .. }, Parent::Image(image))
+                if waits
+                    && row.is_none_or(|row| row == self.execution)
+                    && name.reference == *image
+                    && name.pool == *self.pool() =>
             {
                 let text = match found {
                     Some(found) => format!("in this run, {image} is the image with the content {}", found.image),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use longshore_core::Decision;
-use longshore_core::journal::JobQueue;
+use longshore_core::journal::{Entry, JobQueue};
 use longshore_protocol::control::Control;
 use longshore_protocol::event::Event;
 use longshore_protocol::job::{Base, Job};
@@ -127,4 +127,23 @@ fn cached_rows_are_resolved_by_all_hosts_and_few_at_a_time() {
         }
     }
     assert!(fleet.hosts.values().all(|host| host.jobs.len() == 1));
+}
+
+#[test]
+fn the_image_of_a_row_leaves_journal_and_state_with_the_row() {
+    let mut fleet = Fleet::new("cache: true, for_each: {range: 30}");
+    let mut answered = BTreeSet::new();
+    while fleet.core.run_outcome(fleet.run).is_none() {
+        let told = HOSTS.iter().flat_map(|host| fleet.hosts[host].told.iter().map(|name| (*host, name.clone())));
+        let open: Vec<_> = told.filter(|question| answered.insert(question.clone())).collect();
+        assert!(!open.is_empty(), "rows wait for nothing");
+        for (host, reference) in open {
+            let decision = fleet.core.event(host, Event::Resolved { run: fleet.run, reference, image: Some(image()) });
+            fleet.follow(&decision);
+        }
+        fleet.work(&HOSTS);
+    }
+    assert_eq!(fleet.hosts.values().map(|host| host.ran.len()).sum::<usize>(), 30);
+    // After each input the harness has compared the state with a replay of this journal.
+    assert!(!fleet.core.journal.iter().any(|(entry, _)| matches!(entry, Entry::ImageResolved { .. })));
 }
