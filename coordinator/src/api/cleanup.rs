@@ -1,6 +1,6 @@
 //! What the fleet keeps (P27): list snapshots, pin runs, clean up.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::extract::rejection::{PathRejection, QueryRejection};
@@ -24,9 +24,8 @@ pub(super) async fn snapshots(
     Extension(caller): Extension<Caller>,
 ) -> Result<Json<SnapshotList>, ApiError> {
     let views = state.command(|reply| Request::Snapshots { reply }).await?;
-    let oldest_first =
-        collector(&state)?.runs().await?.into_iter().rev().filter(|run| caller.sees(&run.summary.tenant));
-    let mut kept: BTreeMap<_, _> = oldest_first.flat_map(|run| run.snapshots).collect();
+    let ids: Vec<_> = views.iter().map(|view| view.snapshot.clone()).collect();
+    let mut kept = collector(&state)?.keepers(&ids, |run| caller.sees(&run.tenant)).await?;
     let snapshots = views.into_iter().map(|view| ListedSnapshot { kept_by: kept.remove(&view.snapshot), view });
     let snapshots = snapshots.filter(|listed| listed.kept_by.is_some() || caller.only().is_none()).collect();
     Ok(Json(SnapshotList { snapshots }))

@@ -1,5 +1,6 @@
 //! A bucket of S3, or of a server like it, with the same names as the blob directory.
 
+use std::future::ready;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +18,7 @@ use tokio::io::{AsyncBufRead, AsyncWriteExt as _};
 
 use super::bucket_http::Connector;
 use super::dir::unless_missing;
-use super::listed::{Listed, name};
+use super::listed::{Listed, StoredBlob, name};
 
 /// The time of an object cannot be set. So an empty one with this ending says when a blob was renewed.
 const RENEWED: &str = ".renewed";
@@ -118,15 +119,15 @@ impl Bucket {
         Ok(self.store.delete_stream(names).map_ok(drop).try_collect().await?)
     }
 
-    async fn head(&self, name: &str) -> io::Result<Option<Listed>> {
-        unless_missing(self.store.head(&name.into()).await.map(|object| listed(&object)).map_err(io::Error::from))
+    pub(super) async fn head(&self, name: &str) -> io::Result<Option<ObjectMeta>> {
+        unless_missing(self.store.head(&name.into()).await.map_err(io::Error::from))
     }
 
     /// Marks a blob as uploaded now, and returns its size.
     pub(super) async fn renew(&self, hash: &BlobHash) -> io::Result<Option<u64>> {
         let Some(found) = self.head(&name(hash)).await? else { return Ok(None) };
         self.store.put(&(name(hash) + RENEWED).into(), PutPayload::new()).await?;
-        Ok(Some(found.bytes))
+        Ok(Some(found.size))
     }
 
     /// Has the server make a second copy of a source, once.
@@ -156,7 +157,7 @@ impl Bucket {
             None => self.restore(hash).await?,
             found => found,
         };
-        let Some(range) = found.map(|found| range.start..range.end.min(found.bytes)) else { return Ok(None) };
+        let Some(range) = found.map(|found| range.start..range.end.min(found.size)) else { return Ok(None) };
         if range.is_empty() {
             return Ok(Some(Vec::new()));
         }
@@ -164,7 +165,7 @@ impl Bucket {
     }
 
     /// Copies a deleted blob back, if a run holds it.
-    async fn restore(&self, hash: &BlobHash) -> io::Result<Option<Listed>> {
+    async fn restore(&self, hash: &BlobHash) -> io::Result<Option<ObjectMeta>> {
         let held = name(hash) + HELD;
         let Some(found) = self.head(&held).await? else { return Ok(None) };
         tracing::warn!(blob = %hash, "restores a source that was deleted while a run needs it");
@@ -172,27 +173,28 @@ impl Bucket {
         Ok(Some(found))
     }
 
-    /// Every blob; one that was renewed or is held comes more than once. Logs are not listed.
-    pub(super) async fn list(&self) -> io::Result<Vec<(BlobHash, Listed)>> {
-        let mut blobs = Vec::new();
-        let folders = self.store.list_with_delimiter(None).await?.common_prefixes;
-        for folder in folders.iter().filter(|folder| folder.as_ref().len() == 2) {
-            for object in self.store.list_with_delimiter(Some(folder)).await?.objects {
-                let hash = object
-                    .location
-                    .filename()
-                    .and_then(|name| name.trim_end_matches(RENEWED).trim_end_matches(HELD).parse().ok());
-                blobs.extend(hash.map(|hash| (hash, listed(&object))));
-            }
-        }
-        Ok(blobs)
+    /// The objects of all blobs. Logs are not listed.
+    pub(super) fn list(&self) -> BoxStream<'static, io::Result<Listed>> {
+        let store = Arc::clone(&self.store);
+        let objects = futures_util::stream::once(async move {
+            let folders = store.list_with_delimiter(None).await?.common_prefixes;
+            let folders = futures_util::stream::iter(folders.into_iter().filter(|folder| folder.as_ref().len() == 2));
+            Ok::<_, object_store::Error>(folders.flat_map(move |folder| store.list(Some(&folder))))
+        });
+        let listed = |object: ObjectMeta| {
+            let name = object.location.filename()?.trim_end_matches(RENEWED).trim_end_matches(HELD);
+            Listed::of(name, object.size, modified_ms(&object))
+        };
+        objects.try_flatten().try_filter_map(move |object| ready(Ok(listed(object)))).err_into().boxed()
     }
 
     /// Removes a blob unless it was renewed after this moment.
-    pub(super) async fn remove(&self, hash: &BlobHash, before_ms: u64) -> io::Result<()> {
-        for name in [name(hash) + RENEWED, name(hash) + HELD, name(hash)] {
+    pub(super) async fn remove(&self, blob: &StoredBlob, before_ms: u64) -> io::Result<()> {
+        let own = name(&blob.hash);
+        let names: Vec<_> = [own.clone() + RENEWED, own.clone() + HELD, own].into_iter().chain(blob.marks()).collect();
+        for name in names {
             match self.head(&name).await? {
-                Some(found) if found.uploaded_at_ms > before_ms => break,
+                Some(found) if modified_ms(&found) > before_ms => break,
                 Some(_) => self.store.delete(&name.into()).await?,
                 None => {}
             }
@@ -201,6 +203,6 @@ impl Bucket {
     }
 }
 
-fn listed(object: &ObjectMeta) -> Listed {
-    Listed { bytes: object.size, uploaded_at_ms: u64::try_from(object.last_modified.timestamp_millis()).unwrap_or(0) }
+fn modified_ms(object: &ObjectMeta) -> u64 {
+    u64::try_from(object.last_modified.timestamp_millis()).unwrap_or(0)
 }

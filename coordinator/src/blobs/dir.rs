@@ -11,7 +11,7 @@ use longshore_protocol::BlobHash;
 use walkdir::WalkDir;
 
 use super::incoming::INCOMING;
-use super::listed::{Listed, name};
+use super::listed::{Listed, StoredBlob, name};
 
 /// Second names of the sources that runs refer to. Nothing could rebuild a source that somebody deletes.
 pub(crate) const HELD: &str = "held";
@@ -91,20 +91,22 @@ fn held(dir: &Path, hash: &BlobHash) -> PathBuf {
     dir.join(HELD).join(hash.as_str())
 }
 
-/// Every blob; one that is held comes twice.
-pub(super) fn list(dir: &Path) -> io::Result<Vec<(BlobHash, Listed)>> {
-    let mut blobs = Vec::new();
-    for folder in (0..=u8::MAX).map(|first| format!("{first:02x}")).chain([HELD.to_owned()]) {
-        for entry in unless_missing(fs::read_dir(dir.join(folder)))?.into_iter().flatten() {
-            let entry = entry?;
-            if let (Ok(hash), Some(metadata)) =
-                (entry.file_name().to_string_lossy().parse(), unless_missing(entry.metadata())?)
-            {
-                blobs.push((hash, Listed { bytes: metadata.len(), uploaded_at_ms: modified_ms(&metadata)? }));
-            }
-        }
-    }
-    Ok(blobs)
+/// The files of all blobs. Each item may block.
+pub(super) fn list(dir: PathBuf) -> impl Iterator<Item = io::Result<Listed>> {
+    let folders = (0..=u8::MAX).map(|first| format!("{first:02x}")).chain([HELD.to_owned()]);
+    let entries = folders.flat_map(move |folder| {
+        let (entries, error) = match unless_missing(fs::read_dir(dir.join(folder))) {
+            Ok(entries) => (entries, None),
+            Err(error) => (None, Some(Err(error))),
+        };
+        entries.into_iter().flatten().chain(error)
+    });
+    entries.filter_map(|entry| entry.and_then(|entry| listed(&entry)).transpose())
+}
+
+fn listed(entry: &fs::DirEntry) -> io::Result<Option<Listed>> {
+    let Some(metadata) = unless_missing(entry.metadata())? else { return Ok(None) };
+    Ok(Listed::of(&entry.file_name().to_string_lossy(), metadata.len(), modified_ms(&metadata)?))
 }
 
 /// The names and sizes of the files that belong into a copy. They are sorted, so blobs come before their second names.
@@ -138,13 +140,14 @@ pub(crate) fn link_all(from: &Path, to: &Path) -> io::Result<()> {
     Ok(rustix::fs::syncfs(File::open(to)?)?)
 }
 
-/// Removes a blob unless it was renewed after this moment.
-pub(super) fn remove(dir: &Path, hash: &BlobHash, before_ms: u64) -> io::Result<()> {
-    for file in [held(dir, hash), dir.join(name(hash))] {
-        if let Some(metadata) = unless_missing(fs::metadata(&file))?
-            && modified_ms(&metadata)? <= before_ms
-        {
-            unless_missing(fs::remove_file(file))?;
+/// Removes a blob unless it was renewed after this moment. Its marks go last, and only with it.
+pub(super) fn remove(dir: &Path, blob: &StoredBlob, before_ms: u64) -> io::Result<()> {
+    let marks = blob.marks().map(|mark| dir.join(mark));
+    for file in [held(dir, &blob.hash), dir.join(name(&blob.hash))].into_iter().chain(marks) {
+        match unless_missing(fs::metadata(&file))? {
+            Some(metadata) if modified_ms(&metadata)? > before_ms => break,
+            Some(_) => drop(unless_missing(fs::remove_file(file))?),
+            None => {}
         }
     }
     Ok(())

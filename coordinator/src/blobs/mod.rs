@@ -11,14 +11,13 @@ mod incoming;
 mod listed;
 mod upload;
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::StreamExt;
-use futures_util::stream::BoxStream;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt as _, TryStreamExt as _};
 use longshore_protocol::BlobHash;
 use longshore_protocol::process::{blocking, wall_ms};
 use tokio::sync::RwLock;
@@ -27,11 +26,14 @@ use tokio_util::io::ReaderStream;
 pub use self::bucket::Bucket;
 pub(crate) use self::dir::{HELD, OWNER, SHARED_BY, files, link_all, unless_missing};
 pub(crate) use self::incoming::Incoming;
-pub use self::listed::Listed;
+pub use self::listed::{Listed, StoredBlob};
 
 /// Bytes read at a time. Each call hops to a thread that may wait for the disk, which costs more than a few
 /// bytes.
 const PIECE_BYTES: usize = 256 * 1024;
+
+/// Files that are listed in one hop to such a thread.
+const LISTED_AT_ONCE: usize = 1000;
 
 /// Why a blob cannot be stored or read.
 #[derive(Debug, thiserror::Error)]
@@ -188,39 +190,36 @@ impl Blobs {
 
     /// Removes a blob whose bytes no longer have its hash, so that the next upload replaces it.
     pub async fn verify(&self, hash: &BlobHash) -> Result<(), BlobError> {
-        let Some((mut bytes, _)) = self.read(hash).await? else { return Ok(()) };
+        let Some((mut pieces, bytes)) = self.read(hash).await? else { return Ok(()) };
         let mut hasher = blake3::Hasher::new();
-        while let Some(piece) = bytes.next().await {
+        while let Some(piece) = pieces.next().await {
             hasher.update(&piece?);
         }
         if BlobHash::finish(&hasher) != *hash {
             tracing::warn!(blob = %hash, "removes a damaged blob");
-            self.remove(hash, u64::MAX).await?;
+            self.remove(&StoredBlob { hash: hash.clone(), bytes, tenants: Vec::new() }, u64::MAX).await?;
         }
         Ok(())
     }
 
-    /// Every blob.
-    pub async fn list(&self) -> Result<BTreeMap<BlobHash, Listed>, BlobError> {
-        let dir = self.dir.clone();
-        let mut found = blocking(move || dir::list(&dir)).await?;
-        if let Some(bucket) = &self.bucket {
-            found.extend(bucket.list().await?);
-        }
-        let mut blobs: BTreeMap<BlobHash, Listed> = BTreeMap::new();
-        for (hash, Listed { bytes, uploaded_at_ms }) in found {
-            let blob = blobs.entry(hash).or_default();
-            *blob = Listed { bytes: blob.bytes.max(bytes), uploaded_at_ms: blob.uploaded_at_ms.max(uploaded_at_ms) };
-        }
-        Ok(blobs)
+    /// The files of all blobs, in any order.
+    pub fn list(&self) -> BoxStream<'static, Result<Listed, BlobError>> {
+        let pages = stream::unfold(dir::list(self.dir.clone()), async |mut files| {
+            let (page, files) =
+                blocking(move || (files.by_ref().take(LISTED_AT_ONCE).collect::<Vec<_>>(), files)).await;
+            (!page.is_empty()).then(|| (stream::iter(page), files))
+        });
+        let in_bucket = stream::iter(self.bucket.as_ref().map(Bucket::list)).flatten();
+        pages.flatten().chain(in_bucket).err_into().boxed()
     }
 
     /// Removes a blob, unless it was uploaded or renewed after this moment (ms since the Unix epoch).
-    pub async fn remove(&self, hash: &BlobHash, before_ms: u64) -> Result<(), BlobError> {
+    pub async fn remove(&self, blob: &StoredBlob, before_ms: u64) -> Result<(), BlobError> {
         let _removing = self.removing.write().await;
         if let Some(bucket) = &self.bucket {
-            bucket.remove(hash, before_ms).await?;
+            bucket.remove(blob, before_ms).await?;
         }
-        Ok(self.in_dir(hash, move |dir, hash| dir::remove(dir, hash, before_ms)).await?)
+        let (dir, blob) = (self.dir.clone(), blob.clone());
+        Ok(blocking(move || dir::remove(&dir, &blob, before_ms)).await?)
     }
 }

@@ -1,6 +1,6 @@
 //! The cache records of a machine: files that all its runs share.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -35,10 +35,17 @@ impl History {
     /// Removes the records that are damaged, or whose runs were deleted.
     pub async fn remove_unusable_records(&self) -> io::Result<()> {
         let dir = self.records_dir();
-        let runs = blocking(move || runs_by_file(&dir)).await?;
-        let gone = self.deleted_among(runs.values().flatten().copied().collect(), None).await;
-        let mut unusable = runs.into_iter().filter(move |(_, run)| run.is_none_or(|run| gone.contains(&run)));
-        blocking(move || unusable.try_for_each(|(file, _)| unless_missing(fs::remove_file(file)).map(drop))).await
+        // Twice, so that nothing is remembered for each record: a million rows may have one each.
+        let runs: io::Result<_> =
+            blocking(move || records(&dir)?.filter_map(|it| it.map(|(_, run)| run).transpose()).collect()).await;
+        let (gone, dir) = (self.deleted_among(runs?, None).await, self.records_dir());
+        blocking(move || {
+            records(&dir)?.try_for_each(|record| match record? {
+                (_, Some(run)) if !gone.contains(&run) => Ok(()),
+                (file, _) => unless_missing(fs::remove_file(file)).map(drop),
+            })
+        })
+        .await
     }
 
     pub(super) fn record_file(&self, key: &CacheKey) -> PathBuf {
@@ -77,14 +84,12 @@ fn read(file: &Path) -> Option<CacheRecord> {
 }
 
 /// Each record's file, and the run that has its log unless it is damaged.
-fn runs_by_file(dir: &Path) -> io::Result<BTreeMap<PathBuf, Option<RunId>>> {
-    let mut runs = BTreeMap::new();
-    for entry in unless_missing(fs::read_dir(dir))?.into_iter().flatten() {
-        let file = entry?.path();
-        if file.extension().is_some_and(|extension| extension == "json") {
-            let run = read(&file).map(|record| record.log.run);
-            runs.insert(file, run);
-        }
-    }
-    Ok(runs)
+fn records(dir: &Path) -> io::Result<impl Iterator<Item = io::Result<(PathBuf, Option<RunId>)>> + use<>> {
+    let files = unless_missing(fs::read_dir(dir))?.into_iter().flatten().map(|entry| entry.map(|entry| entry.path()));
+    let is_other = |file: &PathBuf| file.extension().is_none_or(|extension| extension != "json");
+    Ok(files.filter(move |file| !file.as_ref().is_ok_and(is_other)).map(|file| {
+        let file = file?;
+        let run = read(&file).map(|record| record.log.run);
+        Ok((file, run))
+    }))
 }

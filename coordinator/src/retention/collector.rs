@@ -9,23 +9,21 @@ use futures_util::future::BoxFuture;
 use longshore_core::journal::Millis;
 use longshore_core::view::RunSummary;
 use longshore_protocol::process::wall_ms;
-use longshore_protocol::{BlobHash, RunId, WorkerId};
+use longshore_protocol::{RunId, SnapshotId, WorkerId};
 use tokio::sync::Mutex;
 
 use super::inventory::Inventory;
-use super::kept::KeptRun;
+use super::kept::KeptSnapshot;
 use super::own_runs::{CleanupError, OwnRuns};
 use super::plan::{Garbage, Retention};
 use super::queues;
+use super::references::References;
 use crate::driver::request::Request;
 use crate::store::StoreError;
 
 /// The time between two cleanups, unless things are kept for less. Each one lists all runs and blobs.
 const INTERVAL_MS: u64 = 10 * 60 * 1000;
 const INTERVAL_MIN_MS: u64 = 1000;
-
-/// Snapshots whose removal is ordered in one transaction.
-const SNAPSHOTS_MAX: usize = 1000;
 
 /// The cleanup of a machine's runs, for a coordinator among them. Its last argument asks for a dry run.
 #[derive(Clone)]
@@ -85,15 +83,17 @@ impl Collector {
             return collect(&self.own, &mut known.runs, dry_run).await;
         }
         // In this order: a blob is uploaded, then in use, then named by a record.
-        let now = wall_ms();
-        let mut blobs = self.own.shared.blobs.list().await?;
+        let (now, store, blobs) = (wall_ms(), &*self.own.shared.store, &self.own.shared.blobs);
+        let inventory = &mut known.runs;
+        inventory.begin().await?;
+        inventory.references.list(blobs).await?;
         let in_use = self.own.ask(|reply| Request::BlobsInUse { reply }).await?;
-        let (runs, all_read) = known.runs.of_store(&*self.own.shared.store).await?;
-        let pins: BTreeSet<RunId> = self.own.shared.store.pinned().await?.into_iter().collect();
+        let (mut runs, mut all_read) = inventory.of_store(store).await?;
+        let pins: BTreeSet<RunId> = store.pinned().await?.into_iter().collect();
         let is_protected = |run: &RunSummary| run.outcome.is_none() || run.detached || pins.contains(&run.run);
         let planned: BTreeMap<_, _> = runs.iter().map(|run| (run.summary.run, &run.summary)).collect();
         let mut deleted = BTreeSet::new();
-        for run in self.retention.expired(&runs, is_protected, &blobs, now) {
+        for run in self.retention.expired(&runs, is_protected, &mut inventory.references, now).await? {
             match if dry_run { Ok(true) } else { self.delete(planned[&run]).await } {
                 Ok(is_gone) => deleted.extend(is_gone.then_some(run)),
                 // What the deleted ones kept must still go: nothing else knows of their snapshots.
@@ -104,17 +104,26 @@ impl Collector {
                 Err(error) => return Err(error),
             }
         }
-        blobs.retain(|blob, _| all_read && !in_use.contains(blob));
         if !dry_run && !deleted.is_empty() {
             // Until its deletion, another run may have reused the outputs of a run.
-            let (staying, all_read) = known.runs.of_store(&*self.own.shared.store).await.unwrap_or_default();
-            let needed: BTreeSet<_> = staying.iter().flat_map(|run| &run.blobs).collect();
-            blobs.retain(|blob, _| all_read && !needed.contains(blob));
+            match inventory.of_store(store).await {
+                Ok((staying, true)) => {
+                    runs.retain(|run| deleted.contains(&run.summary.run));
+                    runs.extend(staying);
+                }
+                Ok((_, false)) | Err(_) => all_read = false,
+            }
         }
-        let before = self.retention.uploaded_before(now);
-        let (garbage, blobs) = Garbage::of(&runs, &deleted, blobs, before);
+        let references = &mut inventory.references;
+        let mut garbage = Garbage::of(&runs, &deleted, references).await?;
         if !dry_run {
-            self.remove(&garbage, &blobs, before).await?;
+            self.remove_snapshots(references).await?;
+            blobs.remove_abandoned_uploads().await?;
+        }
+        if all_read {
+            garbage
+                .add_blobs(references, self.retention.uploaded_before(now), &in_use, (!dry_run).then_some(blobs))
+                .await?;
         }
         let pinned = runs.into_iter().map(|run| run.summary).filter(|run| pins.contains(&run.run)).collect();
         Ok(Garbage { workers: self.delete_queues(&mut known, now, dry_run).await?, pinned, ..garbage })
@@ -125,14 +134,21 @@ impl Collector {
         self.own.pin(run, pinned).await
     }
 
-    /// All runs, newest first.
-    pub(crate) async fn runs(&self) -> Result<Vec<KeptRun>, StoreError> {
+    /// For each of these snapshots, the newest run that keeps it, among those that somebody `sees`.
+    pub(crate) async fn keepers(
+        &self,
+        snapshots: &[SnapshotId],
+        sees: impl Fn(&RunSummary) -> bool,
+    ) -> Result<BTreeMap<SnapshotId, KeptSnapshot>, StoreError> {
         let inventory = &mut self.known.lock().await.runs;
-        let (runs, _) = match &self.own.shared.history {
+        inventory.begin().await?;
+        let (mut runs, _) = match &self.own.shared.history {
             Some(history) => inventory.of_history(history).await?,
             None => inventory.of_store(&*self.own.shared.store).await?,
         };
-        Ok(runs)
+        runs.retain(|run| sees(&run.summary));
+        inventory.references.choose(runs.iter(), &BTreeSet::new()).await?;
+        inventory.references.keepers(snapshots).await
     }
 
     async fn delete(&self, planned: &RunSummary) -> Result<bool, CleanupError> {
@@ -143,19 +159,17 @@ impl Collector {
         Ok(is_gone)
     }
 
-    async fn remove(&self, garbage: &Garbage, blobs: &[BlobHash], before_ms: u64) -> Result<(), CleanupError> {
-        let snapshots: Vec<_> = garbage
-            .snapshots
-            .iter()
-            .flat_map(|(id, kept)| kept.copies.iter().chain([&kept.engine]).map(|engine| (id.clone(), engine.clone())))
-            .collect();
-        for snapshots in snapshots.chunks(SNAPSHOTS_MAX) {
-            self.own.ask(|reply| Request::RemoveSnapshots { snapshots: snapshots.to_vec(), reply }).await?;
+    async fn remove_snapshots(&self, references: &mut References) -> Result<(), CleanupError> {
+        let mut page = references.unused_snapshots(None).await?;
+        while !page.is_empty() {
+            let mut snapshots = Vec::new();
+            for (id, kept) in &page {
+                snapshots.extend(kept.copies.iter().chain([&kept.engine]).map(|engine| (id.clone(), engine.clone())));
+            }
+            self.own.ask(|reply| Request::RemoveSnapshots { snapshots, reply }).await?;
+            page = references.unused_snapshots(page.last()).await?;
         }
-        for blob in blobs {
-            self.own.shared.blobs.remove(blob, before_ms).await?;
-        }
-        Ok(self.own.shared.blobs.remove_abandoned_uploads().await?)
+        Ok(())
     }
 
     async fn delete_queues(&self, known: &mut Known, now: Millis, dry_run: bool) -> Result<Vec<WorkerId>, StoreError> {

@@ -4,31 +4,36 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use longshore_core::view::RunSummary;
+use longshore_protocol::RunId;
 use longshore_protocol::transfer::Location;
-use longshore_protocol::{BlobHash, RunId};
 
 use super::kept::{Engines, KeptRun};
+use super::references::References;
 use crate::history::{History, Owner};
 use crate::store::runs::{Cursor, RunFilter};
 use crate::store::sqlite::SqliteStore;
 use crate::store::{Store, StoreError};
 
-/// Runs that are listed at a time.
+/// Runs or cache records that are listed at a time.
 const PAGE: u32 = 1000;
 
 /// Reads what runs keep. It remembers those that are done, whose journals change only with a retry.
 #[derive(Debug, Default)]
 pub struct Inventory {
     done: BTreeMap<RunId, KeptRun>,
+    /// Has all runs that were read since [`begin`](Self::begin).
+    pub references: References,
 }
 
 impl Inventory {
+    /// Forgets earlier readings of runs that have changed or are gone.
+    pub async fn begin(&mut self) -> Result<(), StoreError> {
+        self.references.forget_all_but(self.done.values()).await
+    }
+
     /// The runs of a fleet that can be read, newest first, and whether those are all. Any blob may belong to another one.
     pub(super) async fn of_store(&mut self, store: &dyn Store) -> Result<(Vec<KeptRun>, bool), StoreError> {
-        let mut layers: BTreeMap<RunId, Vec<BlobHash>> = BTreeMap::new();
-        for record in store.pushed_records().await? {
-            layers.entry(record.log.run).or_default().extend(record.pushed.iter().flat_map(Location::blobs));
-        }
+        self.read_layers(store).await?;
         let engines = Engines::read(store).await?;
         let (mut runs, mut filter, mut all_read) = (Vec::new(), RunFilter::default(), true);
         loop {
@@ -39,10 +44,7 @@ impl Inventory {
             for summary in page {
                 let id = filter.before.insert(Cursor::at(&summary)).run;
                 match self.read(store, summary, &engines).await {
-                    Ok(mut run) => {
-                        run.blobs.extend(layers.remove(&id).unwrap_or_default());
-                        runs.push(run);
-                    }
+                    Ok(run) => runs.push(run),
                     Err(error @ StoreError::Unreadable { .. }) => {
                         tracing::warn!(run = %id, %error, "no blob is deleted while this run cannot be read");
                         all_read = false;
@@ -55,7 +57,20 @@ impl Inventory {
         Ok((runs, all_read))
     }
 
-    /// The same for the runs of a machine.
+    async fn read_layers(&mut self, store: &dyn Store) -> Result<(), StoreError> {
+        let mut page = store.pushed_records(None, PAGE).await?;
+        while let Some(last) = page.last() {
+            let mut layers = Vec::new();
+            for record in &page {
+                layers.extend(record.pushed.iter().flat_map(Location::blobs).map(|blob| (blob, record.log.run)));
+            }
+            self.references.add_layers(&layers).await?;
+            page = store.pushed_records(Some(&last.key), PAGE).await?;
+        }
+        Ok(())
+    }
+
+    /// As [`of_store`](Self::of_store), for the runs of a machine.
     pub async fn of_history(&mut self, history: &History) -> Result<(Vec<KeptRun>, bool), StoreError> {
         let listing = history.list(&RunFilter::default(), u32::MAX).await?;
         let (mut runs, mut all_read, mut up) = (Vec::new(), listing.is_complete, None);
@@ -118,7 +133,7 @@ impl Inventory {
         }
         // Logs may still grow after a run has settled.
         let is_done = store.summary(summary.run).await?.is_some_and(|(_, done)| done);
-        let run = KeptRun::read(store, summary, engines).await?;
+        let run = KeptRun::read(store, summary, engines, &mut self.references).await?;
         self.done.extend(is_done.then(|| (run.summary.run, run.clone())));
         Ok(run)
     }

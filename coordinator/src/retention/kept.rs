@@ -11,26 +11,33 @@ use longshore_protocol::{BlobHash, EngineId, ExecutionId, RunId, SnapshotId, Ste
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::references::{Reading, References};
 use crate::store::{Store, StoreError};
 
 /// Closed rows that are read at a time.
 const PAGE_ROWS: u32 = 100;
 
-/// A stored run.
+/// A stored run. Its blobs and snapshots are among the [`References`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct KeptRun {
     /// The run as it was when this was read.
     pub summary: RunSummary,
     /// The size of its journal entries, views and logs.
     pub bytes: u64,
-    /// Its sources, build contexts, rows and outputs, and the layers of its cache records.
-    pub blobs: BTreeSet<BlobHash>,
-    /// The snapshots that it made or reused, and did not remove.
-    pub snapshots: BTreeMap<SnapshotId, KeptSnapshot>,
     /// The keys of its cache directories.
     pub cache_keys: BTreeSet<String>,
     /// The references of the images that it builds.
     pub built_images: BTreeSet<String>,
+    pub(super) reading: Reading,
+}
+
+/// What some entries of a run name.
+#[derive(Debug, Default)]
+pub struct Named {
+    /// Sources, build contexts, rows and outputs.
+    pub blobs: BTreeSet<BlobHash>,
+    /// The snapshots that it made or reused, and did not remove.
+    pub snapshots: BTreeMap<SnapshotId, KeptSnapshot>,
 }
 
 /// Whose files a snapshot holds.
@@ -60,10 +67,10 @@ impl Engines {
 }
 
 impl KeptRun {
-    /// A run that keeps nothing.
-    pub fn new(summary: RunSummary) -> Self {
-        let (blobs, snapshots, cache_keys, built_images) = Default::default();
-        Self { summary, bytes: 0, blobs, snapshots, cache_keys, built_images }
+    /// A run that keeps nothing yet.
+    pub fn new(summary: RunSummary, bytes: u64, references: &mut References) -> Self {
+        let (cache_keys, built_images) = Default::default();
+        Self { summary, bytes, cache_keys, built_images, reading: references.new_reading() }
     }
 
     /// Reads a run's journal.
@@ -71,10 +78,12 @@ impl KeptRun {
         store: &dyn Store,
         summary: RunSummary,
         Engines(engines): &Engines,
+        references: &mut References,
     ) -> Result<Self, StoreError> {
         let (bytes, entries) = (store.run_bytes(summary.run).await?, store.entries_of(summary.run).await?);
-        let mut kept = Self { bytes, ..Self::new(summary) };
-        kept.add_entries(&entries, engines);
+        let (mut kept, mut named) = (Self::new(summary, bytes, references), Named::default());
+        kept.add_entries(&entries, engines, &mut named);
+        references.add(&kept, named).await?;
         // After the journal: a row that closes meanwhile is then in both, not in neither (P32).
         let steps = entries.iter().find_map(|entry| match entry {
             Entry::Submitted { pipeline, .. } => Some(&pipeline.steps),
@@ -86,25 +95,28 @@ impl KeptRun {
                 let page = store.rows_keeping(kept.summary.run, &head.name, after, PAGE_ROWS).await?;
                 let Some((last, _)) = page.last() else { break };
                 after = *last;
+                let mut named = Named::default();
                 for (_, journal) in page {
-                    kept.add_entries(&journal.rows()?.into_iter().map(|row| row.entry).collect::<Vec<_>>(), engines);
+                    let entries: Vec<_> = journal.rows()?.into_iter().map(|row| row.entry).collect();
+                    kept.add_entries(&entries, engines, &mut named);
                 }
+                references.add(&kept, named).await?;
             }
         }
         Ok(kept)
     }
 
-    fn add_entries(&mut self, entries: &[Entry], engines: &BTreeMap<WorkerId, EngineId>) {
-        let (mut names, mut ran_on) = (BTreeMap::new(), BTreeMap::new());
+    fn add_entries(&mut self, entries: &[Entry], engines: &BTreeMap<WorkerId, EngineId>, named: &mut Named) {
+        let (id, mut names, mut ran_on) = (self.summary.run, BTreeMap::new(), BTreeMap::new());
         for entry in entries {
             match entry {
                 Entry::Submitted { run, pipeline, .. } => {
                     names
                         .extend(pipeline.steps.iter().map(|step| (ExecutionId::of_step(*run, &step.name), &step.name)));
                     let sources = pipeline.steps.iter().flat_map(|step| &step.sources);
-                    self.blobs.extend(sources.filter_map(|source| Some(source.blob.clone()?.0)));
-                    self.blobs.extend(pipeline.builds().filter_map(|build| Some(build.blob.clone()?.0)));
-                    self.blobs.extend(pipeline.row_blobs().map(|(hash, _)| hash.clone()));
+                    named.blobs.extend(sources.filter_map(|source| Some(source.blob.clone()?.0)));
+                    named.blobs.extend(pipeline.builds().filter_map(|build| Some(build.blob.clone()?.0)));
+                    named.blobs.extend(pipeline.row_blobs().map(|(hash, _)| hash.clone()));
                     let caches = pipeline.steps.iter().flat_map(|step| &step.spec.features.shape.caches);
                     self.cache_keys.extend(caches.map(|cache| cache.key.clone()));
                     self.built_images.extend(pipeline.builds().map(|build| build.reference(&self.summary.tenant)));
@@ -113,28 +125,28 @@ impl KeptRun {
                     let instances = evaluation.instances().iter();
                     names.extend(instances.map(|step| (ExecutionId::of_step(*run, &step.name), &step.name)));
                 }
-                Entry::RowsPrepared { data, .. } => self.blobs.extend(data.blobs().map(|(hash, _)| hash.clone())),
+                Entry::RowsPrepared { data, .. } => named.blobs.extend(data.blobs().map(|(hash, _)| hash.clone())),
                 Entry::RowOpened { opened, .. } => {
                     names.extend(opened.steps.iter().map(|step| (step.execution, &step.name)));
                 }
                 Entry::RebuildStarted { execution, rebuild, .. } => {
                     names.extend(names.get(execution).map(|name| (*rebuild, *name)));
                 }
-                Entry::Transferred { execution, worker, transfer, .. } if transfer.end == TransferEnd::Fetched => {
+                Entry::Transferred { worker, transfer, .. } if transfer.end == TransferEnd::Fetched => {
                     if let Some(engine) = engines.get(worker) {
-                        self.add_copy(transfer, engine, execution.is_none());
+                        named.add_copy(id, transfer, engine);
                     }
                 }
                 Entry::Accepted { execution, worker, .. } => {
                     ran_on.extend(engines.get(worker).map(|engine| (execution, engine)));
                 }
                 Entry::Ended { execution, end: End::Finished(result), .. } => {
-                    self.add(result, names.get(execution).copied(), ran_on.get(execution).copied());
+                    named.add(id, result, names.get(execution).copied(), ran_on.get(execution).copied());
                 }
                 Entry::Reused { execution, shared, .. } => {
-                    self.add(&shared.result, names.get(execution).copied(), Some(&shared.engine));
+                    named.add(id, &shared.result, names.get(execution).copied(), Some(&shared.engine));
                 }
-                Entry::SnapshotDropped { snapshot, .. } => drop(self.snapshots.remove(snapshot)),
+                Entry::SnapshotDropped { snapshot, .. } => drop(named.snapshots.remove(snapshot)),
                 Entry::CancelAsked { .. }
                 | Entry::StepCancelAsked { .. }
                 | Entry::RetryAsked { .. }
@@ -161,39 +173,28 @@ impl KeptRun {
         }
     }
 
-    fn add(&mut self, result: &AttemptResult, step: Option<&StepName>, engine: Option<&EngineId>) {
-        self.blobs.extend(result.outputs.iter().flat_map(|outputs| outputs.blobs()).cloned());
-        if let (Some(snapshot), step, Some(engine)) = (result.snapshot.clone(), step.cloned(), engine.cloned()) {
-            self.snapshots.insert(
-                snapshot,
-                KeptSnapshot {
-                    run: self.summary.run,
-                    step,
-                    engine,
-                    copies: BTreeSet::new(),
-                    bytes: result.snapshot_bytes,
-                },
-            );
-        }
-    }
-
-    fn add_copy(&mut self, transfer: &Transfer, engine: &EngineId, is_image: bool) {
-        if let Some(kept) = self.snapshots.get_mut(&transfer.snapshot) {
-            kept.copies.insert(engine.clone());
-        } else if is_image {
-            let kept = KeptSnapshot {
-                run: self.summary.run,
-                step: None,
-                engine: engine.clone(),
-                copies: BTreeSet::new(),
-                bytes: Some(transfer.bytes),
-            };
-            self.snapshots.insert(transfer.snapshot.clone(), kept);
-        }
-    }
-
     /// When something last happened to it, in milliseconds since the Unix epoch.
     pub fn changed_at_ms(&self) -> u64 {
         self.summary.settled_at_ms.or(self.summary.retried_at_ms).unwrap_or(self.summary.submitted_at_ms)
+    }
+}
+
+impl Named {
+    fn add(&mut self, run: RunId, result: &AttemptResult, step: Option<&StepName>, engine: Option<&EngineId>) {
+        self.blobs.extend(result.outputs.iter().flat_map(|outputs| outputs.blobs()).cloned());
+        if let (Some(snapshot), step, Some(engine)) = (result.snapshot.clone(), step.cloned(), engine.cloned()) {
+            let kept = KeptSnapshot { run, step, engine, copies: BTreeSet::new(), bytes: result.snapshot_bytes };
+            self.snapshots.insert(snapshot, kept);
+        }
+    }
+
+    fn add_copy(&mut self, run: RunId, transfer: &Transfer, engine: &EngineId) {
+        if let Some(kept) = self.snapshots.get_mut(&transfer.snapshot) {
+            kept.copies.insert(engine.clone());
+        } else if transfer.snapshot.is_image() {
+            let (engine, bytes) = (engine.clone(), Some(transfer.bytes));
+            let kept = KeptSnapshot { run, step: None, engine, copies: BTreeSet::new(), bytes };
+            self.snapshots.insert(transfer.snapshot.clone(), kept);
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! Deletes old runs, and the snapshots and blobs that nothing refers to any more (P27).
 //!
-//! [`inventory`] reads what is [`kept`] for each run, and [`plan`] decides what goes. [`own_runs`] deletes a run through the
+//! [`inventory`] reads what is [`kept`] for each run into the [`references`], and [`plan`] decides what goes. [`own_runs`] deletes a run through the
 //! writer. [`collector`] does all that for a fleet, and deletes the [`queues`] of workers that never returned. The runs
 //! of one machine have a [cleanup](SharedCleanup) of the same parts, which also needs the Engine.
 
@@ -10,10 +10,12 @@ mod kept;
 mod own_runs;
 mod plan;
 mod queues;
+mod references;
 
 pub(crate) use collector::Collector;
 pub use collector::SharedCleanup;
 pub use inventory::Inventory;
-pub use kept::{KeptRun, KeptSnapshot};
+pub use kept::{KeptRun, KeptSnapshot, Named};
 pub use own_runs::{CleanupError, OwnRuns};
 pub use plan::{Garbage, Retention};
+pub use references::References;

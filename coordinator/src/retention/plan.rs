@@ -1,4 +1,4 @@
-//! Decides what is deleted. Pure: lists in, lists out.
+//! Decides what is deleted.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,10 +9,16 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::kept::{KeptRun, KeptSnapshot};
-use crate::blobs::Listed;
+use super::own_runs::CleanupError;
+use super::references::References;
+use crate::blobs::Blobs;
+use crate::store::StoreError;
 
 /// Longer than any upload takes until its run is submitted, and than most repairs of a host.
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+
+/// Snapshots that the answer to a cleanup names. Each of a million rows may have one.
+const SNAPSHOTS_NAMED: usize = 10_000;
 
 /// How long things are kept. The default deletes no run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,9 +46,12 @@ impl Default for Retention {
 pub struct Garbage {
     /// Runs, with their journal entries, logs and cache records.
     pub runs: Vec<RunSummary>,
-    /// Snapshots that only those runs kept.
+    /// Snapshots that only those runs kept: the first 10,000.
     pub snapshots: BTreeMap<SnapshotId, KeptSnapshot>,
-    /// How many blobs. Their names are not shown: whoever knows one can read it.
+    /// How many further ones.
+    #[serde(default)]
+    pub more_snapshots: u64,
+    /// How many blobs.
     pub blobs: u64,
     /// The size of runs and blobs together.
     pub bytes: u64,
@@ -54,33 +63,29 @@ pub struct Garbage {
 
 impl Retention {
     /// The runs that are too old or do not fit, oldest first. The newest one fits whatever its size.
-    pub fn expired(
+    pub async fn expired(
         &self,
         runs: &[KeptRun],
         is_protected: impl Fn(&RunSummary) -> bool,
-        blobs: &BTreeMap<BlobHash, Listed>,
+        references: &mut References,
         now_ms: u64,
-    ) -> Vec<RunId> {
+    ) -> Result<Vec<RunId>, StoreError> {
         let mut runs: Vec<&KeptRun> = runs.iter().filter(|run| !is_protected(&run.summary)).collect();
         runs.sort_by_key(|run| Reverse((run.changed_at_ms(), run.summary.run)));
+        let sizes = match self.keep_bytes {
+            Some(_) => references.sizes(&runs, self.count_snapshots).await?,
+            None => vec![0; runs.len()],
+        };
         let (mut bytes, mut expired) = (0, Vec::new());
-        let (mut counted_blobs, mut counted_snapshots) = (BTreeSet::new(), BTreeSet::new());
-        for (newer, run) in runs.into_iter().enumerate() {
-            let own = run.blobs.iter().filter(|blob| counted_blobs.insert(*blob)).filter_map(|blob| blobs.get(blob));
-            bytes += run.bytes + own.map(|blob| blob.bytes).sum::<u64>();
-            if self.count_snapshots {
-                // The ephemeral snapshots of a killed run were removed without an entry in its journal.
-                let exists = |id: &SnapshotId| run.summary.outcome.is_some() || id.is_cached();
-                let own = run.snapshots.iter().filter(|(id, _)| exists(id) && counted_snapshots.insert(*id));
-                bytes += own.filter_map(|(_, snapshot)| snapshot.bytes).sum::<u64>();
-            }
+        for (newer, (run, own)) in runs.into_iter().zip(sizes).enumerate() {
+            bytes += run.bytes + own;
             let is_old = self.keep_ms.is_some_and(|keep| run.changed_at_ms().saturating_add(keep) <= now_ms);
             if is_old || (newer > 0 && self.keep_bytes.is_some_and(|keep| bytes > keep)) {
                 expired.push(run.summary.run);
             }
         }
         expired.reverse();
-        expired
+        Ok(expired)
     }
 
     /// Blobs that were uploaded after this moment stay.
@@ -90,24 +95,48 @@ impl Retention {
 }
 
 impl Garbage {
-    /// What goes with the `deleted` ones of these runs, and the names of the blobs among it.
-    pub fn of(
+    /// The `deleted` ones of these runs, and the snapshots that go with them. Leaves those runs chosen.
+    pub async fn of(
         runs: &[KeptRun],
         deleted: &BTreeSet<RunId>,
-        mut blobs: BTreeMap<BlobHash, Listed>,
+        references: &mut References,
+    ) -> Result<Self, StoreError> {
+        let gone: Vec<_> = runs.iter().filter(|run| deleted.contains(&run.summary.run)).collect();
+        let (bytes, summaries) = (gone.iter().map(|run| run.bytes).sum(), gone.iter().map(|run| run.summary.clone()));
+        let mut garbage = Self { runs: summaries.collect(), bytes, ..Self::default() };
+        references.choose(runs.iter(), deleted).await?;
+        let mut page = references.unused_snapshots(None).await?;
+        while !page.is_empty() {
+            let named = page.len().min(SNAPSHOTS_NAMED - garbage.snapshots.len());
+            garbage.snapshots.extend(page[..named].iter().cloned());
+            garbage.more_snapshots += (page.len() - named) as u64;
+            page = references.unused_snapshots(page.last()).await?;
+        }
+        Ok(garbage)
+    }
+
+    /// Adds the blobs that no staying run names, and that are neither recent nor `in_use`. Removes them `from` a store.
+    pub async fn add_blobs(
+        &mut self,
+        references: &mut References,
         uploaded_before: u64,
-    ) -> (Self, Vec<BlobHash>) {
-        let (gone, staying): (Vec<_>, Vec<_>) = runs.iter().partition(|run| deleted.contains(&run.summary.run));
-        let mut snapshots: BTreeMap<_, _> = gone.iter().flat_map(|run| run.snapshots.clone()).collect();
-        for snapshot in staying.iter().flat_map(|run| run.snapshots.keys()) {
-            snapshots.remove(snapshot);
+        in_use: &BTreeSet<BlobHash>,
+        from: Option<&Blobs>,
+    ) -> Result<(), CleanupError> {
+        let mut page = references.unused_blobs(None, uploaded_before).await?;
+        while !page.is_empty() {
+            for blob in &page {
+                if in_use.contains(&blob.hash) {
+                    continue;
+                }
+                if let Some(blobs) = from {
+                    blobs.remove(blob, uploaded_before).await?;
+                }
+                self.blobs += 1;
+                self.bytes += blob.bytes;
+            }
+            page = references.unused_blobs(page.last(), uploaded_before).await?;
         }
-        for blob in staying.iter().flat_map(|run| &run.blobs) {
-            blobs.remove(blob);
-        }
-        blobs.retain(|_, blob| blob.uploaded_at_ms <= uploaded_before);
-        let bytes = gone.iter().map(|run| run.bytes).chain(blobs.values().map(|blob| blob.bytes)).sum();
-        let runs = gone.iter().map(|run| run.summary.clone()).collect();
-        (Self { runs, snapshots, blobs: blobs.len() as u64, bytes, ..Self::default() }, blobs.into_keys().collect())
+        Ok(())
     }
 }

@@ -156,8 +156,8 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// The records of those keys that have one, in any order. For the writer, which must not wait for readers.
     fn cache_records<'a>(&'a self, keys: &'a [CacheKey]) -> Answer<'a, Vec<CacheRecord>>;
 
-    /// The records whose snapshots were pushed.
-    fn pushed_records(&self) -> Answer<'_, Vec<CacheRecord>>;
+    /// At most `limit` records whose snapshots were pushed, in the order of their keys.
+    fn pushed_records<'a>(&'a self, after: Option<&'a CacheKey>, limit: u32) -> Answer<'a, Vec<CacheRecord>>;
 
     /// A tenant's secret. For the writer, which must not wait for readers.
     fn secret<'a>(&'a self, tenant: &'a str, name: &'a str) -> Answer<'a, Option<Sealed>>;
@@ -276,12 +276,12 @@ impl From<std::io::Error> for StoreError {
 }
 
 /// Converts a number for SQL. Ours (bytes, lines, milliseconds) stay far below 2^63.
-fn sql(number: u64) -> i64 {
+pub(crate) fn sql(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
 /// Converts a number from SQL. None of ours is negative.
-fn count(number: i64) -> u64 {
+pub(crate) fn count(number: i64) -> u64 {
     u64::try_from(number).unwrap_or(0)
 }
 
@@ -289,10 +289,13 @@ pub(crate) fn to_json<T: serde::Serialize>(value: &T) -> String {
     serde_json::to_string(value).expect("our types have string keys and no failing serializers")
 }
 
-fn from_json<T: DeserializeOwned>(what: &'static str, text: &str) -> Result<T, StoreError> {
+pub(crate) fn from_json<T: DeserializeOwned>(what: &'static str, text: &str) -> Result<T, StoreError> {
     serde_json::from_str(text).map_err(|error| StoreError::Unreadable { what, why: error.to_string() })
 }
 
-fn from_text<T: std::str::FromStr<Err: std::fmt::Display>>(what: &'static str, text: &str) -> Result<T, StoreError> {
+pub(crate) fn from_text<T: std::str::FromStr<Err: std::fmt::Display>>(
+    what: &'static str,
+    text: &str,
+) -> Result<T, StoreError> {
     text.parse().map_err(|error: T::Err| StoreError::Unreadable { what, why: error.to_string() })
 }

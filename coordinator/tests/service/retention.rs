@@ -1,13 +1,13 @@
 //! What a cleanup deletes (P27), and what the blob directory does for it.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
-use longshore_coordinator::blobs::{BlobError, BlobKind, Blobs, Listed};
-use longshore_coordinator::retention::{Garbage, KeptRun, Retention};
+use futures_util::StreamExt as _;
+use longshore_coordinator::blobs::{BlobError, BlobKind, Blobs, StoredBlob};
+use longshore_coordinator::retention::{Garbage, KeptRun, Named, References, Retention};
 use longshore_protocol::{BlobHash, RunId, SnapshotId};
 use serde_json::json;
 
@@ -15,69 +15,128 @@ fn hash(text: &str) -> BlobHash {
     BlobHash::of(text.as_bytes())
 }
 
-/// A run of 10 bytes with one source.
-fn run(settled_at_ms: u64, source: &str) -> KeptRun {
-    let summary = json!({
-        "run": RunId::new(), "name": "p", "tenant": "t", "submitted_at_ms": 0, "settled_at_ms": settled_at_ms,
-        "outcome": "passed", "cancelling": false, "steps_total": 1, "steps_settled": 1,
-    });
-    KeptRun { bytes: 10, blobs: [hash(source)].into(), ..KeptRun::new(serde_json::from_value(summary).unwrap()) }
+/// Blobs of 100 bytes, and runs that name them.
+struct Stored {
+    dir: tempfile::TempDir,
+    references: References,
 }
 
-/// Blobs of 100 bytes, each with the time of its upload.
-fn listed(blobs: &[(&str, u64)]) -> BTreeMap<BlobHash, Listed> {
-    blobs.iter().map(|&(name, uploaded_at_ms)| (hash(name), Listed { bytes: 100, uploaded_at_ms })).collect()
-}
+impl Stored {
+    /// Each blob with the time of its upload.
+    async fn with(blobs: impl IntoIterator<Item = (impl AsRef<str>, u64)>) -> Self {
+        let mut stored = Self { dir: tempfile::tempdir().unwrap(), references: References::default() };
+        for (name, uploaded_at_ms) in blobs {
+            let file = file_of(stored.dir.path(), name.as_ref());
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(&file, [0; 100]).unwrap();
+            File::open(file).unwrap().set_modified(UNIX_EPOCH + Duration::from_millis(uploaded_at_ms)).unwrap();
+        }
+        stored.references.list(&stored.blobs()).await.unwrap();
+        stored
+    }
 
-#[test]
-fn runs_go_by_age_and_size_and_a_shared_source_counts_once() {
-    let runs = [run(0, "pinned"), run(1, "a"), run(2, "b"), run(3, "b")];
-    let [pinned, first, second, third] = runs.each_ref().map(|run| run.summary.run);
-    let expired = |keep_ms, keep_bytes| {
-        Retention { keep_ms, keep_bytes, ..Retention::default() }.expired(
-            &runs,
-            |run| run.run == pinned,
-            &listed(&[("a", 0), ("b", 0)]),
-            10,
-        )
-    };
-    assert_eq!(expired(None, None), []);
-    assert_eq!(expired(Some(9), None), [first]);
-    assert_eq!(expired(Some(0), None), [first, second, third]);
-    assert_eq!(expired(None, Some(120)), [first]);
-    assert_eq!(expired(None, Some(0)), [first, second]);
-}
+    fn blobs(&self) -> Blobs {
+        Blobs::without_uploads(self.dir.path())
+    }
 
-#[test]
-fn snapshots_of_local_runs_count_and_a_shared_one_counts_once() {
-    let mut runs = [(1, "old"), (2, "shared"), (3, "shared")].map(|(settled_at_ms, snapshot)| {
-        let run = run(settled_at_ms, "source");
+    /// A run of 10 bytes. Each snapshot has 1,000.
+    async fn run(&mut self, settled_at_ms: u64, blobs: &[impl AsRef<str>], snapshots: &[impl AsRef<str>]) -> KeptRun {
+        let summary = json!({
+            "run": RunId::new(), "name": "p", "tenant": "t", "submitted_at_ms": 0, "settled_at_ms": settled_at_ms,
+            "outcome": "passed", "cancelling": false, "steps_total": 1, "steps_settled": 1,
+        });
+        let run = KeptRun::new(serde_json::from_value(summary).unwrap(), 10, &mut self.references);
         let kept = json!({ "run": run.summary.run, "step": "s", "engine": "e", "copies": [], "bytes": 1000 });
-        KeptRun { snapshots: [(SnapshotId(snapshot.into()), serde_json::from_value(kept).unwrap())].into(), ..run }
-    });
-    let expired = |runs: &[KeptRun], count_snapshots| {
-        let retention = Retention { keep_bytes: Some(1500), count_snapshots, ..Retention::default() };
-        retention.expired(runs, |_| false, &listed(&[("source", 0)]), 10)
-    };
-    assert_eq!(expired(&runs, true), [runs[0].summary.run]);
-    assert_eq!(expired(&runs, false), []);
-    runs[0].summary.outcome = None;
-    assert_eq!(expired(&runs, true), [], "a killed run has no ephemeral snapshots left");
+        let kept = |name: &str| (SnapshotId(name.into()), serde_json::from_value(kept.clone()).unwrap());
+        let named = Named {
+            blobs: blobs.iter().map(|name| hash(name.as_ref())).collect(),
+            snapshots: snapshots.iter().map(|name| kept(name.as_ref())).collect(),
+        };
+        self.references.add(&run, named).await.unwrap();
+        run
+    }
+
+    /// Deletes these runs, and what was uploaded until moment 5.
+    async fn delete(&mut self, runs: &[KeptRun], deleted: &[usize]) -> Garbage {
+        let (deleted, blobs) = (deleted.iter().map(|run| runs[*run].summary.run).collect(), self.blobs());
+        let mut garbage = Garbage::of(runs, &deleted, &mut self.references).await.unwrap();
+        garbage.add_blobs(&mut self.references, 5, &[hash("in use")].into(), Some(&blobs)).await.unwrap();
+        garbage
+    }
 }
 
-#[test]
-fn a_blob_goes_only_without_a_run_and_without_a_recent_upload() {
-    let runs = [run(1, "own"), run(1, "shared"), run(2, "shared")];
-    let deleted = [runs[0].summary.run, runs[1].summary.run].into();
-    let (garbage, blobs) = Garbage::of(&runs, &deleted, listed(&[("own", 5), ("shared", 5), ("recent", 6)]), 5);
-    assert_eq!((blobs, garbage.bytes), (vec![hash("own")], 120));
+const NONE: &[&str] = &[];
+
+fn file_of(dir: &Path, text: &str) -> PathBuf {
+    dir.join(&hash(text).as_str()[..2]).join(hash(text).as_str())
+}
+
+#[tokio::test]
+async fn runs_go_by_age_and_size_and_a_shared_source_counts_once() {
+    let (mut stored, mut runs) = (Stored::with([("a", 0), ("b", 0)]).await, Vec::new());
+    for (at, source) in (0..).zip(["pinned", "a", "b", "b"]) {
+        runs.push(stored.run(at, &[source], NONE).await);
+    }
+    let [pinned, first, second, third] = [0, 1, 2, 3].map(|run| runs[run].summary.run);
+    let mut expired = async |keep_ms, keep_bytes| {
+        let retention = Retention { keep_ms, keep_bytes, ..Retention::default() };
+        retention.expired(&runs, |run| run.run == pinned, &mut stored.references, 10).await.unwrap()
+    };
+    assert_eq!(expired(None, None).await, []);
+    assert_eq!(expired(Some(9), None).await, [first]);
+    assert_eq!(expired(Some(0), None).await, [first, second, third]);
+    assert_eq!(expired(None, Some(120)).await, [first]);
+    assert_eq!(expired(None, Some(0)).await, [first, second]);
+}
+
+#[tokio::test]
+async fn snapshots_of_local_runs_count_and_a_shared_one_counts_once() {
+    let (mut stored, mut runs) = (Stored::with([("source", 0)]).await, Vec::new());
+    for (at, snapshot) in (1..).zip(["old", "shared", "shared"]) {
+        runs.push(stored.run(at, &["source"], &[snapshot]).await);
+    }
+    let mut expired = async |runs: &[KeptRun], count_snapshots| {
+        let retention = Retention { keep_bytes: Some(1500), count_snapshots, ..Retention::default() };
+        retention.expired(runs, |_| false, &mut stored.references, 10).await.unwrap()
+    };
+    assert_eq!(expired(&runs, true).await, [runs[0].summary.run]);
+    assert_eq!(expired(&runs, false).await, []);
+    runs[0].summary.outcome = None;
+    assert_eq!(expired(&runs, true).await, [], "a killed run has no ephemeral snapshots left");
+}
+
+#[tokio::test]
+async fn a_blob_goes_only_without_a_run_and_without_a_recent_upload() {
+    let blobs = [("own", 5), ("shared", 5), ("recent", 6), ("in use", 5)];
+    let (mut stored, mut runs) = (Stored::with(blobs).await, Vec::new());
+    for name in ["own", "shared", "shared"] {
+        runs.push(stored.run(1, &[name], &[name]).await);
+    }
+    let garbage = stored.delete(&runs, &[0, 1]).await;
+    assert_eq!(blobs.map(|(name, _)| file_of(stored.dir.path(), name).exists()), [false, true, true, true]);
+    assert_eq!((garbage.blobs, garbage.bytes), (1, 120));
+    assert_eq!(garbage.snapshots.into_keys().collect::<Vec<_>>(), [SnapshotId("own".into())]);
+}
+
+#[tokio::test]
+async fn p32_what_many_rows_name_goes_a_page_at_a_time() {
+    let names: Vec<String> = (0..10_700).map(|row| row.to_string()).collect();
+    let mut stored = Stored::with(names[..1_300].iter().map(|name| (name, 0))).await;
+    let runs = [stored.run(1, &names, &names).await, stored.run(2, &names[..100], &names[..100]).await];
+    let garbage = stored.delete(&runs, &[0]).await;
+    assert_eq!((garbage.blobs, garbage.snapshots.len(), garbage.more_snapshots), (1_200, 10_000, 600));
+    assert_eq!(stored.blobs().list().count().await, 100);
+
+    stored.references.choose(runs.iter().rev(), &[].into()).await.unwrap();
+    let kept = stored.references.keepers(&["0", "100", "none"].map(|name| SnapshotId(name.into()))).await.unwrap();
+    assert_eq!(kept.values().map(|kept| kept.run).collect::<Vec<_>>(), [runs[1].summary.run, runs[0].summary.run]);
 }
 
 /// Uploads the blob `text`, and returns its file.
 async fn upload(dir: &Path) -> (Blobs, PathBuf) {
     let (blobs, hash) = (Blobs::open(dir, None, 100).await.unwrap(), hash("text"));
     blobs.put(&hash, BlobKind::Source, futures_util::stream::iter([Ok::<_, Infallible>("text".into())])).await.unwrap();
-    (blobs, dir.join(&hash.as_str()[..2]).join(hash.as_str()))
+    (blobs, file_of(dir, "text"))
 }
 
 #[tokio::test]
@@ -90,8 +149,8 @@ async fn an_upload_that_finds_a_blob_renews_it() {
         if is_renewed {
             upload(dir.path()).await;
         }
-        blobs.remove(&hash("text"), 1_000).await.unwrap();
-        assert_eq!(blobs.list().await.unwrap().len(), usize::from(is_renewed));
+        blobs.remove(&StoredBlob { hash: hash("text"), bytes: 4, tenants: Vec::new() }, 1_000).await.unwrap();
+        assert_eq!(blobs.list().count().await > 0, is_renewed);
     }
 }
 

@@ -1,13 +1,13 @@
 //! The cleanup of this machine's runs, by the same rules as on a fleet (P27).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use longshore_coordinator::api::types::ListedSnapshot;
 use longshore_coordinator::blobs::Blobs;
 use longshore_coordinator::history::{Owner, UpWriter};
 use longshore_coordinator::logs::chunks::ChunkFiles;
-use longshore_coordinator::retention::{Garbage, Inventory, KeptRun, OwnRuns, Retention};
+use longshore_coordinator::retention::{Garbage, Inventory, KeptRun, OwnRuns, References, Retention};
 use longshore_core::view::{RunSummary, SnapshotView};
 use longshore_engine::HostCache;
 use longshore_engine::prelude::*;
@@ -86,11 +86,13 @@ impl Cleanup<'_> {
     pub(crate) async fn collect(&self, inventory: &mut Inventory, dry_run: bool) -> Result<Collected, Failure> {
         let (history, retention, now) = (self.state.history(), limits(self.keep), wall_ms());
         let (blobs, before) = (Blobs::without_uploads(&history.blobs()), retention.uploaded_before(now));
-        let mut listed = blobs.list().await.map_err(|error| self.failed(&error))?;
+        inventory.begin().await.map_err(|error| self.failed(&error))?;
+        inventory.references.list(&blobs).await.map_err(|error| self.failed(&error))?;
         let (mut runs, mut all_read) = inventory.of_history(history).await.map_err(|error| self.failed(&error))?;
         let pins = history.pins().await.map_err(|error| self.failed(&error))?;
         let is_protected = |run: &RunSummary| pins.contains(&run.run) || !self.applies_to(run);
-        let mut expired: BTreeSet<RunId> = retention.expired(&runs, is_protected, &listed, now).into_iter().collect();
+        let expired = retention.expired(&runs, is_protected, &mut inventory.references, now).await;
+        let mut expired = BTreeSet::from_iter(expired.map_err(|error| self.failed(&error))?);
         let (up, held_by_up) = self.lock_up(&mut expired, dry_run).await?;
         let caches = if dry_run {
             Unused::among(&runs, all_read, &mut expired).caches
@@ -101,20 +103,21 @@ impl Cleanup<'_> {
             runs.retain(|run| expired.contains(&run.summary.run));
             runs.extend(staying);
             all_read &= is_complete;
-            self.remove_from_engine(&runs, all_read, &mut expired.clone()).await?
+            self.remove_from_engine(&runs, &mut inventory.references, all_read, &mut expired.clone()).await?
         } else {
             // The runs go last: only they know that these things are ours, and the Engine may be away.
-            let caches = self.remove_from_engine(&runs, all_read, &mut expired).await?;
+            let caches = self.remove_from_engine(&runs, &mut inventory.references, all_read, &mut expired).await?;
             self.delete(&runs, &mut expired, up.as_ref().map(|(_, writer)| writer)).await?;
             caches
         };
         if let Some((_lock, writer)) = up {
             writer.close().await;
         }
-        listed.retain(|_, _| all_read);
-        let (garbage, unused) = Garbage::of(&runs, &expired, listed, before);
-        for blob in unused.iter().filter(|_| !dry_run) {
-            blobs.remove(blob, before).await.map_err(|error| self.failed(&error))?;
+        let references = &mut inventory.references;
+        let mut garbage = Garbage::of(&runs, &expired, references).await.map_err(|error| self.failed(&error))?;
+        if all_read {
+            let added = garbage.add_blobs(references, before, &BTreeSet::new(), (!dry_run).then_some(&blobs)).await;
+            added.map_err(|error| self.failed(&error))?;
         }
         let pinned = runs.into_iter().map(|run| run.summary).filter(|run| pins.contains(&run.run)).collect();
         let mut collected = Collected { garbage: Garbage { pinned, ..garbage }, held_by_up, ..Collected::default() };
@@ -164,26 +167,35 @@ impl Cleanup<'_> {
     async fn remove_from_engine(
         &self,
         runs: &[KeptRun],
+        references: &mut References,
         all_read: bool,
         expired: &mut BTreeSet<RunId>,
     ) -> Result<BTreeSet<HostCache>, Failure> {
-        self.remove_snapshots(runs, expired).await?;
+        references.choose(runs.iter(), expired).await.map_err(|error| self.failed(&error))?;
+        self.remove_snapshots(references, expired).await?;
         Ok(Unused::among(runs, all_read, expired).remove(expired, self.docker).await)
     }
 
-    async fn remove_snapshots(&self, runs: &[KeptRun], expired: &mut BTreeSet<RunId>) -> Result<(), Failure> {
-        let (Garbage { snapshots, .. }, _) = Garbage::of(runs, expired, BTreeMap::new(), 0);
-        if snapshots.is_empty() {
+    async fn remove_snapshots(
+        &self,
+        references: &mut References,
+        expired: &mut BTreeSet<RunId>,
+    ) -> Result<(), Failure> {
+        let mut page = references.unused_snapshots(None).await.map_err(|error| self.failed(&error))?;
+        if page.is_empty() {
             return Ok(());
         }
         let found = find_engine(self.docker).await?;
-        for (snapshot, kept) in &snapshots {
-            if let Err(error) = found.engine.remove_snapshot(snapshot).await {
-                tracing::warn!(%snapshot, %error, "cannot remove a snapshot, so its run stays");
-                expired.remove(&kept.run);
-            } else if kept.engine != found.info.id {
-                tracing::warn!(%snapshot, engine = %kept.engine, "a snapshot may be left on another Engine");
+        while !page.is_empty() {
+            for (snapshot, kept) in &page {
+                if let Err(error) = found.engine.remove_snapshot(snapshot).await {
+                    tracing::warn!(%snapshot, %error, "cannot remove a snapshot, so its run stays");
+                    expired.remove(&kept.run);
+                } else if kept.engine != found.info.id {
+                    tracing::warn!(%snapshot, engine = %kept.engine, "a snapshot may be left on another Engine");
+                }
             }
+            page = references.unused_snapshots(page.last()).await.map_err(|error| self.failed(&error))?;
         }
         Ok(())
     }
@@ -221,11 +233,12 @@ impl Cleanup<'_> {
 /// All snapshots on the Engine, also those of fleets and of other state directories.
 pub(crate) async fn snapshots(state: &StateDir, docker: Option<&str>) -> Result<Vec<ListedSnapshot>, Failure> {
     let here = find_engine(docker).await?.engine.snapshots().await.map_err(|error| engine_failure(&error))?;
-    let inventory = Inventory::default().of_history(state.history()).await;
-    let (runs, _) = inventory.map_err(|error| unusable(state.root(), &error))?;
+    let (mut inventory, failed) = (Inventory::default(), |error| unusable(state.root(), &error));
+    let (runs, _) = inventory.of_history(state.history()).await.map_err(failed)?;
     let is_at_work = |run: &&KeptRun| run.summary.outcome.is_none() && !run.summary.interrupted;
     let at_work: BTreeSet<RunId> = runs.iter().filter(is_at_work).map(|run| run.summary.run).collect();
-    let mut kept: BTreeMap<_, _> = runs.into_iter().rev().flat_map(|run| run.snapshots).collect();
+    inventory.references.choose(runs.iter(), &BTreeSet::new()).await.map_err(failed)?;
+    let mut kept = inventory.references.keepers(&here).await.map_err(failed)?;
     let listed = here.into_iter().map(|snapshot| {
         let kept_by = kept.remove(&snapshot);
         let needed = kept_by.as_ref().is_some_and(|kept| at_work.contains(&kept.run));

@@ -1,4 +1,5 @@
-//! A million rows that do nothing, with a restart of the coordinator in the middle. As in [`noop`], only the Engines are fake.
+//! A million rows that do nothing, with a restart of the coordinator in the middle; and rows with outputs.
+//! As in [`noop`], only the Engines are fake.
 
 use std::time::{Duration, Instant};
 
@@ -94,6 +95,59 @@ impl Row for Million {
     async fn finish(self) -> Result<()> {
         Ok(())
     }
+}
+
+/// Each output is a file that is synced, so a million would take an hour.
+const MANY_OUTPUTS: u64 = 100_000;
+
+/// Rows that each hand out a file of their own, and then a cleanup, which must know them all.
+pub(crate) struct RowOutputs(Testbed);
+
+impl Row for RowOutputs {
+    const FIGURES: &'static [Figure] = &[Figure {
+        name: "row-outputs",
+        title: "largest memory of the coordinator during 100,000 rows with an output each, and a cleanup",
+        unit: "MiB",
+        baseline: "10,000 rows",
+        goal: Goal::RatioAtMost(1.5),
+        limit: None,
+    }];
+
+    const IS_LONG: bool = true;
+
+    async fn set_up(testbed: &Testbed) -> Result<Self> {
+        Ok(Self(testbed.clone()))
+    }
+
+    async fn ours(&mut self) -> Result<Vec<f64>> {
+        with_outputs(&self.0, MANY_OUTPUTS).await
+    }
+
+    async fn baseline(&mut self) -> Result<Vec<f64>> {
+        with_outputs(&self.0, FEW).await
+    }
+
+    fn settings(&self) -> String {
+        "one run with a fake Engine, a new coordinator and store for each side; no two outputs are equal".to_owned()
+    }
+
+    async fn finish(self) -> Result<()> {
+        Ok(())
+    }
+}
+
+async fn with_outputs(testbed: &Testbed, rows: u64) -> Result<Vec<f64>> {
+    let mut fleet = testbed.start_coordinator().await;
+    let workers = noop::start_workers(testbed, &fleet).await?;
+    let step = "name: s, image: nothing, env: {N: '${{ row.n }}'}, run: 'echo $N > /out', outputs: [/out]";
+    let pipeline = format!("name: rows\nsteps: [{{{step}, for_each: {{range: {rows}}}}}]");
+    let run = client::prepare(&pipeline)?.send(&fleet).await?;
+    passed(&fleet, run, rows).await?;
+    client::http()?.post(fleet.url("/v1/gc")).timeout(PATIENCE).send().await?.error_for_status()?;
+    let peak = peak_mib(fleet.coordinator().pid())?;
+    noop::stop_workers(workers).await?;
+    fleet.kill_coordinator().await;
+    Ok(vec![peak])
 }
 
 /// The figures, and the rate of the first tenth.

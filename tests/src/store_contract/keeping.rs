@@ -48,7 +48,8 @@ pub async fn p25_a_key_leads_to_its_newest_record(database: &impl TestDatabase) 
         [CacheRecord { pushed: Some(Location::Registry { reference: "r".to_owned() }), ..record(7, RunId::new()) }];
     store.save(epoch, &records(newer.clone())).await.unwrap();
     assert_eq!(store.cache_records(&[key(7), key(600)]).await.unwrap(), newer);
-    assert_eq!(store.pushed_records().await.unwrap(), newer);
+    assert_eq!(store.pushed_records(None, 9).await.unwrap(), newer);
+    assert_eq!(store.pushed_records(Some(&key(7)), 9).await.unwrap(), []);
     assert_eq!(store.cache_records(&(0..700).map(key).collect::<Vec<_>>()).await.unwrap().len(), 600);
 }
 

@@ -23,8 +23,23 @@ impl SqlStore {
         Ok(readable(&rows))
     }
 
-    pub(super) async fn pushed_records(&self) -> Result<Vec<CacheRecord>, StoreError> {
-        Ok(readable(&sqlx::query_as("SELECT record FROM cache WHERE pushed").fetch_all(&self.readers).await?))
+    pub(super) async fn pushed_records(
+        &self,
+        after: Option<&CacheKey>,
+        limit: u32,
+    ) -> Result<Vec<CacheRecord>, StoreError> {
+        let mut after = after.map(ToString::to_string).unwrap_or_default();
+        loop {
+            let query = sqlx::query_as("SELECT key, record FROM cache WHERE pushed AND key > $1 ORDER BY key LIMIT $2");
+            let rows: Vec<(String, String)> =
+                query.bind(&after).bind(i64::from(limit)).fetch_all(&self.readers).await?;
+            let (mut keys, records): (Vec<_>, Vec<_>) = rows.into_iter().map(|(key, record)| (key, (record,))).unzip();
+            // An empty page is the last, so one of damaged records is passed over.
+            match (readable(&records), keys.pop()) {
+                (records, Some(last)) if records.is_empty() => after = last,
+                (records, _) => return Ok(records),
+            }
+        }
     }
 
     #[allow(dead_code, reason = "only `longshore up` is asked, which has no Postgres")]

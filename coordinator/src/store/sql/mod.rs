@@ -179,8 +179,8 @@ impl Store for SqlStore {
         within(WRITE_MAX, self.cache_records(keys))
     }
 
-    fn pushed_records(&self) -> Answer<'_, Vec<CacheRecord>> {
-        within(READ_MAX, self.pushed_records())
+    fn pushed_records<'a>(&'a self, after: Option<&'a CacheKey>, limit: u32) -> Answer<'a, Vec<CacheRecord>> {
+        within(READ_MAX, self.pushed_records(after, limit))
     }
 
     fn secret<'a>(&'a self, tenant: &'a str, name: &'a str) -> Answer<'a, Option<Sealed>> {

@@ -283,8 +283,11 @@ impl Store for SimStore {
         self.read(move |tables| Ok(keys.iter().filter_map(|key| tables.cache.get(key).cloned()).collect()))
     }
 
-    fn pushed_records(&self) -> Answer<'_, Vec<CacheRecord>> {
-        self.read(move |tables| Ok(tables.cache.values().filter(|record| record.pushed.is_some()).cloned().collect()))
+    fn pushed_records<'a>(&'a self, after: Option<&'a CacheKey>, limit: u32) -> Answer<'a, Vec<CacheRecord>> {
+        self.read(move |tables| {
+            let pushed = tables.cache.values().filter(|record| record.pushed.is_some() && Some(&record.key) > after);
+            Ok(pushed.take(limit as usize).cloned().collect())
+        })
     }
 
     fn result<'a>(&'a self, run: RunId, step: &'a StepName, id: RowId) -> Answer<'a, Option<StoredResult>> {
