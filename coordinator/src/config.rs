@@ -18,6 +18,7 @@ use crate::shared_dir;
 use crate::store::Store;
 use crate::store::postgres::{PostgresAddress, PostgresStore};
 use crate::store::sqlite::SqliteStore;
+use crate::tls::Certificate;
 
 /// The largest packed source directory or layer. Larger ones belong into a registry.
 pub const BLOB_BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
@@ -47,9 +48,13 @@ pub struct Config {
     pub blob_bytes_max: u64,
     /// Address of the HTTP API. `None`: it is only called in process.
     pub listen: Option<SocketAddr>,
-    /// URL of this API for the fleet's other coordinators, `http://host:port`. Standbys forward requests to it that
+    /// URL of this API for the fleet's other coordinators, with `http://` or `https://`. Standbys forward requests to it that
     /// only the leader can serve. `None`: they do not.
     pub advertise: Option<String>,
+    /// With it, the API speaks TLS.
+    pub tls: Option<Arc<Certificate>>,
+    /// P33: whether only workers with a pass get secrets and blobs, and only those of their own attempts.
+    pub strict_workers: bool,
     /// Who may use the API.
     pub tokens: Tokens,
     /// How much each tenant may have open.
@@ -80,6 +85,8 @@ impl Config {
             blob_bytes_max: BLOB_BYTES_MAX,
             listen: None,
             advertise: None,
+            tls: None,
+            strict_workers: false,
             tokens: Tokens::default(),
             limits: TenantLimits::default(),
             deliver_webhooks: false,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::serve::ListenerExt as _;
+use axum::middleware::from_fn;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use longshore_protocol::Epoch;
@@ -21,6 +21,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+use crate::api::port::{Peer, Port, require_tls};
 use crate::api::{self, ApiState, Forwarder, Live};
 use crate::blobs::Blobs;
 use crate::config::Config;
@@ -32,6 +33,7 @@ use crate::logs::chunks::ChunkFiles;
 use crate::page;
 use crate::retention::{Collector, OwnRuns};
 use crate::store::epoch::RENEW;
+use crate::tls::Certificate;
 
 /// How often a standby tries to take the epoch: six times while it lapses.
 const STANDBY_INTERVAL: Duration = Duration::from_millis(500);
@@ -50,6 +52,7 @@ pub struct Coordinator {
     commands: mpsc::Receiver<Request>,
     leading: watch::Sender<bool>,
     listener: Option<TcpListener>,
+    tls: Option<Arc<Certificate>>,
     /// How the store names this process to others while it leads.
     holder: String,
     closing: CancellationToken,
@@ -85,7 +88,7 @@ impl Coordinator {
         let connection = broker.clone();
         let lease = config.lease();
         let topology = Topology::new(config.prefix, lease);
-        let Config { core, tick, history, deliver_webhooks, .. } = config;
+        let Config { core, tick, history, deliver_webhooks, strict_workers, tls, .. } = config;
         let secrets = Arc::new(config.secrets);
         let driver = Shared {
             broker,
@@ -100,6 +103,7 @@ impl Coordinator {
             tick,
             lease,
             deliver_webhooks,
+            strict_workers,
             workers,
         };
         let collector = config.retention.map(|retention| {
@@ -112,18 +116,18 @@ impl Coordinator {
             workers: workers_seen,
             leading: leading_seen,
             broker_connected: Arc::new(move || connection.connected()),
-            forwarder: config.advertise.clone().map(Forwarder::new),
+            forwarder: config.advertise.clone().map(|own| Forwarder::new(own, tls.clone())),
             collector: collector.clone(),
             closing: closing.clone(),
         };
         let api = ApiState::new(driver.store.clone(), blobs, driver.chunks.clone())
             .with_live(live)
             .with_history(driver.history.clone())
-            .with_accounts(config.tokens, config.limits)
+            .with_accounts(config.tokens, config.limits, strict_workers)
             .with_secrets(Arc::clone(&driver.secrets))
             .with_metrics(config.metrics);
         let holder = config.advertise.unwrap_or_else(|| format!("process {}", std::process::id()));
-        Ok(Self { driver, api, collector, commands, leading, listener, holder, closing })
+        Ok(Self { driver, api, collector, commands, leading, listener, tls, holder, closing })
     }
 
     /// The HTTP API and the page, which can also be called in process. Requests that change something wait until this
@@ -152,7 +156,10 @@ impl Coordinator {
         // If this future is dropped before its end, the server and its streams must end too.
         let _guard = self.closing.clone().drop_guard();
         let router = self.router();
-        let server = self.listener.take().map(|listener| process::spawn(serve(listener, router, self.closing.clone())));
+        let server = self
+            .listener
+            .take()
+            .map(|listener| process::spawn(serve(listener, self.tls.take(), router, self.closing.clone())));
         let upkeep = process::spawn(drain_metrics(self.api.metrics(), self.closing.clone()));
         let cleanup = self.collector.take().map(|collector| {
             process::spawn(self.closing.clone().run_until_cancelled_owned(async move { collector.run().await }))
@@ -226,10 +233,18 @@ async fn bind(config: &Config) -> Result<Option<TcpListener>, CoordinatorError> 
     listener.map(Some).map_err(|error| CoordinatorError::Listen { address, error })
 }
 
-async fn serve(listener: TcpListener, router: Router, closing: CancellationToken) -> std::io::Result<()> {
-    // Otherwise a small body waits until the client has acknowledged the headers, up to 40 ms.
-    let listener = listener.tap_io(|stream| drop(stream.set_nodelay(true)));
-    axum::serve(listener, router).with_graceful_shutdown(closing.cancelled_owned()).await
+async fn serve(
+    listener: TcpListener,
+    tls: Option<Arc<Certificate>>,
+    mut router: Router,
+    closing: CancellationToken,
+) -> std::io::Result<()> {
+    if tls.is_some() {
+        router = router.layer(from_fn(require_tls));
+    }
+    let (port, service) =
+        (Port::new(listener, tls.map(Certificate::acceptor)), router.into_make_service_with_connect_info::<Peer>());
+    axum::serve(port, service).with_graceful_shutdown(closing.cancelled_owned()).await
 }
 
 /// Lets requests finish, but not for ever.

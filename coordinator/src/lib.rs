@@ -43,6 +43,7 @@ mod secrets;
 mod shared_dir;
 pub mod sources;
 pub mod store;
+mod tls;
 pub mod webhooks;
 
 pub use accounts::Tokens;
@@ -51,3 +52,4 @@ pub use coordinator::Coordinator;
 pub use error::CoordinatorError;
 pub use past::{PastRun, past, past_lineage, reader};
 pub use secrets::{SecretSource, SecretsKey};
+pub use tls::Certificate;

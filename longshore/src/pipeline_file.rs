@@ -34,8 +34,18 @@ pub(crate) struct Prepared {
 
 /// Reads a pipeline file, or stdin for `-`, and prints its warnings. `run` and `name` are those of the run that it is for.
 pub(crate) fn read(args: &PipelineArgs, run: Option<RunId>, name: Option<&str>) -> Result<Pipeline, Failure> {
+    plan(args, &text_of(&args.file)?, run, name)
+}
+
+/// The same with the file's text.
+pub(crate) fn plan(
+    args: &PipelineArgs,
+    text: &str,
+    run: Option<RunId>,
+    name: Option<&str>,
+) -> Result<Pipeline, Failure> {
     let submission = Submission { parameters: args.set.clone(), ..submission(directory_of(&args.file), run, name) };
-    let planned = pipeline::parse_for(&submission, &args.file.display().to_string(), &text_of(&args.file)?)?;
+    let planned = pipeline::parse_for(&submission, &args.file.display().to_string(), text)?;
     accept(planned, submission.name, &args.select)
 }
 
@@ -68,7 +78,7 @@ pub(crate) fn directory_of(file: &Path) -> &Path {
     file.parent().unwrap_or(Path::new(""))
 }
 
-fn text_of(path: &Path) -> Result<String, Failure> {
+pub(crate) fn text_of(path: &Path) -> Result<String, Failure> {
     let name = path.display().to_string();
     let cannot_read = |error: std::io::Error| match error.kind() {
         ErrorKind::IsADirectory => Failure::input(format!("{name} is a directory")).hint("name a pipeline file in it"),

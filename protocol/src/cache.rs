@@ -88,6 +88,7 @@ impl<'a> Recipe<'a> {
 fn deciding(features: &Features) -> Features {
     let mut features = Features { build: None, ..features.clone() }; // the build counts as the image
     features.fresh = false;
+    features.disk_bytes = None;
     features.shape.shm_bytes = None;
     features.shape.ulimits.clear();
     for build in features.services.iter_mut().filter_map(|service| service.build.as_mut()) {

@@ -29,6 +29,8 @@ pub enum Capability {
     Fresh,
     /// It has devices for `resources.gpus`. Since 0.3.0. Only the steps that use them need it, not their whole run.
     Gpus,
+    /// It knows `sudo`, `resources.disk`, and the networks `internet` and `allow`. Since 0.3.0.
+    Guards,
     /// A name from a later version. No worker of this one has it.
     #[serde(other)]
     Unknown,
@@ -44,6 +46,7 @@ impl Capability {
             Self::Rows => "`for_each`",
             Self::Fresh => "`fresh`",
             Self::Gpus => "`resources.gpus`",
+            Self::Guards => "`sudo`, `resources.disk`, or the network `internet` or `allow`",
             Self::Unknown => "something of a later version",
         }
     }
@@ -168,7 +171,7 @@ mod tests {
         let own = Capabilities::of_this_version();
         assert_eq!(
             serde_json::to_string(&own).unwrap(),
-            r#"["transfers","features","chained_builds","rows","fresh","gpus"]"#
+            r#"["transfers","features","chained_builds","rows","fresh","gpus","guards"]"#
         );
         assert!(own.covers(read(r#"["chained_builds"]"#)));
         assert!(!own.covers(read(r#"["chained_builds", "teleport"]"#)));

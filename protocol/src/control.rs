@@ -57,6 +57,9 @@ pub enum Control {
         claim: AttemptId,
         /// The secrets, or why there are none.
         answer: SecretsAnswer,
+        /// There are none because the worker has no pass (P33). One that can get a pass asks again.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        lacks_pass: bool,
     },
     /// The attempt is no longer wanted. The worker ends it (TERM, grace, KILL) and reports `finished` as cancelled. It
     /// ignores this for an attempt that has ended.

@@ -13,6 +13,7 @@ use crate::capacity::Capacity;
 use crate::features::{ImageContents, Outputs};
 use crate::hashes::ImageHash;
 use crate::ids::{EngineId, Incarnation, PoolName, RunId, WorkerId};
+use crate::observed::Observed;
 use crate::outcome::Outcome;
 use crate::output::Offsets;
 use crate::reuse::ContainerUse;
@@ -163,6 +164,9 @@ pub struct AttemptResult {
     /// Of a row: where its container came from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub container_use: Option<ContainerUse>,
+    /// The limits that it hit, and the hosts that it asked for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub observed: Option<Box<Observed>>,
 }
 
 impl AttemptResult {
@@ -181,6 +185,7 @@ impl AttemptResult {
             other_images: ImageContents::new(),
             outputs: None,
             container_use: None,
+            observed: None,
         }
     }
 }

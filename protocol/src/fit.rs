@@ -31,6 +31,7 @@ impl MadeWith {
             (self.tenant != tenant, "it belongs to another tenant"),
             (self.network != step.network, "it has another network"),
             (step.features.shape.gpus > 0, "devices are given only to a new container"),
+            (self.shape.sudo != step.features.shape.sudo, "only one of the two has `sudo`"),
             (self.shape != step.features.shape, "it has other `caches`, `shm`, `tmpfs` or `ulimits`"),
             (!step.features.shares_containers(), "it does not know the step's services"),
             (step.features.entrypoint, "only an image or a snapshot says what the entrypoint is"),

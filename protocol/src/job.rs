@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::capabilities::Capabilities;
 use crate::capacity::{Size, millicpus};
-use crate::features::Features;
+use crate::features::{Build, Features};
 use crate::hashes::{BlobHash, ImageHash};
 use crate::ids::{Attempt, Epoch, ExecutionId, PoolName, RunId, Shard, StepName};
 pub use crate::resources::Resources;
@@ -155,6 +155,21 @@ pub struct StepSpec {
     /// What it has beside its command.
     #[serde(rename = "extras", default, skip_serializing_if = "Features::is_empty")]
     pub features: Features,
+}
+
+impl StepSpec {
+    /// The blobs that a worker reads for it.
+    pub fn blobs(&self) -> impl Iterator<Item = &BlobHash> {
+        let contexts =
+            self.features.builds().flat_map(Build::with_parents).filter_map(|build| Some(&build.blob.as_ref()?.0));
+        let inputs = self.features.inputs.iter().map(|input| &input.files.blob);
+        self.sources.iter().map(|source| &source.blob).chain(contexts).chain(inputs)
+    }
+
+    /// Whether it can reach anything but its own services.
+    pub fn has_network(&self) -> bool {
+        self.network != Network::None || self.features.egress.is_some()
+    }
 }
 
 /// A script for a shell, or an argv without one.

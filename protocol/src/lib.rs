@@ -43,14 +43,17 @@ pub mod ids;
 pub mod job;
 pub mod lease;
 pub mod metric;
+pub mod observed;
 pub mod outcome;
 pub mod output;
+pub mod pass;
+pub mod policy;
 pub mod process;
 mod resources;
 pub mod reuse;
 pub mod secret;
 pub mod snapshot;
-mod tls;
+pub mod tls;
 pub mod topology;
 pub mod transfer;
 pub mod version;
@@ -60,3 +63,6 @@ pub use hashes::{BlobHash, ImageHash};
 pub use ids::{Attempt, EngineId, Epoch, ExecutionId, Fence, Incarnation, PoolName, RunId, Shard, StepName, WorkerId};
 pub use outcome::{InfraCause, InfraStage, Outcome};
 pub use snapshot::SnapshotId;
+
+/// The tenant of a coordinator's `--token`, and of all runs if there are no tokens.
+pub const DEFAULT_TENANT: &str = "default";

@@ -37,6 +37,8 @@ pub enum ContainerUse {
     PortHeld,
     /// Cleaning or resetting a container failed.
     ResetFailed,
+    /// The worker runs steps under another runtime.
+    Runtime,
     /// A name from a later version.
     #[serde(other)]
     Unknown,
@@ -61,6 +63,7 @@ impl ContainerUse {
             Self::Worn => "earlier steps had left too many files to compare",
             Self::PortHeld => "a TCP connection of an earlier row still held its port",
             Self::ResetFailed => "the container could not be cleaned or reset (see the worker's debug log)",
+            Self::Runtime => "the worker has `--runtime`",
             Self::Unknown => "a reason that this version does not know",
         })
     }

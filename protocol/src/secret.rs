@@ -86,6 +86,11 @@ impl fmt::Debug for PrivateKey {
 pub struct PublicKey(String);
 
 impl PublicKey {
+    /// The key in base64.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
     /// `None` if this is no key.
     pub fn seal<T: Serialize>(&self, content: &T) -> Option<Sealed> {
         let key = crypto_box::PublicKey::from_slice(&STANDARD.decode(&self.0).ok()?).ok()?;

@@ -39,6 +39,14 @@ impl SnapshotId {
         Self(format!("longshore/image:{image}"))
     }
 
+    /// Whether a reference names a snapshot or a built image, in any spelling. Those have the files of some tenant.
+    pub fn is_named_by(reference: &str) -> bool {
+        let short = ["docker.io/", "index.docker.io/"].iter().find_map(|hub| reference.strip_prefix(hub));
+        let tag = short.unwrap_or(reference).strip_prefix("longshore/").and_then(|rest| rest.split_once(':'));
+        // Each has a hash or an id there, and no version does.
+        tag.is_some_and(|(_, tag)| tag.bytes().take_while(u8::is_ascii_hexdigit).count() >= 32)
+    }
+
     /// Whether it is a [base image](Self::of_image) from another host.
     pub fn is_image(&self) -> bool {
         self.0.starts_with("longshore/image:")

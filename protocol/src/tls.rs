@@ -15,6 +15,11 @@ pub(crate) fn trusting_the_system() -> io::Result<ClientConfig> {
 
 /// The same, with further authorities in PEM.
 pub(crate) fn trusting_also(pem: &[u8]) -> io::Result<ClientConfig> {
+    authorities(pem).map(trusting)
+}
+
+/// Those of the system, and those in PEM.
+pub fn authorities(pem: &[u8]) -> io::Result<RootCertStore> {
     let mut found = rustls_native_certs::load_native_certs();
     for certificate in CertificateDer::pem_slice_iter(pem) {
         found.certs.push(certificate.map_err(io::Error::other)?);
@@ -24,7 +29,7 @@ pub(crate) fn trusting_also(pem: &[u8]) -> io::Result<ClientConfig> {
         let reason = found.errors.first().map(|error| format!(": {error}")).unwrap_or_default();
         return Err(io::Error::other(format!("found no certificates of authorities on this system{reason}")));
     }
-    Ok(trusting(roots))
+    Ok(roots)
 }
 
 pub(crate) fn trusting(roots: RootCertStore) -> ClientConfig {

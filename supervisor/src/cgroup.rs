@@ -1,35 +1,70 @@
-//! What the kernel counts for the container's memory: how much is in use, and how many processes its OOM killer ended.
+//! What the kernel counts for the container: how much memory is in use, and how often it has enforced a limit.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::mounts::{self, Mount};
 
-/// The file with the count of kills, in cgroup version 1 or 2. It is found once, at the start.
-pub(crate) struct MemoryGroup(Option<PathBuf>);
+/// Where a count is: its controller, its file in cgroup version 1 and in version 2, and its line in both.
+struct Counter {
+    controller: &'static str,
+    files: [&'static str; 2],
+    line: &'static str,
+}
 
-impl MemoryGroup {
+const OOM_KILLS: Counter =
+    Counter { controller: "memory", files: ["memory.oom_control", "memory.events"], line: "oom_kill" };
+const FAILED_FORKS: Counter = Counter { controller: "pids", files: ["pids.events"; 2], line: "max" };
+const THROTTLED: Counter = Counter { controller: "cpu", files: ["cpu.stat"; 2], line: "nr_throttled" };
+
+/// The files with the counts, where the host has them. They are found once, at the start.
+pub(crate) struct Groups {
+    memory: Option<PathBuf>,
+    pids: Option<PathBuf>,
+    cpu: Option<PathBuf>,
+}
+
+/// Since the container began; 0 where the host does not count.
+#[derive(Clone, Copy)]
+pub(crate) struct Counts {
+    /// The kernel counts before it kills: once a process was reaped, its kill is counted.
+    pub(crate) oom_kills: u64,
+    pub(crate) failed_forks: u64,
+    /// Periods in which the container had used up its share of the processors.
+    pub(crate) throttled: u64,
+}
+
+impl Groups {
     pub(crate) fn find() -> Self {
-        let own = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        Self(candidates(&own, &mounts::read()).into_iter().find(|path| kills(path).is_some()))
+        let (own, mounts) = (fs::read_to_string("/proc/self/cgroup").unwrap_or_default(), mounts::read());
+        let find = |it: &Counter| candidates(it, &own, &mounts).into_iter().find(|path| it.read(path).is_some());
+        Self { memory: find(&OOM_KILLS), pids: find(&FAILED_FORKS), cpu: find(&THROTTLED) }
     }
 
-    /// `None` where the host has no counter. The kernel counts before it kills: once a process was reaped, its kill is
-    /// counted.
-    pub(crate) fn oom_kills(&self) -> Option<u64> {
-        kills(self.0.as_deref()?)
+    pub(crate) fn counts(&self) -> Counts {
+        let read = |counter: &Counter, path: Option<&Path>| path.and_then(|path| counter.read(path)).unwrap_or(0);
+        Counts {
+            oom_kills: read(&OOM_KILLS, self.memory.as_deref()),
+            failed_forks: read(&FAILED_FORKS, self.pids.as_deref()),
+            throttled: read(&THROTTLED, self.cpu.as_deref()),
+        }
+    }
+
+    pub(crate) fn knows_memory(&self) -> bool {
+        self.memory.is_some()
     }
 
     /// What the kernel cannot drop to keep a limit, so not the page cache. The group's own peak has that, and spans
     /// all commands of the container.
     pub(crate) fn used_bytes(&self) -> Option<u64> {
-        used_bytes(&fs::read_to_string(self.0.as_deref()?.with_file_name("memory.stat")).ok()?)
+        used_bytes(&fs::read_to_string(self.memory.as_deref()?.with_file_name("memory.stat")).ok()?)
     }
 }
 
-/// A line of `memory.oom_control` (version 1) or `memory.events` (version 2): the same in both.
-fn kills(path: &Path) -> Option<u64> {
-    counter(&fs::read_to_string(path).ok()?, "oom_kill")
+impl Counter {
+    fn read(&self, path: &Path) -> Option<u64> {
+        counter(&fs::read_to_string(path).ok()?, self.line)
+    }
 }
 
 /// `shmem` has the files in memory too.
@@ -43,7 +78,7 @@ fn counter(text: &str, name: &str) -> Option<u64> {
 
 /// Where the file may be. A container sees its own part of the tree, named as on the host or, with a cgroup namespace,
 /// as `/`.
-fn candidates(own: &str, mounts: &[Mount]) -> Vec<PathBuf> {
+fn candidates(counter: &Counter, own: &str, mounts: &[Mount]) -> Vec<PathBuf> {
     let place = |path: &str, mount: &Mount, file: &str| {
         let below = Path::new(path).strip_prefix(&mount.root).unwrap_or(Path::new(""));
         mount.at.join(below).join(file)
@@ -52,13 +87,13 @@ fn candidates(own: &str, mounts: &[Mount]) -> Vec<PathBuf> {
     for line in own.lines() {
         let mut fields = line.splitn(3, ':');
         let (Some(_), Some(controllers), Some(path)) = (fields.next(), fields.next(), fields.next()) else { continue };
-        let is_memory = |list: &str| list.split(',').any(|one| one == "memory");
+        let has_it = |list: &str| list.split(',').any(|one| one == counter.controller);
         for mount in mounts {
-            if mount.kind == "cgroup" && is_memory(controllers) && is_memory(&mount.options) {
-                found.push(place(path, mount, "memory.oom_control"));
+            if mount.kind == "cgroup" && has_it(controllers) && has_it(&mount.options) {
+                found.push(place(path, mount, counter.files[0]));
             }
             if mount.kind == "cgroup2" && controllers.is_empty() {
-                found.push(place(path, mount, "memory.events"));
+                found.push(place(path, mount, counter.files[1]));
             }
         }
     }
@@ -89,11 +124,12 @@ mod tests {
         ];
         let own = "9:cpu:/docker/1\n4:memory:/docker/1\n0::/\n";
         let expected = ["/sys/fs/cgroup/memory/memory.oom_control", "/sys/fs/cgroup/unified/memory.events"];
-        assert_eq!(candidates(own, &hybrid), expected.map(PathBuf::from));
-        let below = candidates("4:memory:/docker/1/inner\n", &hybrid);
+        assert_eq!(candidates(&OOM_KILLS, own, &hybrid), expected.map(PathBuf::from));
+        assert_eq!(candidates(&THROTTLED, own, &hybrid)[0], Path::new("/sys/fs/cgroup/cpu/cpu.stat"));
+        let below = candidates(&OOM_KILLS, "4:memory:/docker/1/inner\n", &hybrid);
         assert_eq!(below, [PathBuf::from("/sys/fs/cgroup/memory/inner/memory.oom_control")]);
         let unified = [mount("cgroup2", "/", "/sys/fs/cgroup", "rw,nsdelegate")];
-        assert_eq!(candidates("0::/\n", &unified), [PathBuf::from("/sys/fs/cgroup/memory.events")]);
-        assert!(candidates("", &hybrid).is_empty());
+        assert_eq!(candidates(&OOM_KILLS, "0::/\n", &unified), [PathBuf::from("/sys/fs/cgroup/memory.events")]);
+        assert!(candidates(&OOM_KILLS, "", &hybrid).is_empty());
     }
 }

@@ -2,23 +2,26 @@
 
 use std::ops::RangeInclusive;
 use std::os::fd::{AsFd, OwnedFd};
+use std::path::Path;
 
 use longshore_supervisor::mask::Masker;
 use longshore_supervisor::wire::{
-    CannotStart, Ended, EndedBy, Exit, Fault, Lease, Offsets, Progress, StartCommand, State, Status, Stop, Stream,
-    Usage,
+    CannotStart, Ended, EndedBy, Exit, Fault, Lease, Offsets, PROXY_PORT, PROXY_SOCKET, Progress, StartCommand, State,
+    Status, Stop, Stream, Usage,
 };
 use rustix::io::Errno;
 use rustix::pipe::{PipeFlags, pipe_with};
 use rustix::process::Uid;
 
-use crate::cgroup::MemoryGroup;
+use crate::cgroup::Groups;
 use crate::clock;
 use crate::directory::Owner;
 use crate::prepare;
 use crate::provide::{self, Provided, SECRET_FAILED};
+use crate::proxy::Proxy;
 use crate::ring::Ring;
 use crate::sys;
+use crate::watch::Watch;
 
 /// KILL is sent again after this. A process that survives it is inside a system call, and ends when that returns;
 /// another one may have been started through the Engine meanwhile.
@@ -85,7 +88,9 @@ pub(crate) struct Command {
     usage: Usage,
     /// When the memory in use is read next. `None` where the host does not say it.
     sample_at_ms: Option<u64>,
-    oom_before: Option<u64>,
+    watch: Watch,
+    /// Until its processes are gone.
+    pub(crate) proxy: Option<Proxy>,
     /// Until its processes are gone.
     provided: Option<Provided>,
     /// Why its files are not as they should be, now that its secrets are gone.
@@ -99,7 +104,7 @@ pub(crate) struct Command {
 pub(crate) const STREAMS: [Stream; 2] = [Stream::Stdout, Stream::Stderr];
 
 impl Command {
-    pub(crate) fn start(start: &StartCommand, memory: &MemoryGroup) -> Result<Self, CannotStart> {
+    pub(crate) fn start(start: &StartCommand, groups: &Groups, socket: &Path) -> Result<Self, CannotStart> {
         let plan = prepare::prepare(start)?;
         let provided = Some(Provided::new(start, Owner { uid: plan.uid, gid: plan.gid })?);
         let io = |error: std::io::Error| CannotStart {
@@ -111,10 +116,17 @@ impl Command {
         let null = prepare::dev_null().map_err(io)?;
         let (out, out_end) = pipe(plan.uid).map_err(io)?;
         let (err, err_end) = pipe(plan.uid).map_err(io)?;
-        let oom_before = memory.oom_kills();
+        let proxy = start.guards.proxy.then(|| Proxy::open(socket.with_file_name(PROXY_SOCKET))).transpose();
+        let proxy = proxy.map_err(|error| CannotStart {
+            id: start.id.clone(),
+            exit: None,
+            reason: format!("its proxy cannot listen at port {PROXY_PORT}: {error}"),
+            fault: Fault::Container,
+        })?;
         let stdio = [null.as_fd(), out_end.as_fd(), err_end.as_fd()];
         // Taken before the start, so that the reported time is never too short.
         let now = clock::boot_ms();
+        let watch = Watch::begin(start, groups, now);
         let pid = sys::spawn(&plan, stdio).map_err(|error| prepare::explain(start, &error))?;
         let secrets = start.secrets.iter().map(|secret| secret.value.as_str());
         let masker = (!start.secrets.is_empty()).then(|| Masker::new(secrets));
@@ -134,8 +146,9 @@ impl Command {
             ran_ms: 0,
             processes_gone: false,
             usage: Usage::default(),
-            sample_at_ms: oom_before.map(|_| now + SAMPLE_MS.start()),
-            oom_before,
+            sample_at_ms: groups.knows_memory().then(|| now + SAMPLE_MS.start()),
+            watch,
+            proxy,
             provided,
             damage: None,
             exit: None,
@@ -236,14 +249,14 @@ impl Command {
         if self.main_status.is_some() {
             return None;
         }
-        let own = [Some(self.limit_at_ms), self.lease.map(|lease| lease.term_at_ms())];
+        let own = [Some(self.limit_at_ms), self.lease.map(|lease| lease.term_at_ms()), Some(self.watch.deadline_ms())];
         let own = own.into_iter().flatten().filter(|_| !self.killed);
         own.chain(self.kill_at_ms).chain(self.sample_at_ms).min()
     }
 
-    fn sample_memory(&mut self, now_ms: u64, memory: &MemoryGroup) {
+    fn sample_memory(&mut self, now_ms: u64, groups: &Groups) {
         if self.sample_at_ms.is_some_and(|at| now_ms >= at) {
-            self.usage.peak_memory_bytes = self.usage.peak_memory_bytes.max(memory.used_bytes());
+            self.usage.peak_memory_bytes = self.usage.peak_memory_bytes.max(groups.used_bytes());
             let pause = (now_ms - self.started_ms) / 10;
             self.sample_at_ms = Some(now_ms + pause.clamp(*SAMPLE_MS.start(), *SAMPLE_MS.end()));
         }
@@ -271,22 +284,26 @@ impl Command {
     }
 
     /// Acts on deadlines and on processes that have ended. Every child that has ended must be reaped before this.
-    pub(crate) fn advance(&mut self, now_ms: u64, memory: &MemoryGroup) {
+    pub(crate) fn advance(&mut self, now_ms: u64, groups: &Groups) {
         if self.main_status.is_none() {
-            self.sample_memory(now_ms, memory);
+            self.sample_memory(now_ms, groups);
+            if !self.killed && self.watch.must_kill(now_ms) {
+                self.terminate(EndedBy::Stopped, now_ms, 0);
+            }
             self.enforce_deadlines(now_ms);
             return;
         }
         if !self.processes_gone {
             self.processes_gone = !sys::signal_all(libc::SIGKILL);
+            self.proxy.take_if(|_| self.processes_gone);
             self.damage = self.provided.take_if(|_| self.processes_gone).and_then(|mut it| it.withdraw().err());
         }
         let Some(mut status) = self.main_status else { return };
         if self.exit.is_none() && self.processes_gone && self.sources.iter().all(|source| source.pipe.is_none()) {
-            let grew = matches!((self.oom_before, memory.oom_kills()), (Some(before), Some(now)) if now > before);
+            let hit = self.watch.end(groups);
             if self.sample_at_ms.is_some() {
                 // The kernel knows the peak of a single process, also between two samples.
-                let seen = self.usage.peak_memory_bytes.max(memory.used_bytes());
+                let seen = self.usage.peak_memory_bytes.max(groups.used_bytes());
                 self.usage.peak_memory_bytes = seen.max(Some(self.usage.max_rss_bytes));
             }
             if let Some(damage) = self.damage.take() {
@@ -298,12 +315,13 @@ impl Command {
             let [stdout, stderr] = &self.sources;
             self.exit = Some(Exit {
                 status,
-                oom_killed: grew && status != Status::Code(0),
+                oom_killed: hit.memory && status != Status::Code(0),
                 ran_ms: self.ran_ms,
                 usage: self.usage,
                 offsets: Offsets { stdout: stdout.ring.have(), stderr: stderr.ring.have() },
                 by: self.by,
                 wrote_summary: provide::has_summary(),
+                hit,
             });
         }
     }
@@ -335,9 +353,10 @@ impl Command {
 /// The reading end does not block; the command's end does. That one belongs to the command's user, as a container
 /// runtime makes it: opening `/dev/stdout` opens the pipe again, which needs the permission.
 fn pipe(uid: u32) -> std::io::Result<(OwnedFd, OwnedFd)> {
-    let (reader, writer) = pipe_with(PipeFlags::CLOEXEC)?;
-    if uid != 0 {
-        rustix::fs::fchown(&writer, Some(Uid::from_raw(uid)), None)?;
+    let (mut reader, mut writer) = pipe_with(PipeFlags::CLOEXEC)?;
+    if uid != 0 && rustix::fs::fchown(&writer, Some(Uid::from_raw(uid)), None).is_err() {
+        // Under gVisor a pipe stays with whoever has made it.
+        (reader, writer) = sys::acting_as(uid, 0, || pipe_with(PipeFlags::CLOEXEC))?;
     }
     rustix::fs::fcntl_setfl(&reader, rustix::fs::OFlags::NONBLOCK)?;
     Ok((reader, writer))

@@ -20,9 +20,10 @@ const NO_FILES: [&str; 3] = ["/dev", "/proc", "/sys"];
 
 /// Sends chunks of the tar (`length u32 LE | bytes`), an empty one, and an [`Extracted`] as JSON. After an error the
 /// worker sees the connection end early. P17: one that reads nothing for `patience` is gone.
-pub(crate) fn send(socket: &Path, request: &Extract, patience: Duration) -> io::Result<()> {
+pub(crate) fn send(socket: &Path, key: &[u8], request: &Extract, patience: Duration) -> io::Result<()> {
     let mut worker = UnixStream::connect(socket)?;
     worker.set_write_timeout(Some(patience))?;
+    worker.write_all(key)?;
     let mut chunks = BufWriter::with_capacity(CHUNK_BYTES, Chunks(&worker));
     let extracted = Packer::pack_all(&mut chunks, &request.patterns, request.bytes_max, |packer, pattern| {
         pack(packer, pattern, &pattern.path_in(request.workdir.as_deref()))

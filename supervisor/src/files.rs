@@ -4,6 +4,7 @@ use std::ffi::{CStr, CString, OsStr};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::fs::{AtFlags, Dir, Mode, OFlags, RenameFlags, Timespec, Timestamps, UTIME_OMIT};
 use rustix::io::Errno;
@@ -11,10 +12,18 @@ use rustix::io::Errno;
 /// How many names of a directory are held at once: some tens of KiB.
 const NAMES_MAX: usize = 512;
 
+/// Set under another runtime: gVisor ignores `O_NOFOLLOW` beside `O_DIRECTORY`.
+pub(crate) static MAY_FOLLOW_LINKS: AtomicBool = AtomicBool::new(false);
+
 /// Opens a directory. The last component may not be a link.
 pub(crate) fn open_dir(at: impl AsFd, name: impl rustix::path::Arg) -> Result<OwnedFd, Errno> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    rustix::fs::openat(at, name, flags, Mode::empty())
+    name.into_with_c_str(|name| {
+        if MAY_FOLLOW_LINKS.load(Ordering::Relaxed) && rustix::fs::readlinkat(&at, name, Vec::new()).is_ok() {
+            return Err(Errno::LOOP);
+        }
+        rustix::fs::openat(&at, name, flags, Mode::empty())
+    })
 }
 
 /// Opens the directory of a file. No link is followed.

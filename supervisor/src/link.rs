@@ -11,6 +11,7 @@ use rustix::net::{
 };
 
 use crate::clock;
+use crate::key::Key;
 
 /// A worker that restarts is back in some 100 ms.
 const RETRY_MS_MIN: u64 = 20;
@@ -55,15 +56,25 @@ struct Connection {
 /// The connection, or the wait for the next one.
 pub(crate) struct Link {
     path: PathBuf,
+    pub(crate) key: Key,
     connection: Option<Connection>,
     retry_at_ms: u64,
     pause_ms: u64,
     scratch: Vec<u8>,
 }
 
+/// A socket that never blocks: a listener that does not accept must not stop the supervisor.
+pub(crate) fn connect_to(path: &Path) -> io::Result<OwnedFd> {
+    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+    let socket = socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;
+    connect(&socket, &SocketAddrUnix::new(path)?)?;
+    Ok(socket)
+}
+
 impl Link {
-    pub(crate) fn new(path: PathBuf) -> Self {
-        Self { path, connection: None, retry_at_ms: 0, pause_ms: RETRY_MS_MIN, scratch: vec![0; READ_BYTES] }
+    pub(crate) fn new(path: PathBuf) -> io::Result<Self> {
+        let (key, scratch) = (Key::read(&path)?, vec![0; READ_BYTES]);
+        Ok(Self { path, key, connection: None, retry_at_ms: 0, pause_ms: RETRY_MS_MIN, scratch })
     }
 
     /// The worker's socket.
@@ -81,21 +92,14 @@ impl Link {
         if self.connection.is_some() || now_ms < self.retry_at_ms {
             return false;
         }
-        let Ok(socket) = self.try_connect() else {
+        let Ok(socket) = connect_to(&self.path) else {
             self.schedule_retry();
             return false;
         };
         let decoder = Decoder::new();
-        self.connection = Some(Connection { socket, decoder, out: Vec::new(), out_sent: 0, greeted: false });
+        self.connection =
+            Some(Connection { socket, decoder, out: self.key.bytes().to_vec(), out_sent: 0, greeted: false });
         true
-    }
-
-    fn try_connect(&self) -> io::Result<OwnedFd> {
-        // A listener that does not accept must not block the supervisor.
-        let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-        let socket = socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;
-        connect(&socket, &SocketAddrUnix::new(&self.path)?)?;
-        Ok(socket)
     }
 
     fn schedule_retry(&mut self) {
@@ -111,6 +115,11 @@ impl Link {
 
     pub(crate) fn is_greeted(&self) -> bool {
         self.connection.as_ref().is_some_and(|connection| connection.greeted)
+    }
+
+    /// Whether this is under another runtime.
+    pub(crate) fn has_key(&self) -> bool {
+        !self.key.bytes().is_empty()
     }
 
     /// The worker has sent its hello.

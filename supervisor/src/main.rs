@@ -2,7 +2,8 @@
 //!
 //! Read [`supervisor`], the loop, first. It talks to the worker through a [`link`], starts a [`command`] that was
 //! [`prepare`]d and [`provide`]d for, keeps its output in a [`ring`], [`unpack`]s tars, [`extract`]s files, and
-//! [`clean`]s the container for the next command. A second process of this program may [`probe`] a service.
+//! [`clean`]s the container for the next command. It keeps a [`watch`] on the command's limits, and may offer it a
+//! [`proxy`]. A second process of this program may [`probe`] a service.
 //! There is one thread, for ever: when a step has filled the process table, nothing here needs a new entry to end it.
 
 mod cgroup;
@@ -14,17 +15,20 @@ mod displaced;
 mod extract;
 mod files;
 mod incoming;
+mod key;
 mod link;
 mod mounts;
 mod prepare;
 mod probe;
 mod provide;
+mod proxy;
 mod requests;
 mod ring;
 mod supervisor;
 mod sys;
 mod unpack;
 mod users;
+mod watch;
 
 use std::process::ExitCode;
 

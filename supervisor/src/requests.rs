@@ -64,6 +64,7 @@ impl Supervisor {
     }
 
     fn handle(&mut self, message: ToSupervisor) -> Result<(), Lost> {
+        self.link.key.remove_probes();
         match message {
             ToSupervisor::Hello(_) => return Err(Lost::Garbage),
             ToSupervisor::Start(start) => self.start(&start),
@@ -100,7 +101,12 @@ impl Supervisor {
             ToSupervisor::Extract(request) => {
                 let socket = self.link.path().with_file_name(EXTRACT_SOCKET);
                 // The worker sees an error as the early end of that connection.
-                let _ = extract::send(&socket, &request, Duration::from_millis(self.orphan_ms.max(1)));
+                let _ = extract::send(
+                    &socket,
+                    self.link.key.bytes(),
+                    &request,
+                    Duration::from_millis(self.orphan_ms.max(1)),
+                );
             }
             ToSupervisor::Clean(clean) => {
                 let mut contents = None;
@@ -137,7 +143,7 @@ impl Supervisor {
         }
         self.baseline.note_scratch(&start.volumes);
         self.baseline.note_use();
-        match Command::start(start, &self.memory) {
+        match Command::start(start, &self.groups, self.link.path()) {
             Ok(command) => {
                 let started = Started { id: start.id.clone(), pid: command.pid() };
                 self.link.send(&FromSupervisor::Started(started));

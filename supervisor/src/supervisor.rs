@@ -5,15 +5,17 @@ use std::io;
 use std::path::PathBuf;
 
 use longshore_supervisor::wire::{
-    CannotStart, Exited, FromSupervisor, OUTPUT_BYTES_MAX, State, SupervisorHello, ToSupervisor, VERSION, encode_output,
+    CannotStart, Exited, FromSupervisor, OUTPUT_BYTES_MAX, Started, State, SupervisorHello, ToSupervisor, VERSION,
+    encode_output,
 };
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use crate::cgroup::MemoryGroup;
+use crate::cgroup::Groups;
 use crate::clean::Baseline;
 use crate::clock;
 use crate::command::{Command, STREAMS};
 use crate::link::Link;
+use crate::proxy::Proxy;
 use crate::sys::{self, Reaped, Signals};
 
 /// Poll does not count the time that the host sleeps, and deadlines do. So the loop looks at the clock this often.
@@ -22,6 +24,9 @@ const LOOK_MS_MAX: u64 = 60_000;
 /// How often to look for processes that are to die and are not our children (an `exec` through the Engine): nothing
 /// signals their end.
 const KILLING_MS: u64 = 10;
+
+/// A tenth of what the worker waits.
+const SPEAK_EVERY_MS: u64 = 1000;
 
 /// Why the supervisor ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +40,7 @@ pub(crate) enum End {
 pub(crate) struct Supervisor {
     pub(crate) link: Link,
     pub(crate) signals: Signals,
-    pub(crate) memory: MemoryGroup,
+    pub(crate) groups: Groups,
     pub(crate) baseline: Baseline,
     pub(crate) command: Option<Command>,
     /// The last command, if it did not start.
@@ -49,6 +54,7 @@ pub(crate) struct Supervisor {
     /// Messages that came in the middle of a tar.
     pub(crate) deferred: VecDeque<ToSupervisor>,
     pub(crate) end: Option<End>,
+    speak_at_ms: u64,
     scratch: Vec<u8>,
 }
 
@@ -56,14 +62,16 @@ pub(crate) struct Supervisor {
 struct Ready {
     link: bool,
     streams: [bool; 2],
+    /// As the command's proxy numbers its sockets.
+    proxy: Vec<usize>,
 }
 
 impl Supervisor {
     pub(crate) fn new(socket: PathBuf, orphan_ms: u64) -> io::Result<Self> {
         Ok(Self {
-            link: Link::new(socket),
+            link: Link::new(socket)?,
             signals: Signals::new()?,
-            memory: MemoryGroup::find(),
+            groups: Groups::find(),
             baseline: Baseline::take(),
             command: None,
             refused: None,
@@ -72,6 +80,7 @@ impl Supervisor {
             alone_since_ms: Some(clock::boot_ms()),
             deferred: VecDeque::new(),
             end: None,
+            speak_at_ms: 0,
             scratch: vec![0; OUTPUT_BYTES_MAX],
         })
     }
@@ -101,15 +110,19 @@ impl Supervisor {
                 command.read(which, &mut self.scratch);
             }
         }
+        if let Some(proxy) = self.command.as_mut().and_then(|command| command.proxy.as_mut()) {
+            proxy.advance(&ready.proxy, &mut self.scratch);
+        }
         // One read a turn: a worker that sends without end must not keep the streams waiting.
         if ready.link && self.receive().is_err() {
             self.disconnect();
         }
         let now_ms = clock::boot_ms();
         if let Some(command) = &mut self.command {
-            command.advance(now_ms, &self.memory);
+            command.advance(now_ms, &self.groups);
         }
         self.send_output();
+        self.show_life(now_ms);
         if self.link.flush().is_err() {
             // The worker may have sent something before it closed the connection.
             while matches!(self.receive(), Ok(true)) {}
@@ -144,6 +157,13 @@ impl Supervisor {
             fds.push(PollFd::new(pipe?, PollFlags::IN));
             Some(fds.len() - 1)
         });
+        let proxy = self.command.iter().flat_map(|command| &command.proxy).flat_map(Proxy::interest);
+        let proxy_at: Vec<_> = proxy
+            .map(|(number, socket, flags)| {
+                fds.push(PollFd::from_borrowed_fd(socket, flags));
+                (number, fds.len() - 1)
+            })
+            .collect();
         // An error is a signal that came between, or a lack of memory: either way there is another turn.
         let _ = poll(&mut fds, Some(&timespec(timeout_ms)));
         let is_ready = |at: usize| !fds[at].revents().is_empty();
@@ -154,6 +174,7 @@ impl Supervisor {
         Ready {
             link: link_at.is_some_and(|at| fds[at].revents().intersects(readable)),
             streams: streams_at.map(|at| at.is_some_and(|at| at_once || is_ready(at))),
+            proxy: proxy_at.into_iter().filter(|(_, at)| is_ready(*at)).map(|(number, _)| number).collect(),
         }
     }
 
@@ -187,13 +208,32 @@ impl Supervisor {
             (Some(command), None) => command.state(),
             (None, None) => State::Idle,
         };
-        SupervisorHello { version: VERSION, pid: std::process::id(), state, clean: self.clean, provides: true }
+        SupervisorHello {
+            version: VERSION,
+            pid: std::process::id(),
+            state,
+            clean: self.clean,
+            provides: true,
+            guards: true,
+        }
     }
 
     fn disconnect(&mut self) {
         self.link.close();
         self.deferred.clear();
         self.alone_since_ms.get_or_insert_with(clock::boot_ms);
+    }
+
+    /// Under another runtime a command can stop this process, and with it its own limits. The worker notices the silence.
+    fn show_life(&mut self, now_ms: u64) {
+        if let Some(command) = self.command.as_ref().filter(|command| command.exit.is_none())
+            && self.link.has_key()
+            && self.link.has_room()
+            && now_ms >= self.speak_at_ms
+        {
+            self.speak_at_ms = now_ms + SPEAK_EVERY_MS;
+            self.link.send(&FromSupervisor::Started(Started { id: command.id.clone(), pid: command.pid() }));
+        }
     }
 
     fn send_output(&mut self) {

@@ -5,9 +5,14 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use longshore_engine::HostCache;
+use longshore_protocol::job::StepSpec;
 use longshore_protocol::secret::SecretValue;
 use longshore_protocol::{PoolName, WorkerId};
 use metrics_exporter_prometheus::PrometheusHandle;
+
+use crate::egress::EgressConfig;
+use crate::limits::HostLimits;
 
 /// How long the coordinator counts a silent worker as alive (P8).
 pub const LEASE: Duration = Duration::from_secs(30);
@@ -113,6 +118,14 @@ pub struct Config {
     pub outputs_bytes_max: u64,
     /// Whether it starts privileged services. Whoever can submit such a step has all rights on this host.
     pub allow_privileged: bool,
+    /// The default and the maximum of what a step may use.
+    pub limits: HostLimits,
+    /// What steps reach with the networks `internet` and `allow`.
+    pub egress: EgressConfig,
+    /// The Engine's name of the runtime for the containers of steps. `None`: its default.
+    pub runtime: Option<String>,
+    /// The Unix user whose cache directories it uses, if it serves only that one's own runs.
+    pub caches_of: Option<u32>,
     /// How many containers may be parked, each for a child that continues in it. `None`: as many as there are slots.
     pub parked_max: Option<u32>,
     /// How long a container stays parked.
@@ -164,6 +177,10 @@ impl Config {
             output_bytes_max: OUTPUT_BYTES_MAX,
             outputs_bytes_max: OUTPUTS_BYTES_MAX,
             allow_privileged: false,
+            limits: HostLimits::default(),
+            egress: EgressConfig::default(),
+            runtime: None,
+            caches_of: None,
             parked_max: None,
             parked_for: PARKED_FOR,
             failed_for: Duration::ZERO,
@@ -172,6 +189,16 @@ impl Config {
             orphan: ORPHAN,
             drain: DRAIN,
             leaving: LEAVING,
+        }
+    }
+
+    /// Makes a step what it is on this host.
+    pub(crate) fn adapt(&self, step: &mut StepSpec) {
+        self.limits.fill(step);
+        if let Some(uid) = self.caches_of {
+            for cache in &mut step.features.shape.caches {
+                cache.key = HostCache::key_of_user(&cache.key, uid);
+            }
         }
     }
 

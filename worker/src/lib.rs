@@ -22,8 +22,8 @@
 //! | [`state`] | what all tasks share: attempts, leases, the pool of waiting containers |
 //! | [`disk`] | what survives a crash |
 //! | [`metrics`], [`blobs`] | figures, sources |
-//! | `remote` | clients of the blob store and of registries |
-//! | [`config`], [`policy`], `chain`, `costs`, [`error`], `files` | plain data and rules |
+//! | `remote`, [`egress`] | clients of the blob store and of registries; the proxy of steps |
+//! | [`config`], [`policy`], `limits`, `chain`, `costs`, [`error`], `files` | plain data and rules |
 //!
 //! Below them is the crate [`longshore_engine`]. This crate does not know Docker.
 
@@ -33,8 +33,10 @@ pub mod config;
 mod costs;
 mod debug;
 pub mod disk;
+pub mod egress;
 pub mod error;
 mod files;
+mod limits;
 pub mod metrics;
 pub mod output;
 mod policy;
@@ -48,6 +50,7 @@ mod workspace;
 
 pub use config::{BlobSource, Config, Relay};
 pub use error::WorkerError;
+pub use limits::{HostLimits, Limits};
 pub use metrics::{BUCKETS, METRICS};
 pub use process::worker::Worker;
 pub use remote::registry::check_registry;

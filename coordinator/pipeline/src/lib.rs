@@ -16,6 +16,7 @@
 //!   and [`row_limits`] the limits that it decides;
 //! * [`features`] what a step has beside its command, each read through a [`reader`];
 //! * [`limits`] and [`labels`] the limits of every value, [`units`] durations and sizes;
+//! * [`policy`] what an operator allows in a pool;
 //! * [`normalize`] one spelling for each name, [`select`] the steps that a typed name selects;
 //! * [`diagnostic`] errors with their place in the file and a hint, and [`warnings`]; [`show`] what `longshore plan` prints.
 
@@ -35,6 +36,7 @@ mod members;
 mod model;
 mod normalize;
 mod operators;
+mod policy;
 mod reader;
 mod resolve;
 mod retry;
@@ -63,6 +65,7 @@ pub use model::{
     CacheRule, Concurrency, Parent, Pipeline, PlannedInput, PlannedStep, RunGroup, SnapshotRule, SourceDir, When,
 };
 pub use normalize::{find_name, normalized};
+pub use policy::{StepBreach, breaches, locate, parse_policy};
 pub use retry::{Retry, RetryOn};
 pub use row_limits::Limit;
 pub use rows::{

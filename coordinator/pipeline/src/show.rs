@@ -132,6 +132,8 @@ fn with(step: &PlannedStep, has_rows: bool) -> String {
     if spec.network == Network::Bridge {
         words.push("network bridge".to_owned());
     }
+    words.extend(spec.features.egress.as_ref().map(|egress| format!("network {egress}")));
+    words.extend(spec.features.disk_bytes.map(|bytes| format!("disk {} MiB", bytes >> 20)));
     if let Some(memory) = spec.resources.memory_bytes.filter(|_| is_fixed(Limit::Memory)) {
         words.push(format!("memory {} MiB", memory / 1024 / 1024));
     }
@@ -210,6 +212,7 @@ fn features(step: &PlannedStep) -> Vec<String> {
     list("services", features.services.iter().map(|service| &*service.name).collect());
     list("caches", features.shape.caches.iter().map(|cache| &*cache.path).collect());
     words.extend(features.entrypoint.then(|| "entrypoint".to_owned()));
+    words.extend(features.shape.sudo.then(|| "sudo".to_owned()));
     words.extend(features.fresh.then(|| "fresh".to_owned()));
     words
 }

@@ -85,3 +85,13 @@ impl Grant {
         self.scopes.contains(&scope) || self.scopes.contains(&Scope::Admin)
     }
 }
+
+/// Who has shown a token.
+#[derive(Clone, Debug)]
+pub(crate) struct Holder {
+    pub(crate) grant: Grant,
+    /// For people.
+    pub(crate) name: String,
+    /// The token's id, if it is a stored one.
+    pub(crate) stored: Option<String>,
+}

@@ -1,10 +1,10 @@
 //! A browser that has signed in. Its cookie is a random secret, and the store has only that secret's hash. A session
-//! has no rights of its own: each request looks at its token, so it ends when that is revoked.
+//! has no rights of its own: each request looks at its token, so it ends when that is revoked or expires.
 
 use longshore_core::journal::Millis;
 use serde::{Deserialize, Serialize};
 
-use super::scope::Grant;
+use super::scope::Holder;
 use super::stored::StoredToken;
 use super::tokens::Tokens;
 use crate::random;
@@ -30,32 +30,15 @@ enum SessionToken {
     Configured(String),
 }
 
-/// A session that is not saved yet.
-pub(crate) struct NewSession {
-    pub(crate) secret: String,
-    pub(crate) grant: Grant,
-    pub(crate) changes: DocumentChanges,
-}
-
 impl Session {
-    /// Signs in. `None` if there is no such token.
-    pub(crate) async fn begin(
-        store: &dyn Store,
-        tokens: &Tokens,
-        token: &str,
-        now: Millis,
-    ) -> Result<Option<NewSession>, StoreError> {
+    /// Signs in with a token that is good. Returns the session's secret, and what to save.
+    pub(crate) fn begin(holder: Holder, token: &str, now: Millis) -> (String, DocumentChanges) {
         let secret = random::hex::<32>();
-        let (token, grant) = if let Some(grant) = tokens.grant(token) {
-            (SessionToken::Configured(proof(&secret, &blake3::hash(token.as_bytes())).to_string()), grant.clone())
-        } else if let Some(info) = StoredToken::find(store, token).await? {
-            (SessionToken::Stored(info.id), info.grant)
-        } else {
-            return Ok(None);
-        };
-        let expires_at_ms = now + SESSION_MS;
+        let configured = || SessionToken::Configured(proof(&secret, &blake3::hash(token.as_bytes())).to_string());
+        let (token, expires_at_ms) = (holder.stored.map_or_else(configured, SessionToken::Stored), now + SESSION_MS);
         let document = Document::of(&Self { token, expires_at_ms }, Some(expires_at_ms));
-        Ok(Some(NewSession { changes: [((Kind::Session, id(&secret)), Some(document))].into(), secret, grant }))
+        let changes = [((Kind::Session, id(&secret)), Some(document))].into();
+        (secret, changes)
     }
 
     /// Signs out.
@@ -63,22 +46,22 @@ impl Session {
         [((Kind::Session, id(secret)), None)].into()
     }
 
-    /// What the session with this secret may do now.
-    pub(crate) async fn grant(
+    /// Who has the session with this secret.
+    pub(crate) async fn holder(
         store: &dyn Store,
         tokens: &Tokens,
         secret: &str,
         now: Millis,
-    ) -> Result<Option<Grant>, StoreError> {
+    ) -> Result<Option<Holder>, StoreError> {
         let session: Option<Self> = store.read(Kind::Session, &id(secret)).await?;
         Ok(match session.filter(|session| now < session.expires_at_ms).map(|session| session.token) {
             None => None,
             Some(SessionToken::Stored(id)) => {
-                store.read::<StoredToken>(Kind::Token, &id).await?.map(|stored| stored.info.grant)
+                store.read::<StoredToken>(Kind::Token, &id).await?.and_then(|stored| stored.info.holder(now))
             }
-            Some(SessionToken::Configured(known)) => blake3::Hash::from_hex(known)
-                .ok()
-                .and_then(|known| tokens.find(|hash| proof(secret, hash) == known).cloned()),
+            Some(SessionToken::Configured(known)) => {
+                blake3::Hash::from_hex(known).ok().and_then(|known| tokens.find(|hash| proof(secret, hash) == known))
+            }
         })
     }
 }

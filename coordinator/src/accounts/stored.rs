@@ -4,7 +4,7 @@ use longshore_core::journal::Millis;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::scope::Grant;
+use super::scope::{Grant, Holder};
 use crate::random;
 use crate::store::documents::Kind;
 use crate::store::{Store, StoreError};
@@ -24,6 +24,9 @@ pub struct TokenInfo {
     pub grant: Grant,
     /// When it was added, in milliseconds since the Unix epoch.
     pub created_at_ms: Millis,
+    /// From when on it is refused. `None`: never.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_at_ms: Option<Millis>,
 }
 
 /// The document of a token. With 256 random bits in it, a fast hash is enough.
@@ -33,16 +36,28 @@ pub(crate) struct StoredToken {
     hash: String,
 }
 
+impl TokenInfo {
+    /// `None` once it has expired.
+    pub(crate) fn holder(self, now: Millis) -> Option<Holder> {
+        let Self { id, name, grant, expires_at_ms, .. } = self;
+        expires_at_ms.is_none_or(|end| now < end).then(|| Holder {
+            grant,
+            name: format!("{name} ({id})"),
+            stored: Some(id),
+        })
+    }
+}
+
 impl StoredToken {
     /// A new token: its document, and its text.
-    pub(crate) fn new(name: String, grant: Grant, now: Millis) -> (Self, String) {
+    pub(crate) fn new(name: String, grant: Grant, now: Millis, expires_at_ms: Option<Millis>) -> (Self, String) {
         let id = random::hex::<6>();
         let token = format!("{PREFIX}{id}_{}", random::hex::<32>());
         let hash = blake3::hash(token.as_bytes()).to_string();
-        (Self { info: TokenInfo { id, name, grant, created_at_ms: now }, hash }, token)
+        (Self { info: TokenInfo { id, name, grant, created_at_ms: now, expires_at_ms }, hash }, token)
     }
 
-    /// The token with this text, unless it is revoked.
+    /// The token with this text, unless it is revoked. It may have expired.
     pub(crate) async fn find(store: &dyn Store, token: &str) -> Result<Option<TokenInfo>, StoreError> {
         let Some((id, _)) = token.strip_prefix(PREFIX).and_then(|rest| rest.split_once('_')) else { return Ok(None) };
         let stored: Option<Self> = store.read(Kind::Token, id).await?;

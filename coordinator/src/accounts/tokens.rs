@@ -2,10 +2,9 @@
 
 use std::fmt;
 
-use super::scope::{Grant, Scope};
+use longshore_protocol::DEFAULT_TENANT;
 
-/// The tenant of `--token`, and of all runs if there are no tokens.
-pub const DEFAULT_TENANT: &str = "default";
+use super::scope::{Grant, Holder, Scope};
 
 /// What a token of a tenant could do before there were scopes.
 const USUAL: [Scope; 4] = [Scope::Read, Scope::Submit, Scope::Cancel, Scope::Worker];
@@ -36,6 +35,15 @@ impl Tokens {
         self.with(token, Grant::new(tenant, [Scope::Admin]))
     }
 
+    /// The tokens of tenants no longer serve a worker, which would get the blobs of all.
+    #[must_use]
+    pub fn without_workers(mut self) -> Self {
+        for (_, grant) in self.0.iter_mut().filter(|(_, grant)| grant.allows(Scope::Submit)) {
+            grant.scopes.remove(&Scope::Worker);
+        }
+        self
+    }
+
     /// Whether requests need no token.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -44,13 +52,21 @@ impl Tokens {
     /// What a token allows.
     pub fn grant(&self, token: &str) -> Option<&Grant> {
         let hash = blake3::hash(token.as_bytes());
-        self.find(|known| *known == hash)
+        Some(&self.0[self.position(|known| *known == hash)?].1)
     }
 
-    /// The last token whose hash fits. Looks at all, and hashes compare in constant time, so that the time it takes says
-    /// nothing about a token.
-    pub(super) fn find(&self, fits: impl Fn(&blake3::Hash) -> bool) -> Option<&Grant> {
-        self.0.iter().fold(None, |found, (hash, grant)| if fits(hash) { Some(grant) } else { found })
+    /// Who has the token whose hash fits.
+    pub(crate) fn find(&self, fits: impl Fn(&blake3::Hash) -> bool) -> Option<Holder> {
+        let at = self.position(fits)?;
+        let grant = self.0[at].1.clone();
+        let name =
+            if grant.allows(Scope::Admin) { "--token".to_owned() } else { format!("token {} of --tokens", at + 1) };
+        Some(Holder { grant, name, stored: None })
+    }
+
+    /// The last one. Looks at all, and hashes compare in constant time, so that the time it takes says nothing about a token.
+    fn position(&self, fits: impl Fn(&blake3::Hash) -> bool) -> Option<usize> {
+        self.0.iter().enumerate().fold(None, |found, (at, (hash, _))| if fits(hash) { Some(at) } else { found })
     }
 }
 

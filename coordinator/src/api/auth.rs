@@ -1,5 +1,6 @@
 //! Who sends a request, by its bearer token or its session's cookie, and what they may do.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::extract::{Query, Request, State};
@@ -13,8 +14,9 @@ use serde::Deserialize;
 
 use super::error::ApiError;
 use super::origin::{Sender, names_this_machine, sender};
+use super::port::Peer;
 use super::state::ApiState;
-use crate::accounts::{DEFAULT_TENANT, Grant, Scope, Session, StoredToken};
+use crate::accounts::{DEFAULT_TENANT, Grant, Holder, Scope, Session, StoredToken};
 
 pub(crate) const SESSION_COOKIE: &str = "longshore_session";
 
@@ -22,6 +24,9 @@ pub(crate) const SESSION_COOKIE: &str = "longshore_session";
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
     pub(crate) grant: Grant,
+    /// As in [`Holder`].
+    name: String,
+    stored: Option<String>,
     pub(crate) known_by: KnownBy,
     /// The only tenant whose runs the request is about; `None` for all.
     only: Option<String>,
@@ -44,7 +49,7 @@ struct Tenant {
 
 impl Caller {
     /// An admin's program sees other tenants only if it asks: `longshore cancel last` must not hit their runs.
-    fn new(grant: Grant, known_by: KnownBy, asked: Option<String>) -> Result<Self, ApiError> {
+    fn new(Holder { grant, name, stored }: Holder, known_by: KnownBy, asked: Option<String>) -> Result<Self, ApiError> {
         let is_admin = grant.allows(Scope::Admin);
         let only = match asked.filter(|tenant| !tenant.is_empty()) {
             Some(other) if other != grant.tenant && !is_admin => return Err(ApiError::Forbidden(Scope::Admin)),
@@ -52,7 +57,13 @@ impl Caller {
             None if is_admin && known_by != KnownBy::Token => None,
             None => Some(grant.tenant.clone()),
         };
-        Ok(Self { grant, known_by, only })
+        Ok(Self { grant, name, stored, known_by, only })
+    }
+
+    /// `None` if nobody is asked for a token.
+    pub(super) fn holder(&self) -> Option<Holder> {
+        let (grant, name, stored) = (self.grant.clone(), self.name.clone(), self.stored.clone());
+        (self.known_by != KnownBy::Nothing).then_some(Holder { grant, name, stored })
     }
 
     pub(crate) fn only(&self) -> Option<&str> {
@@ -64,9 +75,9 @@ impl Caller {
     }
 
     /// The tenant for which it submits and keeps secrets. Ignoring that it asked for another would change the wrong one's.
-    pub(super) fn own_tenant(self) -> Result<String, ApiError> {
+    pub(super) fn own_tenant(&self) -> Result<String, ApiError> {
         if self.sees(&self.grant.tenant) {
-            return Ok(self.grant.tenant);
+            return Ok(self.grant.tenant.clone());
         }
         Err(ApiError::BadRequest("this route acts for the token's own tenant; use a token of the other one".to_owned()))
     }
@@ -80,7 +91,7 @@ impl ApiState {
     /// Refuses a request without a valid token or session, and one that another page has forged.
     pub(crate) async fn caller(&self, request: &Parts) -> Result<Caller, ApiError> {
         let (headers, changes) = (&request.headers, !request.method.is_safe());
-        let (grant, known_by) = if self.tokens.is_empty() {
+        let (holder, known_by) = if self.tokens.is_empty() {
             if !names_this_machine(headers) {
                 return Err(ApiError::ForeignHost);
             }
@@ -88,25 +99,41 @@ impl ApiState {
             if sender(headers) == Sender::Foreign && (changes || headers.contains_key(ORIGIN)) {
                 return Err(ApiError::ForeignOrigin);
             }
-            (Some(Grant::new(DEFAULT_TENANT, [Scope::Admin])), KnownBy::Nothing)
+            (
+                Holder { grant: Grant::new(DEFAULT_TENANT, [Scope::Admin]), name: String::new(), stored: None },
+                KnownBy::Nothing,
+            )
         } else if let Some(token) = bearer(headers) {
-            (self.grant_of(token).await?, KnownBy::Token)
+            (self.holder_of(token, Peer::address_of(&request.extensions)).await?, KnownBy::Token)
         } else if let Some(secret) = session_cookie(headers) {
             if changes && sender(headers) != Sender::Own {
                 return Err(ApiError::ForeignOrigin);
             }
-            (Session::grant(&*self.store, &self.tokens, secret, wall_ms()).await?, KnownBy::Session)
+            (
+                Session::holder(&*self.store, &self.tokens, secret, wall_ms()).await?.ok_or(ApiError::Unauthorized)?,
+                KnownBy::Session,
+            )
         } else {
             return Err(ApiError::Unauthorized);
         };
         let asked = Query::<Tenant>::try_from_uri(&request.uri).map(|query| query.0).unwrap_or_default();
-        Caller::new(grant.ok_or(ApiError::Unauthorized)?, known_by, asked.tenant)
+        Caller::new(holder, known_by, asked.tenant)
     }
 
-    async fn grant_of(&self, token: &str) -> Result<Option<Grant>, ApiError> {
-        Ok(match self.tokens.grant(token) {
-            Some(grant) => Some(grant.clone()),
-            None => StoredToken::find(&*self.store, token).await?.map(|info| info.grant),
+    /// Who has a token. Stored ones cannot be guessed, so they work also for an address that has tried too many.
+    pub(crate) async fn holder_of(&self, token: &str, from: Option<IpAddr>) -> Result<Holder, ApiError> {
+        let (now, hash) = (wall_ms(), blake3::hash(token.as_bytes()));
+        if let Some(info) = StoredToken::find(&*self.store, token).await? {
+            return info.holder(now).ok_or(ApiError::Expired);
+        }
+        if from.is_some_and(|from| self.guesses.are_used_up(from, now)) {
+            return Err(ApiError::TooManyGuesses);
+        }
+        self.tokens.find(|known| *known == hash).ok_or_else(|| {
+            if let Some(from) = from {
+                self.guesses.count(from, &hash, now);
+            }
+            ApiError::Unauthorized
         })
     }
 }

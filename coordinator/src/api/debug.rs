@@ -27,7 +27,7 @@ use super::error::ApiError;
 use super::state::ApiState;
 use super::steps::step_of;
 use super::warnings::Lenient;
-use crate::accounts::Scope;
+use crate::accounts::{Action, Scope};
 use crate::driver::request::Request;
 
 /// A whole batch in base64, and its JSON.
@@ -43,6 +43,7 @@ pub(super) async fn open(
 ) -> Result<Response, ApiError> {
     let (Path((run, step)), Lenient(request)) = (path?, request?);
     let (step, view) = step_of(&state.own_run_of(&caller, run).await?, step).await?;
+    state.check_policy_again(run).await?;
     let snapshots = state.command(|reply| Request::Snapshots { reply }).await?;
     let entries = state.store.entries_of_step(run, &step).await?;
     let lineage = blocking(move || lineage(run, view.execution, &entries)).await.map_err(ApiError::Internal)?;
@@ -50,8 +51,10 @@ pub(super) async fn open(
     let session = ExecutionId(Uuid::new_v4());
     // Before the worker is told, so that it finds the session.
     let side = state.sessions.open(session, &DebugOrder { request, lineage })?;
-    let worker = state.command(|reply| Request::Debug { workers, session, reply }).await?;
+    let deed = (Action::Debug, Some(run), step.to_string());
+    let worker = state.audited(&caller, deed, |reply| Request::Debug { workers, session, reply }).await?;
     let worker = worker.ok_or(ApiError::NoWorker(pool))?;
+    state.sessions.assign(session, &worker);
     tracing::info!(%run, %step, %worker, tenant = caller.grant.tenant, "a debug session begins");
     Ok(stream(side.of_user(worker, closing(&state)?)))
 }

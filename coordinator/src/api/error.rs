@@ -5,10 +5,11 @@ use axum::extract::rejection::{BytesRejection, FormRejection, JsonRejection, Pat
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::response::{IntoResponse, Response};
+use longshore_pipeline::StepBreach;
 use longshore_protocol::{BlobHash, PoolName, RunId};
 
 use super::types::{ErrorBody, ErrorDetail, Problem};
-use crate::accounts::Scope;
+use crate::accounts::{GUESSES_MS, Scope};
 use crate::blobs::BlobError;
 use crate::logs::chunks::ChunkError;
 use crate::results::ResultsError;
@@ -29,6 +30,24 @@ pub enum ApiError {
     /// `unauthorized` (401).
     #[error("the request has no valid bearer token")]
     Unauthorized,
+    /// `unauthorized` (401).
+    #[error("the token has expired")]
+    Expired,
+    /// `too_many_guesses` (429).
+    #[error("too many wrong tokens have come from this address")]
+    TooManyGuesses,
+    /// `needs_tls` (400).
+    #[error("this coordinator speaks TLS")]
+    NeedsTls,
+    /// `no_pass` (403).
+    #[error("this coordinator has --strict-workers, and the request has no valid pass of a worker")]
+    NoPass,
+    /// `policy_breach` (403), with the text of the message.
+    #[error("{0}")]
+    Breaches(String, Vec<StepBreach>),
+    /// `invalid_policy` (422): the errors of a file, each with its lines.
+    #[error("{0}")]
+    InvalidPolicy(String),
     /// `foreign_host` (403): no token is set, and the `Host` header names another machine.
     #[error("without a token, this coordinator only answers requests to an IP address or to `localhost`")]
     ForeignHost,
@@ -104,6 +123,9 @@ pub enum ApiError {
     /// `not_leading` (503): another coordinator leads, or this one has just stopped leading.
     #[error("this coordinator is not the leader at the moment")]
     NotLeading,
+    /// `not_needed` (503): also while the leader has not heard of the attempt or the fetch that needs it.
+    #[error("no attempt of this worker is known to need this blob")]
+    NotNeeded,
     /// `internal` (500). The coordinator logs it.
     #[error("{0}")]
     Internal(String),
@@ -118,10 +140,12 @@ fn named(hashes: &[BlobHash]) -> String {
 impl ApiError {
     pub(crate) fn status(&self) -> StatusCode {
         match self {
-            Self::BadRequest(_) => StatusCode::BAD_REQUEST,
-            Self::Unauthorized => StatusCode::UNAUTHORIZED,
-            Self::ForeignHost | Self::ForeignOrigin | Self::Forbidden(_) => StatusCode::FORBIDDEN,
-            Self::OverLimit(_) | Self::Busy(_) => StatusCode::TOO_MANY_REQUESTS,
+            Self::BadRequest(_) | Self::NeedsTls => StatusCode::BAD_REQUEST,
+            Self::Unauthorized | Self::Expired => StatusCode::UNAUTHORIZED,
+            Self::ForeignHost | Self::ForeignOrigin | Self::Forbidden(_) | Self::NoPass | Self::Breaches(..) => {
+                StatusCode::FORBIDDEN
+            }
+            Self::OverLimit(_) | Self::Busy(_) | Self::TooManyGuesses => StatusCode::TOO_MANY_REQUESTS,
             Self::NotFound(_) => StatusCode::NOT_FOUND,
             Self::ReadOnly | Self::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
             Self::RunExists(_)
@@ -136,10 +160,12 @@ impl ApiError {
             | Self::NoSecretsKey => StatusCode::CONFLICT,
             Self::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::DiskFull(_) => StatusCode::INSUFFICIENT_STORAGE,
-            Self::InvalidPipeline(_) | Self::InvalidFile(_) | Self::InvalidArchive(_) | Self::HashMismatch(_) => {
-                StatusCode::UNPROCESSABLE_ENTITY
-            }
-            Self::NotLeading => StatusCode::SERVICE_UNAVAILABLE,
+            Self::InvalidPipeline(_)
+            | Self::InvalidFile(_)
+            | Self::InvalidArchive(_)
+            | Self::HashMismatch(_)
+            | Self::InvalidPolicy(_) => StatusCode::UNPROCESSABLE_ENTITY,
+            Self::NotLeading | Self::NotNeeded => StatusCode::SERVICE_UNAVAILABLE,
             Self::Internal(_) => StatusCode::INTERNAL_SERVER_ERROR,
         }
     }
@@ -148,7 +174,12 @@ impl ApiError {
     pub fn code(&self) -> &'static str {
         match self {
             Self::BadRequest(_) => "bad_request",
-            Self::Unauthorized => "unauthorized",
+            Self::Unauthorized | Self::Expired => "unauthorized",
+            Self::TooManyGuesses => "too_many_guesses",
+            Self::NeedsTls => "needs_tls",
+            Self::NoPass => "no_pass",
+            Self::Breaches(..) => "policy_breach",
+            Self::InvalidPolicy(_) => "invalid_policy",
             Self::ForeignHost => "foreign_host",
             Self::ForeignOrigin => "foreign_origin",
             Self::Forbidden(_) => "forbidden",
@@ -173,6 +204,7 @@ impl ApiError {
             Self::HashMismatch(_) => "hash_mismatch",
             Self::ReadOnly => "read_only",
             Self::NotLeading => "not_leading",
+            Self::NotNeeded => "not_needed",
             Self::Internal(_) => "internal",
         }
     }
@@ -180,6 +212,10 @@ impl ApiError {
     pub(crate) fn hint(&self) -> Option<&'static str> {
         match self {
             Self::Unauthorized => Some("send the header `Authorization: Bearer TOKEN`"),
+            Self::Expired => Some("an admin adds a new one with `longshore token add`"),
+            Self::TooManyGuesses => Some("try again in a minute; tokens of `longshore token add` are never held back"),
+            Self::NeedsTls => Some("use https:// in its address"),
+            Self::NoPass => Some("workers of 0.3.0 and later get one with their token"),
             Self::ForeignHost => Some("use http://127.0.0.1:PORT, or start the coordinator with a token"),
             Self::RunExists(_) => Some("choose a new id, or repeat the submit with the same pipeline"),
             Self::ForeignOrigin => Some("use the coordinator's own page; a proxy before it must pass on `Host`"),
@@ -215,6 +251,7 @@ impl IntoResponse for ApiError {
             code: self.code().to_owned(),
             message: self.to_string(),
             hint: self.hint().map(str::to_owned),
+            breaches: if let Self::Breaches(_, breaches) = &self { breaches.clone() } else { Vec::new() },
         };
         let status = self.status();
         let problem = Problem {
@@ -226,7 +263,10 @@ impl IntoResponse for ApiError {
         };
         let mut response = (status, [(CONTENT_TYPE, Problem::MEDIA_TYPE)], Json(problem)).into_response();
         match self {
-            Self::Unauthorized => response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer")),
+            Self::TooManyGuesses => response.headers_mut().insert(RETRY_AFTER, (GUESSES_MS / 1000).into()),
+            Self::Unauthorized | Self::Expired => {
+                response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"))
+            }
             Self::OverLimit(_) => response.headers_mut().insert(RETRY_AFTER, RETRY_AFTER_SECS.into()),
             _ => None,
         };

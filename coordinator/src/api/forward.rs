@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
+use axum::http::Method;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, LOCATION, RETRY_AFTER, SET_COOKIE, WARNING};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
+use super::auth::Caller;
 use super::error::ApiError;
 use super::forwarder::{ANSWER_MAX, FORWARDED, SendError};
 use super::state::ApiState;
@@ -16,16 +18,22 @@ use super::types::BODY_BYTES_MAX;
 /// The headers of the leader's answer that are not about its connection, and that the standby does not add itself.
 const RELAYED: [HeaderName; 6] = [CACHE_CONTROL, CONTENT_TYPE, LOCATION, RETRY_AFTER, SET_COOKIE, WARNING];
 
+/// Marks a request that is not to be forwarded.
+#[derive(Clone, Copy)]
+pub(crate) struct AnswerHere;
+
 /// Runs after authentication, so that no body is read without a valid token. The leader checks the token again.
 pub(crate) async fn forward(State(state): State<Arc<ApiState>>, request: Request, next: Next) -> Response {
     let needs_leader = match request.uri().path() {
         "/v1/workers" | "/v1/snapshots" | "/workers" => true,
-        path if path.starts_with("/v1/blobs/") => false,
+        // Only the leader knows which blobs a worker may have.
+        path if path.starts_with("/v1/blobs/") => state.strict_workers && request.method() == Method::GET,
         // The page of a step says how many are ahead of it.
         path if path.starts_with("/runs/") && path.contains("/steps/") => true,
         _ => !request.method().is_safe(),
     };
-    if !needs_leader || request.headers().contains_key(FORWARDED) {
+    if !needs_leader || request.extensions().get::<AnswerHere>().is_some() || request.headers().contains_key(FORWARDED)
+    {
         return next.run(request).await;
     }
     let Some((forwarder, leader)) = state.other_leader().await else { return next.run(request).await };
@@ -39,7 +47,14 @@ pub(crate) async fn forward(State(state): State<Arc<ApiState>>, request: Request
         () = until_replaced(&state, &leader) => Err(SendError::NoAnswer("it no longer leads".to_owned())),
     };
     match sent {
-        Ok(answer) => relay(answer),
+        Ok(answer) => {
+            let is_submit = matches!(parts.uri.path(), "/v1/runs" | "/v2/runs" | "/v1/pipelines");
+            if let Some(caller) = parts.extensions.get::<Caller>().filter(|_| is_submit && answer.status().is_success())
+            {
+                state.uploads.release_all(&caller.grant.tenant);
+            }
+            relay(answer)
+        }
         // This process may lead next, so the request waits for that.
         Err(SendError::NoConnection(error)) => {
             tracing::warn!(leader, %error, "cannot connect to the leader");

@@ -1,21 +1,25 @@
 //! The HTTP client with which a standby reaches the leader.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::http::HeaderName;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, COOKIE, ORIGIN};
 use axum::http::request::Parts;
+use longshore_protocol::pass::PASS_HEADER;
 
 use super::origin::FETCH_SITE;
 use super::types::{IDEMPOTENCY_KEY, answer_timeout};
+use crate::tls::{self, Certificate};
 
 /// Marks a forwarded request, which is not forwarded again: two standbys that take each other for the leader would send
 /// it back and forth.
 pub(super) const FORWARDED: HeaderName = HeaderName::from_static("x-longshore-passed-on");
 
 /// The headers that are forwarded: who sends the request, and what the body is.
-const FORWARDED_HEADERS: [HeaderName; 5] = [AUTHORIZATION, COOKIE, ORIGIN, CONTENT_TYPE, IDEMPOTENCY_KEY];
+const FORWARDED_HEADERS: [HeaderName; 6] =
+    [AUTHORIZATION, COOKIE, ORIGIN, CONTENT_TYPE, IDEMPOTENCY_KEY, HeaderName::from_static(PASS_HEADER)];
 
 /// On a working network, a leader accepts a connection at once.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
@@ -33,10 +37,11 @@ pub(crate) struct Forwarder {
 
 impl Forwarder {
     /// For a coordinator whose URL is `own`.
-    pub(crate) fn new(own: String) -> Self {
+    pub(crate) fn new(own: String, certificate: Option<Arc<Certificate>>) -> Self {
         // Requests stay within a site and go where the store says: no proxy, no redirects.
-        let client = longshore_protocol::http::plain().no_proxy().redirect(reqwest::redirect::Policy::none());
-        let client = client.connect_timeout(CONNECT_MAX).build().expect("no TLS to set up");
+        let client = reqwest::ClientBuilder::new().tls_backend_preconfigured(tls::for_the_leader(certificate));
+        let client = client.no_proxy().redirect(reqwest::redirect::Policy::none());
+        let client = client.connect_timeout(CONNECT_MAX).build().expect("its TLS is set up already");
         Self { client, own }
     }
 

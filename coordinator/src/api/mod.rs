@@ -4,15 +4,16 @@
 //! are both made from it. A request passes [`auth`] (who is it?), [`forward`] (is it for the leader?), the check of its
 //! scope, [`warnings`], and then its handler.
 //!
-//! A token sees the runs of its tenant; runs of others are `not_found`. Workers, metrics and blobs are the whole
-//! fleet's. A blob's name is the hash of its content, so only those who have the content, or a job that uses it, know
-//! the name.
+//! A token sees the runs and blobs of its tenant; those of others are `not_found`. Workers and metrics are the whole
+//! fleet's.
 //!
 //! Leader and standbys answer reads from the store. Writes need the leader's driver.
 
 mod audience;
+mod audit;
 pub(crate) mod auth;
 mod blobs;
+pub(crate) mod body_limit;
 mod cleanup;
 mod debug;
 mod error;
@@ -28,7 +29,10 @@ mod logs;
 pub(crate) mod openapi;
 pub(crate) mod origin;
 mod paging;
+mod passes;
 pub(crate) mod pipelines;
+mod policy;
+pub(crate) mod port;
 mod relay;
 mod results;
 mod retry;
@@ -67,15 +71,19 @@ pub(crate) fn router(state: Arc<ApiState>) -> Router {
         } else {
             let check = from_fn_with_state(route.scopes, auth::check_scopes);
             let warn = from_fn_with_state(warnings::KnownParameters::of(route.queries), warnings::collect);
-            guarded = guarded.route(route.path, route.handler.route_layer((check, warn)));
+            let handler = match route.body_bytes_max {
+                Some(bytes_max) => route.handler.route_layer(from_fn_with_state(bytes_max, body_limit::read)),
+                None => route.handler,
+            };
+            guarded = guarded.route(route.path, handler.route_layer((check, warn)));
         }
     }
     let guarded = guarded
         .method_not_allowed_fallback(async || ApiError::MethodNotAllowed)
         .layer(from_fn_with_state(state.clone(), forward::forward))
         .layer(from_fn_with_state(state.clone(), auth::authenticate))
-        // Not for blobs: they are streamed to disk, and have a limit of their own.
-        .layer(DefaultBodyLimit::max(types::BODY_BYTES_MAX));
+        // Each route has its own.
+        .layer(DefaultBodyLimit::disable());
     let all = guarded.merge(open).fallback(async || ApiError::NotFound("page"));
     all.layer(map_response(origin::protect)).with_state(state)
 }

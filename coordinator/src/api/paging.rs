@@ -1,10 +1,21 @@
 //! Pages of a list.
 
+use schemars::JsonSchema;
+use serde::Deserialize;
+
 /// Entries on a page by default: more than a screen.
 const PAGE: u32 = 50;
 
 /// Most entries on a page: half a MiB of JSON.
 const PAGE_MAX: u32 = 1_000;
+
+#[derive(Debug, Deserialize, JsonSchema)]
+pub(super) struct Page {
+    /// How many at most: 50, or up to 1,000.
+    pub(super) limit: Option<u32>,
+    /// The `next_cursor` of the page before.
+    pub(super) cursor: Option<String>,
+}
 
 /// The size of a page for which a client asked, or did not.
 pub(super) fn page_size(limit: Option<u32>) -> u32 {

@@ -9,7 +9,7 @@ use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
 use longshore_core::view::RunSummary;
-use longshore_pipeline::{FILE_BYTES_MAX, Git, Pipeline, Planned, Submission, normalized, parse_for, validate};
+use longshore_pipeline::{FILE_BYTES_MAX, Git, Pipeline, Planned, Submission, locate, normalized, parse_for, validate};
 use longshore_protocol::encoding::{SAVE_AS_UTF8, decode};
 use longshore_protocol::process::blocking;
 use longshore_protocol::{BlobHash, RunId};
@@ -29,6 +29,9 @@ use crate::sources::{Archive, Sources, Uploaded};
 
 /// UTF-16 takes twice the bytes, and has a mark.
 pub(super) const BODY_BYTES_MAX: usize = 2 * FILE_BYTES_MAX + 2;
+
+/// What messages call the file.
+const FILE_NAME: &str = "pipeline.yaml";
 
 /// One read of a pack.
 const PIECE_BYTES: usize = 256 * 1024;
@@ -111,13 +114,14 @@ impl ApiState {
         let turn = Arc::clone(&self.planning).acquire_owned().await;
         let archive = match &file.options.archive {
             Some(hash) => {
-                self.blobs.renew(hash).await?;
+                self.renew_blob(&ticket.tenant, hash).await?.ok_or(ApiError::NotFound("archive"))?;
                 let (pieces, _) = self.blobs.read(hash).await?.ok_or(ApiError::NotFound("archive"))?;
                 Some(SyncIoBridge::new(StreamReader::new(pieces)))
             }
             None => None,
         };
-        let (scratch, bytes_max) = (self.blobs.scratch(), self.blobs.bytes_max());
+        let (scratch, text, named) = (self.blobs.scratch(), file.text.clone(), file.options.archive.clone());
+        let bytes_max = self.blobs.bytes_max();
         let (planned, sources) = blocking(move || {
             // The work goes on if the client goes away.
             let _turn = turn;
@@ -129,12 +133,16 @@ impl ApiState {
         // Before its packs take room.
         validate(&planned.pipeline).map_err(ApiError::InvalidPipeline)?;
         self.admit(&ticket.tenant, Usage::of(&planned.pipeline))?;
+        let at_lines = |breaches: &[_]| format!("{:#}", locate(FILE_NAME, &text, breaches));
+        self.check_policy(&ticket.tenant, &planned.pipeline, at_lines).await?;
         for packed in sources.into_packs() {
             let pieces = ReaderStream::with_capacity(tokio::fs::File::from_std(packed.file), PIECE_BYTES);
             self.blobs.put(&packed.hash, BlobKind::Source, pieces).await?;
+            self.give_blob(&ticket.tenant, &packed.hash).await?;
         }
         planned.warnings.into_iter().for_each(|warning| warnings.add(warning));
-        self.submit(ticket, planned.pipeline, request_hash).await
+        let tenant = ticket.tenant.clone();
+        self.submit(ticket, planned.pipeline, request_hash).await.inspect(|_| self.uploads.release(&tenant, &named))
     }
 }
 
@@ -156,7 +164,7 @@ impl PipelineFile {
             parameter_flag: Some("parameter="),
             checkout: Some(Arc::<Uploaded>::clone(&uploaded)),
         };
-        let Planned { pipeline, warnings } = parse_for(&submission, "pipeline.yaml", &self.text)
+        let Planned { pipeline, warnings } = parse_for(&submission, FILE_NAME, &self.text)
             .map_err(|errors| ApiError::InvalidFile(format!("{errors:#}")))?;
         let (name, labels) = (submission.name.unwrap_or(pipeline.name), pairs("label", &self.lists.label)?);
         let mut pipeline = Pipeline { name, labels: labels.into_iter().collect(), no_cache, ..pipeline };

@@ -1,6 +1,6 @@
 //! The open debug sessions (P31): for each a pipe from the user to the worker, and one back. They are only in memory.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::body::{Body, Bytes};
 use futures_util::{StreamExt as _, stream};
 use longshore_protocol::debug::{DebugOrder, DebugOutput, KEEP_ALIVE, SILENCE_MAX, lines};
-use longshore_protocol::{ExecutionId, WorkerId};
+use longshore_protocol::{BlobHash, ExecutionId, WorkerId};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -27,6 +27,9 @@ pub(super) struct Sessions(Arc<Mutex<HashMap<ExecutionId, Session>>>);
 
 struct Session {
     tenant: String,
+    /// The sources and inputs of its steps, and the worker that was asked to serve it.
+    blobs: BTreeSet<BlobHash>,
+    worker: Option<WorkerId>,
     to_worker: mpsc::Sender<Bytes>,
     to_user: mpsc::Sender<Bytes>,
     /// Until the worker attaches.
@@ -55,8 +58,19 @@ impl Sessions {
         if all.len() == SESSIONS_MAX {
             return Err(ApiError::Busy("too many debug sessions are open"));
         }
-        all.insert(id, Session { tenant, to_worker, to_user, unattached });
+        let blobs = order.lineage.nearest_first().flat_map(|step| step.spec.blobs()).cloned().collect();
+        all.insert(id, Session { tenant, blobs, worker: None, to_worker, to_user, unattached });
         Ok(Side { sessions: self.clone(), id, pipe })
+    }
+
+    /// Whether a session of this worker needs a blob.
+    pub(super) fn need(&self, worker: &WorkerId, blob: &BlobHash) -> bool {
+        self.0.lock().values().any(|session| session.worker.as_ref() == Some(worker) && session.blobs.contains(blob))
+    }
+
+    /// Notes who was asked to serve a session.
+    pub(super) fn assign(&self, id: ExecutionId, worker: &WorkerId) {
+        self.0.lock().entry(id).and_modify(|session| session.worker = Some(worker.clone()));
     }
 
     /// The worker's stream. Only the first call gets it.

@@ -16,6 +16,7 @@ use super::error::ApiError;
 use super::state::ApiState;
 use super::types::RetryRequest;
 use super::warnings::Lenient;
+use crate::accounts::Action;
 use crate::driver::request::Request;
 
 /// 202: the steps that did not pass run again. 409: `run_open` or `nothing_to_retry`.
@@ -37,19 +38,23 @@ impl ApiState {
         only: Vec<NotPassed>,
     ) -> Result<RunSummary, ApiError> {
         self.own_run_of(caller, run).await?;
-        self.command(|reply| Request::Retry { run, only, reply }).await?.map_err(|refused| match refused {
-            NotRetried::Open => ApiError::RunOpen,
-            NotRetried::AllPassed => ApiError::NothingToRetry("every step of the run passed"),
-            NotRetried::Nothing => ApiError::NothingToRetry(
-                "no step ended in that way, or each one that did needs a step that would not be retried",
-            ),
-            NotRetried::RowsAreRead => ApiError::NothingToRetry(
-                "that would repeat a step whose output gave another step its rows, and rows are read only once; \
+        self.check_policy_again(run).await?;
+        let deed = (Action::Retry, Some(run), String::new());
+        self.audited(caller, deed, |reply| Request::Retry { run, only, reply }).await?.map_err(
+            |refused| match refused {
+                NotRetried::Open => ApiError::RunOpen,
+                NotRetried::AllPassed => ApiError::NothingToRetry("every step of the run passed"),
+                NotRetried::Nothing => ApiError::NothingToRetry(
+                    "no step ended in that way, or each one that did needs a step that would not be retried",
+                ),
+                NotRetried::RowsAreRead => ApiError::NothingToRetry(
+                    "that would repeat a step whose output gave another step its rows, and rows are read only once; \
                  retry fewer with `--only`, or start a new run",
-            ),
-            // The store has the run, or it would not have been found. So its journal is unreadable, which was logged.
-            NotRetried::Unknown => ApiError::Internal("the run's journal cannot be read".to_owned()),
-        })?;
+                ),
+                // The store has the run, or it would not have been found. So its journal is unreadable, which was logged.
+                NotRetried::Unknown => ApiError::Internal("the run's journal cannot be read".to_owned()),
+            },
+        )?;
         Ok(self.run_of(caller, run).await?.summary)
     }
 }

@@ -8,6 +8,7 @@ use axum::routing::{MethodRouter, on};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
 use super::state::ApiState;
+use super::types::BODY_BYTES_MAX;
 use crate::accounts::Scope;
 
 /// Makes a schema. Only the OpenAPI document calls these, so a router costs none.
@@ -27,6 +28,8 @@ pub(super) struct Route {
     /// Optional headers: name and description.
     pub(super) headers: Vec<(&'static str, &'static str)>,
     pub(super) body: Option<Content>,
+    /// Of a body that is read into memory. `None`: there is none, or the handler streams it and has its own limit.
+    pub(super) body_bytes_max: Option<usize>,
     /// A status may come several times, with several media types.
     pub(super) answers: Vec<(u16, &'static str, Option<Content>)>,
 }
@@ -62,7 +65,19 @@ impl Route {
     ) -> Self {
         let handler = on(method.clone().try_into().expect("a usual method"), handler);
         let (queries, headers, answers) = (Vec::new(), Vec::new(), Vec::new());
-        Self { method, path, scopes, handler, id: "", summary: "", queries, headers, body: None, answers }
+        Self {
+            method,
+            path,
+            scopes,
+            handler,
+            id: "",
+            summary: "",
+            queries,
+            headers,
+            body: None,
+            body_bytes_max: None,
+            answers,
+        }
     }
 
     pub(super) fn named(self, id: &'static str, summary: &'static str) -> Self {
@@ -80,7 +95,11 @@ impl Route {
     }
 
     pub(super) fn takes(self, body: Content) -> Self {
-        Self { body: Some(body), ..self }
+        Self { body: Some(body), body_bytes_max: matches!(body, Content::Json(_)).then_some(BODY_BYTES_MAX), ..self }
+    }
+
+    pub(super) fn takes_at_most(self, body: Content, bytes: usize) -> Self {
+        Self { body: Some(body), body_bytes_max: Some(bytes), ..self }
     }
 
     pub(super) fn answers(mut self, status: u16, description: &'static str, body: impl Into<Option<Content>>) -> Self {

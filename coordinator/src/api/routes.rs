@@ -1,21 +1,21 @@
 //! All routes of the API. A new one is added here, and nowhere else.
 
-use axum::extract::DefaultBodyLimit;
-use axum::handler::Handler as _;
 use axum::http::Method;
 use longshore_core::view::{RunSummary, RunView, StepView, WorkerView};
 use longshore_core::why::Why;
 use longshore_protocol::debug::{DebugInput, DebugOutput, DebugRequest, MEDIA_TYPE as JSON_LINES};
+use longshore_protocol::pass::{PASS_HEADER, PassAnswer, PassRequest};
+use longshore_protocol::policy::Policy;
 
 use super::route::{Content, Route};
 use super::types::{
-    DeliveryList, LogEvent, LogLines, LogMatches, LogOutline, NewArchive, NewToken, NewWebhook, Problem, RetryRequest,
-    RunEvent, RunList, SecretList, SnapshotList, StepList, SubmitRequest, SubmittedRun, TokenList, TokenRequest,
-    WebhookList, WebhookRequest, WorkerList,
+    AuditList, DeliveryList, LogEvent, LogLines, LogMatches, LogOutline, NewArchive, NewToken, NewWebhook, Problem,
+    RetryRequest, RunEvent, RunList, SecretList, SnapshotList, StepList, SubmitRequest, SubmittedRun, TokenList,
+    TokenRequest, WebhookList, WebhookRequest, WorkerList,
 };
 use super::{
-    blobs, cleanup, debug, events, health, log_lines, logs, pipelines, results, retry, runs, secrets, steps, submit,
-    tokens, webhooks, workers,
+    audit, blobs, cleanup, debug, events, health, log_lines, logs, paging, passes, pipelines, policy, results, retry,
+    runs, secrets, steps, submit, tokens, webhooks, workers,
 };
 use crate::accounts::Scope::{Admin, Cancel, Debug, Read, Secrets, Submit, Worker};
 use crate::logs::parts;
@@ -61,13 +61,12 @@ fn of_runs() -> Vec<Route> {
         let route = Route::new(Method::POST, path, &[Submit], submit::submit);
         submitting(route).named(id, summary).takes(Content::json::<SubmitRequest>())
     };
-    let submit_file = pipelines::submit.layer(DefaultBodyLimit::max(pipelines::BODY_BYTES_MAX));
     vec![
-        submitting(Route::new(Method::POST, "/v1/pipelines", &[Submit], submit_file))
+        submitting(Route::new(Method::POST, "/v1/pipelines", &[Submit], pipelines::submit))
             .named("submitFile", "Submit a pipeline file as it is, YAML or JSON")
             .query::<pipelines::Options>()
             .query::<pipelines::Lists>()
-            .takes(BYTES),
+            .takes_at_most(BYTES, pipelines::BODY_BYTES_MAX),
         submit("/v1/runs", "submitRun", "Submit a resolved pipeline, as `longshore plan --format json` prints it"),
         // P28
         submit("/v2/runs", "submitRunV2", "The same. A coordinator that would ignore newer keys lacks this route"),
@@ -173,24 +172,24 @@ fn of_logs() -> Vec<Route> {
 }
 
 fn of_debugging() -> Vec<Route> {
-    let (small, problem) = (DefaultBodyLimit::max(debug::BATCH_BYTES_MAX), Content::Raw(Problem::MEDIA_TYPE));
+    let (small, problem) = (debug::BATCH_BYTES_MAX, Content::Raw(Problem::MEDIA_TYPE));
     let busy = "The other side does not read. Send it again.";
     vec![
-        Route::new(Method::POST, "/v1/runs/{run}/steps/{step}/debug", &[Debug], debug::open.layer(small))
+        Route::new(Method::POST, "/v1/runs/{run}/steps/{step}/debug", &[Debug], debug::open)
             .named("openSession", "Run a shell among the files of a step, for as long as the answer is read")
-            .takes(Content::json::<DebugRequest>())
+            .takes_at_most(Content::json::<DebugRequest>(), small)
             .answers(200, "One `DebugOutput` per line, and empty lines.", Content::Bytes(JSON_LINES)),
-        Route::new(Method::POST, "/v1/debug/{session}/input", &[Debug], debug::input.layer(small))
+        Route::new(Method::POST, "/v1/debug/{session}/input", &[Debug], debug::input)
             .named("sendInput", "Send keys, a terminal's size or a signal to a session")
-            .takes(Content::json::<Vec<DebugInput>>())
+            .takes_at_most(Content::json::<Vec<DebugInput>>(), small)
             .answers(204, "It is on its way.", None)
             .answers(429, busy, problem),
         Route::new(Method::POST, "/v1/debug/{session}/attach", &[Worker], debug::attach)
             .named("attachSession", "Serve a session, as a worker that was asked to")
             .answers(200, "What to run, then one `DebugInput` per line.", Content::Bytes(JSON_LINES)),
-        Route::new(Method::POST, "/v1/debug/{session}/output", &[Worker], debug::output.layer(small))
+        Route::new(Method::POST, "/v1/debug/{session}/output", &[Worker], debug::output)
             .named("sendOutput", "Send a session's output to its user")
-            .takes(Content::json::<Vec<DebugOutput>>())
+            .takes_at_most(Content::json::<Vec<DebugOutput>>(), small)
             .answers(204, "It is on its way.", None)
             .answers(429, busy, problem),
     ]
@@ -200,15 +199,17 @@ fn of_blobs() -> Vec<Route> {
     vec![
         Route::new(Method::HEAD, "/v1/blobs/{hash}", &[Submit, Worker], blobs::head)
             .named("hasBlob", "Ask whether a blob must be uploaded")
-            .answers(200, "It is there, and stays for a day at least.", None),
+            .query::<blobs::Options>()
+            .answers(200, "The tenant has it, and stays for a day at least.", None),
         Route::new(Method::PUT, "/v1/blobs/{hash}", &[Submit, Worker], blobs::put)
             .named("putBlob", "Upload a packed directory, outputs or a layer")
             .query::<blobs::Options>()
             .takes(BYTES)
             .answers(201, "It is stored.", None)
-            .answers(200, "It was there before.", None),
+            .answers(200, "The tenant had it before.", None),
         Route::new(Method::GET, "/v1/blobs/{hash}", &[Worker], blobs::get)
             .named("getBlob", "Download a blob")
+            .header(PASS_HEADER, "The worker's pass. With `--strict-workers` it gets only the blobs that it needs.")
             .query::<blobs::Options>()
             .answers(200, "Its content.", BYTES),
         Route::new(Method::POST, "/v1/blobs/archives", &[Submit], blobs::post_archive)
@@ -234,6 +235,17 @@ fn of_accounts() -> Vec<Route> {
         Route::new(Method::DELETE, "/v1/tokens/{id}", &[Admin], tokens::revoke)
             .named("revokeToken", "Revoke a token, and end its sessions")
             .answers(204, "It is revoked.", None),
+        Route::new(Method::PUT, "/v1/policy", &[Admin], policy::set)
+            .named("setPolicy", "Replace the policy with a file as it is, YAML or JSON")
+            .takes_at_most(BYTES, policy::BODY_BYTES_MAX)
+            .json::<Policy>(200, "The policy as it was read."),
+        Route::new(Method::GET, "/v1/policy", &[Admin], policy::show)
+            .named("getPolicy", "Get the policy")
+            .json::<Policy>(200, "It has no pools if none was set."),
+        Route::new(Method::GET, "/v1/audit", &[Admin], audit::list)
+            .named("listAudit", "List who did what, newest first")
+            .query::<paging::Page>()
+            .json::<AuditList>(200, "One page."),
         Route::new(Method::PUT, "/v1/secrets/{name}", &[Secrets], secrets::set)
             .named("setSecret", "Store a secret of the tenant, or replace it")
             .takes(BYTES)
@@ -261,7 +273,7 @@ fn of_webhooks() -> Vec<Route> {
             .answers(204, "It is removed.", None),
         Route::new(Method::GET, "/v1/webhooks/{id}/deliveries", &[Admin], webhooks::deliveries)
             .named("listDeliveries", "List a webhook's deliveries of the last week, newest first")
-            .query::<webhooks::Page>()
+            .query::<paging::Page>()
             .json::<DeliveryList>(200, "One page."),
     ]
 }
@@ -278,6 +290,10 @@ fn of_fleet() -> Vec<Route> {
         Route::new(Method::POST, "/v1/workers/{worker}/undrain", &[Admin], workers::drain::<false>)
             .named("undrainWorker", "Let a drained worker take steps again")
             .json::<WorkerView>(202, "It was told. `draining` says whether it has answered."),
+        Route::new(Method::POST, "/v1/workers/{worker}/pass", &[Worker], passes::issue)
+            .named("getPass", "Prove who a worker is, and learn what its pool allows")
+            .takes(Content::json::<PassRequest>())
+            .json::<PassAnswer>(200, "The pass holds for an hour."),
         Route::new(Method::GET, "/v1/snapshots", &[Read], cleanup::snapshots)
             .named("listSnapshots", "List the snapshots on the hosts")
             .json::<SnapshotList>(200, "Those of the tenant's runs."),

@@ -18,6 +18,7 @@ use super::paging::page;
 use super::state::ApiState;
 use super::types::RunList;
 use super::warnings::Warnings;
+use crate::accounts::Action;
 use crate::driver::request::Request;
 use crate::store::runs::{Cursor, RunFilter, RunPhase};
 
@@ -59,7 +60,8 @@ impl ApiState {
     /// Claimed attempts end when their workers report it (P11). A settled run stays as it is.
     pub(crate) async fn cancel(&self, caller: &Caller, run: RunId) -> Result<RunSummary, ApiError> {
         self.own_run_of(caller, run).await?;
-        self.command(|reply| Request::Cancel { run, by: CancelledBy::User, reply }).await?;
+        let deed = (Action::Cancel, Some(run), String::new());
+        self.audited(caller, deed, |reply| Request::Cancel { run, by: CancelledBy::User, reply }).await?;
         Ok(self.run_of(caller, run).await?.summary)
     }
 }

@@ -13,6 +13,7 @@ use super::auth::Caller;
 use super::error::ApiError;
 use super::state::ApiState;
 use super::types::{SecretInfo, SecretList};
+use crate::accounts::Action;
 use crate::driver::request::Request;
 use crate::secrets::{SecretSource, SecretsKey};
 
@@ -39,7 +40,14 @@ pub(super) async fn set(
         return Err(ApiError::TooLarge(format!("a tenant has at most {SECRETS_MAX} secrets")));
     }
     let sealed = Some(key.seal(&tenant, &name, &value));
-    state.command(|reply| Request::Secret { tenant, name, sealed, reply }).await?;
+    state
+        .audited(&caller, (Action::SetSecret, None, name.clone()), |reply| Request::Secret {
+            tenant,
+            name,
+            sealed,
+            reply,
+        })
+        .await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -64,7 +72,14 @@ pub(super) async fn remove(
     if !state.store.secret_names(&tenant).await?.contains_key(&name) {
         return Err(ApiError::NotFound("secret"));
     }
-    state.command(|reply| Request::Secret { tenant, name, sealed: None, reply }).await?;
+    state
+        .audited(&caller, (Action::RemoveSecret, None, name.clone()), |reply| Request::Secret {
+            tenant,
+            name,
+            sealed: None,
+            reply,
+        })
+        .await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

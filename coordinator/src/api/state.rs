@@ -13,7 +13,7 @@ use super::error::ApiError;
 use super::forwarder::Forwarder;
 use super::log_events::Events;
 use super::relay::Sessions;
-use crate::accounts::{TenantLimits, Tokens};
+use crate::accounts::{Guesses, TenantLimits, Tokens, Uploads};
 use crate::blobs::Blobs;
 use crate::driver::feed::Feed;
 use crate::driver::request::{Request, ask};
@@ -38,6 +38,9 @@ pub(crate) struct ApiState {
     pub(crate) chunks: ChunkFiles,
     pub(crate) tokens: Arc<Tokens>,
     pub(super) limits: Arc<TenantLimits>,
+    pub(super) strict_workers: bool,
+    pub(super) guesses: Arc<Guesses>,
+    pub(super) uploads: Uploads,
     pub(super) secrets: Arc<SecretSource>,
     pub(super) metrics: Option<PrometheusHandle>,
     pub(super) sessions: Sessions,
@@ -74,6 +77,9 @@ impl ApiState {
             chunks,
             tokens: Arc::default(),
             limits: Arc::default(),
+            strict_workers: false,
+            guesses: Arc::default(),
+            uploads: Uploads::default(),
             secrets: Arc::default(),
             metrics: None,
             sessions: Sessions::default(),
@@ -94,8 +100,9 @@ impl ApiState {
         self
     }
 
-    pub(crate) fn with_accounts(mut self, tokens: Tokens, limits: TenantLimits) -> Self {
-        (self.tokens, self.limits) = (Arc::new(tokens), Arc::new(limits));
+    pub(crate) fn with_accounts(mut self, tokens: Tokens, limits: TenantLimits, strict_workers: bool) -> Self {
+        let tokens = if strict_workers { tokens.without_workers() } else { tokens };
+        (self.tokens, self.limits, self.strict_workers) = (Arc::new(tokens), Arc::new(limits), strict_workers);
         self
     }
 
@@ -121,7 +128,7 @@ impl ApiState {
         }
         let forwarder = live.forwarder.clone()?;
         let leader = self.store.leader().await.ok()??;
-        (leader.starts_with("http://") && !forwarder.is_own(&leader)).then_some((forwarder, leader))
+        (leader.starts_with("http") && !forwarder.is_own(&leader)).then_some((forwarder, leader))
     }
 
     /// Stores or removes documents.

@@ -21,6 +21,7 @@ use super::error::ApiError;
 use super::find::FoundRun;
 use super::state::ApiState;
 use super::types::StepList;
+use crate::accounts::Action;
 use crate::driver::request::Request;
 use crate::store::{Store, StoreError};
 
@@ -36,7 +37,8 @@ pub(super) async fn cancel(
     let Path((run, typed)) = path?;
     let found = state.own_run_of(&caller, run).await?;
     let steps = selected_steps(&found, &typed).await?.iter().map(|step| step.execution).collect();
-    state.command(|reply| Request::CancelSteps { run, steps, reply }).await?;
+    let deed = (Action::Cancel, Some(run), typed.clone());
+    state.audited(&caller, deed, |reply| Request::CancelSteps { run, steps, reply }).await?;
     Ok((StatusCode::ACCEPTED, Json(StepList { steps: selected_steps(&found, &typed).await? })))
 }
 

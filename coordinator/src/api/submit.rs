@@ -13,10 +13,11 @@ use longshore_protocol::{BlobHash, RunId};
 
 use super::auth::Caller;
 use super::error::ApiError;
+use super::policy;
 use super::state::ApiState;
 use super::types::{IDEMPOTENCY_KEY, SubmitRequest, SubmittedRun};
 use super::warnings::{Lenient, Warnings};
-use crate::accounts::Usage;
+use crate::accounts::{Action, Usage};
 use crate::driver::request::{Request, Submit, SubmitReply};
 use crate::store::documents::Kind;
 use crate::store::runs::Submitted;
@@ -26,6 +27,7 @@ const KEY_BYTES_MAX: usize = 255;
 
 /// Whose run it is, and by what a repeat is known.
 pub(crate) struct Ticket {
+    pub(crate) by: Caller,
     pub(crate) tenant: String,
     pub(crate) run: RunId,
     /// The id of the document of its `Idempotency-Key`.
@@ -36,7 +38,7 @@ impl Ticket {
     pub(super) fn of(caller: Caller, run: Option<RunId>, headers: &HeaderMap) -> Result<Self, ApiError> {
         let tenant = caller.own_tenant()?;
         let key = headers.get(IDEMPOTENCY_KEY).map(|key| key_id(&tenant, key.as_bytes())).transpose()?;
-        Ok(Self { tenant, run: run.unwrap_or_default(), key })
+        Ok(Self { by: caller, tenant, run: run.unwrap_or_default(), key })
     }
 }
 
@@ -73,21 +75,25 @@ impl ApiState {
         if self.history.as_ref().is_some_and(|history| history.is_of_another_process(run)) {
             return Err(ApiError::RunExists(run));
         }
+        let mut blobs = Vec::new();
         // A repeat succeeds even if the run's blobs are gone.
         if self.repeated(&ticket).await?.is_none() {
             self.admit(tenant, usage)?;
-            check_blobs(self, &pipeline).await?;
+            self.check_policy(tenant, &pipeline, policy::by_step).await?;
+            blobs = check_blobs(self, tenant, &pipeline).await?;
         }
+        let deed = (Action::Submit, Some(run), pipeline.name.clone());
         let (key, hash) = (ticket.key.clone(), pipeline_hash.clone());
         let submit =
             Box::new(Submit { run, key, tenant: tenant.clone(), pipeline, pipeline_hash: hash, usage, limits });
-        let (is_new, taken) = match self.command(|reply| Request::Submit { submit, reply }).await? {
+        let (is_new, taken) = match self.audited(&ticket.by, deed, |reply| Request::Submit { submit, reply }).await? {
             SubmitReply::New => (true, run),
             SubmitReply::Known(known) => (false, known),
             SubmitReply::OverLimit(exceeded) => {
                 return Err(ApiError::OverLimit(format!("with this run tenant {tenant} would have {exceeded}")));
             }
         };
+        self.uploads.release(tenant, &blobs);
         Ok((is_new, self.summary_if_same(&ticket, taken, pipeline_hash).await?))
     }
 
@@ -134,9 +140,9 @@ pub(super) fn hash(request: &impl serde::Serialize) -> Result<String, ApiError> 
     Ok(BlobHash::of(&json).to_string())
 }
 
-/// Rejects a pipeline whose directories or rows were not uploaded. Otherwise it would fail on a worker, long after the client
-/// has gone.
-async fn check_blobs(state: &ApiState, pipeline: &Pipeline) -> Result<(), ApiError> {
+/// Rejects a pipeline whose directories or rows the tenant has not uploaded. Otherwise it would fail on a worker, long after the client
+/// has gone. Returns its blobs.
+async fn check_blobs(state: &ApiState, tenant: &str, pipeline: &Pipeline) -> Result<Vec<BlobHash>, ApiError> {
     let mut sizes = BTreeMap::new();
     for step in &pipeline.steps {
         if step.cache.as_ref().is_some_and(|cache| !cache.files.is_empty() && cache.files_hash.is_none()) {
@@ -161,7 +167,7 @@ async fn check_blobs(state: &ApiState, pipeline: &Pipeline) -> Result<(), ApiErr
             // Each blob is looked up once, however many steps use it.
             let found = match sizes.get(hash) {
                 Some(found) => *found,
-                None => *sizes.entry(hash).or_insert(state.blobs.renew(hash).await?),
+                None => *sizes.entry(hash).or_insert(state.renew_blob(tenant, hash).await?),
             };
             if let Some(found) = found
                 && found != *bytes
@@ -174,7 +180,6 @@ async fn check_blobs(state: &ApiState, pipeline: &Pipeline) -> Result<(), ApiErr
     for (hash, _) in sizes.iter().filter(|(_, found)| found.is_some()) {
         state.blobs.hold(hash).await;
     }
-    let missing: Vec<BlobHash> =
-        sizes.into_iter().filter(|(_, found)| found.is_none()).map(|(hash, _)| hash.clone()).collect();
-    if missing.is_empty() { Ok(()) } else { Err(ApiError::BlobsMissing(missing)) }
+    let missing: Vec<_> = sizes.iter().filter(|(_, found)| found.is_none()).map(|(hash, _)| (*hash).clone()).collect();
+    if missing.is_empty() { Ok(sizes.into_keys().cloned().collect()) } else { Err(ApiError::BlobsMissing(missing)) }
 }

@@ -6,12 +6,12 @@ use std::time::Duration;
 use axum::http::HeaderName;
 use longshore_core::journal::NotPassed;
 use longshore_core::view::{RunSummary, RunView, SnapshotView, StepView, WorkerView};
-use longshore_pipeline::Pipeline;
+use longshore_pipeline::{Pipeline, StepBreach};
 use longshore_protocol::{BlobHash, RunId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::accounts::{Scope, TokenInfo};
+use crate::accounts::{AuditEntry, Scope, TokenInfo};
 pub use crate::logs::event::{LogEvent, LogLine, Missing, PartialLine};
 pub use crate::logs::scan::{LogMark, LogMatches, LogOutline};
 use crate::retention::KeptSnapshot;
@@ -95,6 +95,9 @@ pub struct StepList {
 pub struct WorkerList {
     /// Sorted by id.
     pub workers: Vec<WorkerView>,
+    /// Whether tokens are asked for, and yet a worker gets secrets and blobs without proof: see `--strict-workers`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub trusts_any_worker: bool,
 }
 
 /// One event of `GET /v1/runs/{run}/events`, as the `data` of an SSE event. Events are states, not differences: of
@@ -159,6 +162,9 @@ pub struct ErrorDetail {
     pub message: String,
     /// What to do about it, if that is known.
     pub hint: Option<String>,
+    /// With `policy_breach`: what the policy does not allow.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub breaches: Vec<StepBreach>,
 }
 
 /// The answer to `GET /v1/secrets`.
@@ -215,6 +221,18 @@ pub struct TokenRequest {
     pub tenant: Option<String>,
     /// What it allows: at least one.
     pub scopes: BTreeSet<Scope>,
+    /// For how many milliseconds it is good; without it, until it is revoked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_in_ms: Option<u64>,
+}
+
+/// The answer to `GET /v1/audit`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AuditList {
+    /// Newest first.
+    pub entries: Vec<AuditEntry>,
+    /// The `cursor` of the next page, if there is one.
+    pub next_cursor: Option<String>,
 }
 
 /// The answer to `POST /v1/tokens`.

@@ -7,24 +7,14 @@ use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use longshore_protocol::process::wall_ms;
-use schemars::JsonSchema;
-use serde::Deserialize;
 
 use super::error::ApiError;
-use super::paging;
+use super::paging::{self, Page};
 use super::state::ApiState;
 use super::types::{DeliveryList, NewWebhook, WebhookList, WebhookRequest};
 use crate::random;
 use crate::store::documents::{Document, DocumentRange, Kind};
 use crate::webhooks::{Delivery, StoredWebhook, WEBHOOKS_MAX, Webhook, check_url};
-
-#[derive(Debug, Deserialize, JsonSchema)]
-pub(super) struct Page {
-    /// How many at most: 50, or up to 1,000.
-    limit: Option<u32>,
-    /// The `next_cursor` of the page before.
-    cursor: Option<String>,
-}
 
 pub(super) async fn add(
     State(state): State<Arc<ApiState>>,

@@ -39,7 +39,7 @@ impl ApiState {
 }
 
 pub(super) async fn list(State(state): State<Arc<ApiState>>) -> Json<WorkerList> {
-    Json(WorkerList { workers: state.workers() })
+    Json(WorkerList { workers: state.workers(), trusts_any_worker: !state.tokens.is_empty() && !state.strict_workers })
 }
 
 pub(super) async fn drain<const DRAINING: bool>(

@@ -12,7 +12,7 @@ use tokio::io::{AsyncWriteExt as _, BufReader};
 use tokio_util::io::StreamReader;
 
 use super::{BLOB_DIR, Place, at};
-use crate::blobs::{HELD, OWNER, files as list, unless_missing};
+use crate::blobs::{HELD, OWNER, files as list, is_mark, unless_missing};
 use crate::store::packed;
 
 /// One read for an upload.
@@ -125,7 +125,7 @@ fn draft_of(dir: &Path, name: &Path) -> io::Result<(PathBuf, PathBuf)> {
 
 impl Copied {
     fn count(&mut self, name: &Path, bytes: u64, is_new: bool) {
-        if !name.starts_with(HELD) && name != OWNER {
+        if !name.starts_with(HELD) && name != OWNER && !is_mark(name) {
             self.files += 1;
             self.bytes += bytes;
             self.new_bytes += if is_new { bytes } else { 0 };

@@ -46,3 +46,12 @@ impl StoredBlob {
 pub(super) fn name(hash: &BlobHash) -> String {
     format!("{}/{hash}", &hash.as_str()[..2])
 }
+
+/// A tenant's name may have any character, so its hash stands for it.
+pub(super) fn mark(hash: &BlobHash, tenant: &str) -> String {
+    format!("{}{OF_TENANT}{}", name(hash), &blake3::hash(tenant.as_bytes()).to_hex()[..32])
+}
+
+pub(crate) fn is_mark(file: &std::path::Path) -> bool {
+    file.to_string_lossy().contains(OF_TENANT)
+}

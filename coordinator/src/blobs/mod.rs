@@ -2,13 +2,14 @@
 //!
 //! They are in a directory, or in a [`Bucket`]. With a bucket, the directory holds uploads until their hash is checked,
 //! and what was stored there before is still found. The worker of `longshore run` reads the directory itself. Others use
-//! HTTP.
+//! HTTP, and only the blobs of their [`tenants`].
 
 mod bucket;
 mod bucket_http;
 mod dir;
 mod incoming;
 mod listed;
+mod tenants;
 mod upload;
 
 use std::io;
@@ -26,6 +27,7 @@ use tokio_util::io::ReaderStream;
 pub use self::bucket::Bucket;
 pub(crate) use self::dir::{HELD, OWNER, SHARED_BY, files, link_all, unless_missing};
 pub(crate) use self::incoming::Incoming;
+pub(crate) use self::listed::is_mark;
 pub use self::listed::{Listed, StoredBlob};
 
 /// Bytes read at a time. Each call hops to a thread that may wait for the disk, which costs more than a few

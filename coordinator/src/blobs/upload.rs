@@ -30,6 +30,11 @@ impl Blobs {
         blocking(move || dir::has_room(&dir, bytes)).await?.then_some(()).ok_or(BlobError::NoRoom)
     }
 
+    /// Fails if no blob may be so large.
+    pub(crate) fn check_size(&self, bytes: u64) -> Result<(), BlobError> {
+        if bytes > self.bytes_max { Err(BlobError::TooLarge { bytes_max: self.bytes_max }) } else { Ok(()) }
+    }
+
     /// Stores a blob if it has this hash. `false` if it existed before.
     pub async fn put<E: Display>(
         &self,
@@ -40,11 +45,21 @@ impl Blobs {
         if self.renew(hash).await?.is_some() {
             return Ok(false);
         }
+        self.put_shown(hash, kind, bytes).await.map(|()| true)
+    }
+
+    /// The same, but it reads all bytes even if the blob exists. So the sender has them, and learns nothing.
+    pub async fn put_shown<E: Display>(
+        &self,
+        hash: &BlobHash,
+        kind: BlobKind,
+        bytes: impl Stream<Item = Result<Bytes, E>> + Unpin,
+    ) -> Result<(), BlobError> {
         let received = self.receive(kind, bytes).await?;
         if received.hash != *hash {
             return Err(BlobError::Mismatch { wanted: hash.clone(), found: received.hash });
         }
-        self.put_received(kind, received).await.map(|()| true)
+        self.put_received(kind, received).await
     }
 
     /// Stores a file that this process has written and hashed, as a [source](BlobKind::Source). All work on the
@@ -72,10 +87,7 @@ impl Blobs {
         }
         let received = self.receive(kind, bytes).await?;
         let hash = received.hash.clone();
-        if self.renew(&hash).await?.is_none() {
-            self.put_received(kind, received).await?;
-        }
-        Ok(hash)
+        self.put_received(kind, received).await.map(|()| hash)
     }
 
     async fn receive<E: Display>(
@@ -88,9 +100,7 @@ impl Blobs {
         while let Some(chunk) = bytes.next().await {
             let chunk = chunk.map_err(|error| BlobError::CutOff(error.to_string()))?;
             let checks = hasher.count() / CHECK_EVERY_BYTES;
-            if hasher.update(&chunk).count() > self.bytes_max {
-                return Err(BlobError::TooLarge { bytes_max: self.bytes_max });
-            }
+            self.check_size(hasher.update(&chunk).count())?;
             file.write_all(&chunk).await?;
             if kind == BlobKind::Layer && hasher.count() / CHECK_EVERY_BYTES > checks {
                 self.check_room_for_layer(CHECK_EVERY_BYTES).await?;
@@ -105,6 +115,9 @@ impl Blobs {
 
     async fn put_received(&self, kind: BlobKind, received: Received) -> Result<(), BlobError> {
         let Received { incoming, mut file, hash } = received;
+        if self.renew(&hash).await?.is_some() {
+            return Ok(());
+        }
         match &self.bucket {
             Some(bucket) => {
                 file.flush().await?;

@@ -67,5 +67,6 @@ pub(crate) struct Shared {
     pub(crate) tick: Duration,
     pub(crate) lease: Duration,
     pub(crate) deliver_webhooks: bool,
+    pub(crate) strict_workers: bool,
     pub(crate) workers: watch::Sender<Vec<WorkerView>>,
 }

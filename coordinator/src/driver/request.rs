@@ -9,7 +9,7 @@ use longshore_core::view::{LiveStep, RunningStep, SnapshotView};
 use longshore_pipeline::{Pipeline, STEPS_MAX};
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::process::watch;
-use longshore_protocol::secret::Sealed;
+use longshore_protocol::secret::{PublicKey, Sealed};
 use longshore_protocol::{BlobHash, EngineId, ExecutionId, RunId, SnapshotId, WorkerId};
 use tokio::sync::{mpsc, oneshot};
 
@@ -26,6 +26,10 @@ const LEADER_WAIT: Duration = Duration::from_secs(5);
 /// term has ended.
 #[derive(Debug)]
 pub(crate) enum Request {
+    /// Another request. If that changes something, these documents are saved with it.
+    Audited { entry: DocumentChanges, request: Box<Request> },
+    /// Say whether the worker with this key has a use for a blob. `is_in_session`: one of its debug sessions has.
+    MayRead { worker: WorkerId, key: PublicKey, blob: BlobHash, is_in_session: bool, reply: oneshot::Sender<bool> },
     /// Take a run.
     Submit { submit: Box<Submit>, reply: oneshot::Sender<SubmitReply> },
     /// Cancel a run.
@@ -85,6 +89,7 @@ impl Request {
     /// Whether nobody waits for the reply any more.
     pub(super) fn is_abandoned(&self) -> bool {
         match self {
+            Self::Audited { request, .. } => request.is_abandoned(),
             Self::Submit { reply, .. } => reply.is_closed(),
             Self::Cancel { reply, .. }
             | Self::CancelSteps { reply, .. }
@@ -95,7 +100,7 @@ impl Request {
             Self::Snapshots { reply } => reply.is_closed(),
             Self::BlobsInUse { reply } => reply.is_closed(),
             Self::Running { reply, .. } => reply.is_closed(),
-            Self::Delete { reply, .. } | Self::Drain { reply, .. } => reply.is_closed(),
+            Self::Delete { reply, .. } | Self::Drain { reply, .. } | Self::MayRead { reply, .. } => reply.is_closed(),
             Self::Debug { reply, .. } => reply.is_closed(),
             Self::LiveStep { reply, .. } => reply.is_closed(),
             Self::Retry { reply, .. } => reply.is_closed(),
@@ -105,6 +110,7 @@ impl Request {
     /// How many steps it may change, at least 1. The sum bounds a batch.
     pub(super) fn steps(&self) -> usize {
         match self {
+            Self::Audited { request, .. } => request.steps(),
             Self::Submit { submit, .. } => submit.pipeline.steps.len().max(1),
             Self::Cancel { .. }
             | Self::LiveStep { .. }
@@ -115,6 +121,7 @@ impl Request {
             | Self::Drain { .. }
             | Self::Debug { .. }
             | Self::Running { .. }
+            | Self::MayRead { .. }
             | Self::Pin { .. } => 1,
             Self::RemoveSnapshots { snapshots, .. } => snapshots.len().max(1),
             // The run's size is not known here, so count the largest. So no retry follows a deletion in its batch.

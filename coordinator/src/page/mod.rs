@@ -42,7 +42,7 @@ use axum::routing::{get, post};
 use longshore_pipeline::FILE_BYTES_MAX;
 
 use crate::api::forward::forward;
-use crate::api::{ApiState, origin};
+use crate::api::{ApiState, body_limit, origin};
 
 /// A form may have three bytes for each of a pipeline's.
 const FORM_BYTES_MAX: usize = 4 * FILE_BYTES_MAX;
@@ -57,7 +57,10 @@ pub(crate) fn router(state: Arc<ApiState>) -> Router {
         .route("/runs/{run}/retry", post(run::retry))
         .route("/runs/{run}/steps/{step}", get(step::show))
         .route("/runs/{run}/matrices/{name}", get(matrix::show))
-        .route("/submit", get(submit::form).post(submit::submit))
+        .route(
+            "/submit",
+            get(submit::form).post(submit::submit).route_layer(from_fn_with_state(FORM_BYTES_MAX, body_limit::read)),
+        )
         .route("/workers", get(workers::list))
         .route("/workers/{worker}/drain", post(workers::drain::<true>))
         .route("/workers/{worker}/undrain", post(workers::drain::<false>))
@@ -66,7 +69,8 @@ pub(crate) fn router(state: Arc<ApiState>) -> Router {
         .route_layer(to_leader.clone())
         .route_layer(from_fn_with_state(state.clone(), session::require))
         .layer(DefaultBodyLimit::max(FORM_BYTES_MAX));
-    let sign_in = post(session::sign_in).route_layer(to_leader).route_layer(from_fn(session::check_sign_in));
+    let check_sign_in = from_fn_with_state(state.clone(), session::check_sign_in);
+    let sign_in = post(session::sign_in).route_layer(to_leader).route_layer(check_sign_in);
     let open = Router::new()
         .route("/sign-in", sign_in.get(session::form))
         .route("/openapi.json", get(reference::document))

@@ -21,7 +21,7 @@ use super::render::{Answer, page};
 use super::status::Status;
 use super::summaries::Summaries;
 use super::timeline::Timeline;
-use crate::accounts::Scope;
+use crate::accounts::{AuditEntry, Scope};
 use crate::api::auth::Caller;
 use crate::api::{ApiError, ApiState};
 use crate::store::runs::RunState;
@@ -66,7 +66,12 @@ pub(super) async fn show(
         }
     }
     let with_files = view.steps.iter().filter_map(|step| Some((&step.step, step.outputs.as_ref()?.files.as_ref()?)));
+    // Not those that came too late, or before a retry.
+    let open = view.summary.retried_at_ms.unwrap_or(0)..=view.summary.settled_at_ms.unwrap_or(u64::MAX);
+    let mut cancels = if found.is_own { AuditEntry::cancels_of(&*state.store, run).await? } else { Vec::new() };
+    cancels.retain(|cancel| open.contains(&cancel.at_ms));
     let shown = json!({
+        "cancels": cancels,
         "run": view.summary,
         "status": Status::of_run(&view.summary),
         "took_ms": view.summary.took_ms(),

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use axum::Form;
-use axum::body::{Body, to_bytes};
 use axum::extract::rejection::{FormRejection, QueryRejection};
-use axum::extract::{Query, Request, State};
+use axum::extract::{FromRequest as _, Query, Request, State};
 use axum::http::header::{ORIGIN, SET_COOKIE};
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{Extensions, HeaderMap, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Redirect};
 use longshore_protocol::process::wall_ms;
@@ -17,8 +16,10 @@ use serde_json::json;
 use super::render::{Answer, encoded, page};
 use crate::accounts::{SESSION_MS, Scope, Session};
 use crate::api::auth::{SESSION_COOKIE, session_cookie};
+use crate::api::forward::AnswerHere;
 use crate::api::origin::{Sender, sender};
-use crate::api::{ApiError, ApiState};
+use crate::api::port::Peer;
+use crate::api::{ApiError, ApiState, body_limit};
 
 /// Anybody may send this form. A token and a path fit.
 const SIGN_IN_BYTES_MAX: usize = 16 * 1024;
@@ -48,14 +49,18 @@ pub(super) async fn require(State(state): State<Arc<ApiState>>, request: Request
 }
 
 /// Another page must not sign its visitor in as somebody else.
-pub(super) async fn check_sign_in(request: Request, next: Next) -> Answer {
+pub(super) async fn check_sign_in(State(state): State<Arc<ApiState>>, request: Request, next: Next) -> Answer {
     if sender(request.headers()) == Sender::Foreign {
         return Err(ApiError::ForeignOrigin.into());
     }
-    let (parts, body) = request.into_parts();
-    let too_large = |_| ApiError::TooLarge(format!("this form has at most {SIGN_IN_BYTES_MAX} bytes"));
-    let body = to_bytes(body, SIGN_IN_BYTES_MAX).await.map_err(too_large)?;
-    Ok(next.run(Request::from_parts(parts, Body::from(body))).await)
+    let (mut parts, body) = request.into_parts();
+    let body = body_limit::whole(body, SIGN_IN_BYTES_MAX).await?;
+    // The leader would count a wrong token against the standby's address.
+    let form = Form::<SignIn>::from_request(Request::from_parts(parts.clone(), body.clone().into()), &()).await?;
+    if state.holder_of(form.token.trim(), Peer::address_of(&parts.extensions)).await.is_err() {
+        parts.extensions.insert(AnswerHere);
+    }
+    Ok(next.run(Request::from_parts(parts, body.into())).await)
 }
 
 pub(super) async fn form(State(state): State<Arc<ApiState>>, query: Result<Query<SignIn>, QueryRejection>) -> Answer {
@@ -68,17 +73,21 @@ pub(super) async fn form(State(state): State<Arc<ApiState>>, query: Result<Query
 pub(super) async fn sign_in(
     State(state): State<Arc<ApiState>>,
     headers: HeaderMap,
+    extensions: Extensions,
     form: Result<Form<SignIn>, FormRejection>,
 ) -> Answer {
     let Form(SignIn { token, next }) = form?;
-    let problem = match Session::begin(&*state.store, &state.tokens, token.trim(), wall_ms()).await? {
-        Some(session) if session.grant.allows(Scope::Read) => {
-            state.save(session.changes).await?;
-            let cookie = cookie(&session.secret, SESSION_MS / 1000, &headers);
+    let problem = match state.holder_of(token.trim(), Peer::address_of(&extensions)).await {
+        Ok(holder) if holder.grant.allows(Scope::Read) => {
+            let (secret, changes) = Session::begin(holder, token.trim(), wall_ms());
+            state.save(changes).await?;
+            let cookie = cookie(&secret, SESSION_MS / 1000, &headers);
             return Ok(([(SET_COOKIE, cookie)], Redirect::to(own_path(&next))).into_response());
         }
-        Some(_) => "This token lacks the scope read.",
-        None => "This token is unknown, or it was revoked.",
+        Ok(_) => "This token lacks the scope read.",
+        Err(ApiError::Unauthorized) => "This token is unknown, or it was revoked.",
+        Err(ApiError::Expired) => "This token has expired.",
+        Err(error) => return Err(error.into()),
     };
     Ok((StatusCode::FORBIDDEN, page("sign-in.html", None, &json!({ "next": next, "problem": problem })))
         .into_response())
@@ -91,7 +100,7 @@ pub(super) async fn sign_out(State(state): State<Arc<ApiState>>, headers: Header
     Ok(([(SET_COOKIE, cookie("", 0, &headers))], Redirect::to("/sign-in")).into_response())
 }
 
-/// `Lax`, so that a link from a chat opens the run. TLS ends at a proxy, so only `Origin` tells of it. Without `Path`, it is
+/// `Lax`, so that a link from a chat opens the run. TLS may end at a proxy, so only `Origin` tells of it. Without `Path`, it is
 /// for the directory of the form: a prefix, if the proxy has one.
 fn cookie(secret: &str, secs: u64, headers: &HeaderMap) -> String {
     let has_tls = headers.get(ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"https://"));

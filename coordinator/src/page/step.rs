@@ -92,6 +92,7 @@ pub(super) async fn show(
         "status": Status::of_step(&step),
         "row": row,
         "why": why,
+        "observed": step.attempts.last().and_then(|last| last.observed.as_ref()).map(|it| it.lists()).unwrap_or_default(),
         "summaries": summaries,
         "attempts": step.attempts.iter().map(|view| (view, Status::of_attempt(view))).collect::<Vec<_>>(),
         "log": { "attempt": attempt, "class": of_log.map(|view| Status::of_attempt(view).class) },

@@ -40,7 +40,7 @@ pub(super) async fn submit(
 ) -> Answer {
     caller.require(Scope::Submit)?;
     let Form(Typed { run, pipeline: text }) = typed?;
-    let ticket = Ticket { tenant: caller.grant.tenant.clone(), run, key: None };
+    let ticket = Ticket { by: caller.clone(), tenant: caller.grant.tenant.clone(), run, key: None };
     let file = PipelineFile::alone(text.replace("\r\n", "\n"));
     Ok(match state.submit_file(ticket, file, &Warnings::default()).await {
         Ok(_) => Redirect::to(&format!("/runs/{run}")).into_response(),

@@ -32,7 +32,7 @@ const READ_BYTES_MIN: u64 = 1 << 30;
 
 /// An unpacked archive. Dropping it removes the files.
 #[derive(Debug)]
-pub(crate) struct Archive {
+pub struct Archive {
     directory: Directory,
     _files: TempDir,
 }
@@ -46,7 +46,7 @@ struct Limited<'a, R> {
 impl Archive {
     /// Unpacks a tar, which may be compressed with gzip, into `scratch`. `base` is the pipeline file's directory in it.
     /// Each entry counts as [`ENTRY_COST`] beside its size. Blocks on the disk.
-    pub(crate) fn unpack(tar: impl Read, base: &str, scratch: &Path, bytes_max: u64) -> io::Result<Self> {
+    pub fn unpack(tar: impl Read, base: &str, scratch: &Path, bytes_max: u64) -> io::Result<Self> {
         let files = tempfile::tempdir_in(scratch)?;
         // Only we may enter the directory above, whatever modes the archive has.
         fs::set_permissions(files.path(), Permissions::from_mode(0o700))?;

@@ -27,7 +27,8 @@ use longshore_protocol::BlobHash;
 use longshore_protocol::dockerfile::Dockerfile;
 use longshore_protocol::features::Build;
 
-pub(crate) use self::archive::{Archive, Uploaded};
+pub use self::archive::Archive;
+pub(crate) use self::archive::Uploaded;
 pub use self::cache_files::hash as hash_files;
 pub use self::directory::Directory;
 use self::directory::PARSED_BYTE_COST;

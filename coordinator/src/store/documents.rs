@@ -22,6 +22,14 @@ pub enum Kind {
     Delivery,
     /// The same in the webhook's queue, until its last try.
     DueDelivery,
+    /// A worker's key for which a token has vouched.
+    WorkerPass,
+    /// The operator's rules for pools. There is one.
+    Policy,
+    /// An entry of the audit log.
+    Audit,
+    /// The same for a cancel, under its run.
+    Cancel,
 }
 
 impl Kind {

@@ -9,6 +9,7 @@ mod driver;
 mod log_parts;
 mod logs;
 mod partial_lines;
+mod passes;
 mod rabbitmq;
 mod rebuilds;
 mod replay;

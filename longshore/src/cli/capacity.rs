@@ -6,8 +6,10 @@ use longshore_pipeline::size_bytes;
 use longshore_protocol::capacity::millicpus;
 use longshore_worker::Config;
 
+use super::guards::GuardArgs;
+use crate::failure::Failure;
+
 #[derive(Args, Clone, Debug)]
-#[expect(clippy::struct_field_names, reason = "they name the flags")]
 pub(crate) struct CapacityArgs {
     /// Most that the `memory` of running steps may add up to [default: all memory of the Engine's host]
     #[arg(long, env = "LONGSHORE_HOST_MEMORY", value_name = "SIZE", value_parser = memory)]
@@ -21,6 +23,9 @@ pub(crate) struct CapacityArgs {
     /// [default: none]
     #[arg(long, env = "LONGSHORE_GPUS", value_name = "DEVICES", value_parser = parse_devices)]
     host_gpus: Option<Devices>,
+
+    #[command(flatten)]
+    guards: GuardArgs,
 }
 
 /// Not spelt as a `Vec`, or clap would take the flag for a repeated one.
@@ -31,10 +36,15 @@ impl CapacityArgs {
         self.host_gpus.as_ref().map_or(0, Vec::len)
     }
 
-    /// A worker's configuration with this capacity.
-    pub(crate) fn apply(self, config: Config) -> Config {
-        let Self { host_memory, host_cpus, host_gpus } = self;
-        Config { memory_bytes: host_memory, millicpus: host_cpus, gpus: host_gpus.unwrap_or_default(), ..config }
+    /// A worker's configuration with this capacity and these guards. It must have its slots.
+    pub(crate) fn apply(self, config: Config) -> Result<Config, Failure> {
+        let Self { host_memory, host_cpus, host_gpus, guards } = self;
+        guards.apply(Config {
+            memory_bytes: host_memory,
+            millicpus: host_cpus,
+            gpus: host_gpus.unwrap_or_default(),
+            ..config
+        })
     }
 }
 

@@ -64,8 +64,11 @@ fn advertised(text: &str) -> Result<String, String> {
     if text.is_empty() {
         return Ok(String::new());
     }
-    let rest = text.strip_prefix("http://").filter(|rest| !rest.is_empty() && !rest.contains(['@', ' ']));
-    rest.map(|_| text.to_owned()).ok_or_else(|| "use http://HOST:PORT".to_owned())
+    let rest = text
+        .strip_prefix("http://")
+        .or_else(|| text.strip_prefix("https://"))
+        .filter(|rest| !rest.is_empty() && !rest.contains(['@', ' ']));
+    rest.map(|_| text.to_owned()).ok_or_else(|| "use http://HOST:PORT or https://HOST:PORT".to_owned())
 }
 
 /// A lease is six heartbeats, which are half a second apart at least.
@@ -110,7 +113,7 @@ pub(crate) struct CoordinatorArgs {
     pub(crate) place: PlaceArgs,
 
     /// URL at which other coordinators reach this one; needed with --database if --listen is every address [default:
-    /// http:// and the address of --listen]
+    /// the address of --listen]
     #[arg(long, env = "LONGSHORE_ADVERTISE", value_name = "URL", value_parser = advertised)]
     pub(crate) advertise: Option<String>,
 
@@ -122,6 +125,19 @@ pub(crate) struct CoordinatorArgs {
     /// share of slot time while others wait
     #[arg(long, env = "LONGSHORE_TOKENS", value_name = "FILE")]
     pub(crate) tokens: Option<PathBuf>,
+
+    /// Give secrets and blobs only to workers that have shown a token, and only those of their own attempts; workers
+    /// before 0.3.0 cannot, and tokens of --tokens then serve no worker
+    #[arg(long, env = "LONGSHORE_STRICT_WORKERS", value_parser = super::switch)]
+    pub(crate) strict_workers: bool,
+
+    /// Speak TLS with this certificate and its chain, in PEM; it is read again when it changes
+    #[arg(long, env = "LONGSHORE_TLS_CERT", value_name = "FILE", value_parser = OsStringValueParser::new().map(PathBuf::from))]
+    pub(crate) tls_cert: Option<PathBuf>,
+
+    /// The key of that certificate, in PEM
+    #[arg(long, env = "LONGSHORE_TLS_KEY", value_name = "FILE", value_parser = OsStringValueParser::new().map(PathBuf::from))]
+    pub(crate) tls_key: Option<PathBuf>,
 
     /// Most that a tenant may have open, for example runs=100,steps=20000,bytes=10GiB; with tenant=NAME for that one
     /// alone; may be repeated, or separated by ; [default: no limit]

@@ -7,6 +7,7 @@ mod backup;
 mod capacity;
 mod cleanup;
 mod daemons;
+mod guards;
 mod rows;
 mod secrets;
 mod service;
@@ -26,7 +27,9 @@ use self::daemons::SLOTS_MAX;
 pub(crate) use self::daemons::{CoordinatorArgs, FleetArgs, HealthArgs, LogFormat, PlaceArgs, WorkerArgs};
 pub(crate) use self::rows::{BatchArgs, ContainerArgs, RecordFormat, ResultsArgs, RowArgs, SelectArgs};
 pub(crate) use self::secrets::{SecretArgs, SecretCommand};
-pub(crate) use self::service::{DebugArgs, DrainArgs, TokenArgs, TokenCommand, UpArgs};
+pub(crate) use self::service::{
+    AuditArgs, DebugArgs, DrainArgs, PolicyArgs, PolicyCommand, TokenArgs, TokenCommand, UpArgs,
+};
 
 /// clap wants a text that lives for ever.
 static VERSION: LazyLock<String> = LazyLock::new(longshore_protocol::version::full);
@@ -99,6 +102,10 @@ pub(crate) enum Command {
     Drain(DrainArgs),
     /// Add, list or revoke a fleet's tokens
     Token(TokenArgs),
+    /// Set or show who may use a fleet's pools, and what those allow
+    Policy(PolicyArgs),
+    /// List who has submitted, cancelled, retried, debugged, and changed secrets, tokens and policy
+    Audit(AuditArgs),
     /// List the snapshots on the hosts, and the runs that keep them
     Snapshots(SnapshotsArgs),
     /// Delete old runs now, and the snapshots and blobs that nothing refers to

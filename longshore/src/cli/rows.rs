@@ -157,13 +157,21 @@ pub(crate) struct ContainerArgs {
     #[arg(long, value_name = "CORES")]
     pub(crate) cpus: Option<String>,
 
+    /// What one row may write, such as 1GiB [default: no limit]
+    #[arg(long, value_name = "SIZE")]
+    pub(crate) disk: Option<String>,
+
     /// Devices that each row has for itself [default: 0]
     #[arg(long, value_name = "N")]
     pub(crate) gpus: Option<String>,
 
-    /// none, or bridge to reach other hosts [default: none]
+    /// none; internet for public addresses; bridge for all that the Engine reaches [default: none]
     #[arg(long)]
     pub(crate) network: Option<String>,
+
+    /// Reach only this host, such as example.org or '*.example.net'; may be repeated
+    #[arg(long, value_name = "HOST", conflicts_with = "network")]
+    pub(crate) allow_host: Vec<String>,
 
     /// Start a new container for each row, instead of resetting that of an earlier one
     #[arg(long)]

@@ -1,9 +1,11 @@
-//! The arguments of `longshore up`, `token`, `drain` and `debug`.
+//! The arguments of `longshore up`, `token`, `policy`, `audit`, `drain` and `debug`.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use longshore_coordinator::accounts::Scope;
+use longshore_pipeline::duration_ms;
 use longshore_protocol::WorkerId;
 use longshore_worker::config::FAILED_FOR;
 
@@ -68,6 +70,10 @@ pub(crate) enum TokenCommand {
         /// Whose runs it sees and submits [default: the tenant of your own token]
         #[arg(long)]
         tenant: Option<String>,
+
+        /// Refuse it after this time, for example 90d [default: never]
+        #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
+        expires: Option<u64>,
     },
     /// List the tokens that were added; no command shows one again
     List,
@@ -76,6 +82,36 @@ pub(crate) enum TokenCommand {
         /// Its id, as in the list
         id: String,
     },
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct PolicyArgs {
+    #[command(subcommand)]
+    pub(crate) command: PolicyCommand,
+
+    #[command(flatten)]
+    pub(crate) remote: Remote,
+}
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum PolicyCommand {
+    /// Replace the policy; `pools: {}` allows everything
+    Set {
+        /// Its file, YAML or JSON; - for stdin
+        file: PathBuf,
+    },
+    /// Print the policy as a file that `set` takes
+    Show,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct AuditArgs {
+    /// How many entries to list, newest first
+    #[arg(long, value_name = "N", default_value_t = 50)]
+    pub(crate) limit: usize,
+
+    #[command(flatten)]
+    pub(crate) remote: Remote,
 }
 
 #[derive(Args, Debug)]

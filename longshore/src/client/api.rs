@@ -7,8 +7,8 @@ use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt as _};
 use longshore_coordinator::accounts::TokenInfo;
 use longshore_coordinator::api::types::{
-    ListedSnapshot, NewToken, RetryRequest, RunList, SecretInfo, SecretList, SnapshotList, StepList, SubmitRequest,
-    TokenList, TokenRequest, WorkerList,
+    AuditList, ListedSnapshot, NewToken, RetryRequest, RunList, SecretInfo, SecretList, SnapshotList, StepList,
+    SubmitRequest, TokenList, TokenRequest, WorkerList,
 };
 use longshore_coordinator::retention::Garbage;
 use longshore_core::journal::NotPassed;
@@ -16,6 +16,7 @@ use longshore_core::view::{RunSummary, RunView, StepView, WorkerView};
 use longshore_core::why::Why;
 use longshore_pipeline::Pipeline;
 use longshore_protocol::http::percent_encoded;
+use longshore_protocol::policy::Policy;
 use longshore_protocol::secret::SecretValue;
 use longshore_protocol::{Attempt, BlobHash, RunId, StepName, WorkerId};
 use reqwest::{Method, StatusCode};
@@ -147,8 +148,12 @@ impl Client {
 
     /// Every worker that the coordinator knows.
     pub(crate) async fn workers(&self) -> Result<Vec<WorkerView>, ClientError> {
-        let WorkerList { workers } = self.get("/v1/workers".to_owned()).await?;
-        Ok(workers)
+        Ok(self.worker_list().await?.workers)
+    }
+
+    /// The same, with what it says about all of them.
+    pub(crate) async fn worker_list(&self) -> Result<WorkerList, ClientError> {
+        self.get("/v1/workers".to_owned()).await
     }
 
     /// Drains a worker, or no longer. Returns it as it is a moment later.
@@ -166,6 +171,23 @@ impl Client {
     pub(crate) async fn tokens(&self) -> Result<Vec<TokenInfo>, ClientError> {
         let listed = self.get("/v1/tokens".to_owned()).await;
         listed.map(|TokenList { tokens }| tokens).map_err(|error| error.or_too_old("stored tokens"))
+    }
+
+    pub(crate) async fn set_policy(&self, policy: &Policy) -> Result<Policy, ClientError> {
+        let body = serde_json::to_vec(policy).expect("rules have no failing serializers");
+        let set = self.send(Request::new(Method::PUT, "/v1/policy").payload(Payload::Json(body))).await;
+        read(set.map_err(|error| error.or_too_old("policies"))?).await
+    }
+
+    pub(crate) async fn policy(&self) -> Result<Policy, ClientError> {
+        self.get("/v1/policy".to_owned()).await.map_err(|error| error.or_too_old("policies"))
+    }
+
+    /// A page of at most so many entries after a cursor.
+    pub(crate) async fn audit(&self, after: &str, limit: usize) -> Result<AuditList, ClientError> {
+        let path =
+            format!("/v1/audit?limit={}&cursor={}", u32::try_from(limit).unwrap_or(u32::MAX), percent_encoded(after));
+        self.get(path).await.map_err(|error| error.or_too_old("the audit log"))
     }
 
     /// The id must be hex digits.

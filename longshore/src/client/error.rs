@@ -13,6 +13,9 @@ pub(crate) enum ClientError {
     /// The coordinator refused the request, with this message.
     #[error("{message}")]
     Refused { status: StatusCode, message: String, hint: Option<String> },
+    /// The policy does not allow the pipeline.
+    #[error("{message}")]
+    Breaches { message: String, breaches: Vec<longshore_pipeline::StepBreach> },
     /// As part of a path it would lead to another route.
     #[error("{name:?} is not a step name or pattern")]
     StepName { name: String },
@@ -41,7 +44,7 @@ impl ClientError {
         match self {
             Self::Transport(error) => matches!(error, TransportError::Unreachable { .. }),
             Self::Refused { status, .. } => status.is_server_error() || *status == StatusCode::TOO_MANY_REQUESTS,
-            Self::StepName { .. } | Self::TooOld { .. } | Self::SessionLost { .. } => false,
+            Self::StepName { .. } | Self::Breaches { .. } | Self::TooOld { .. } | Self::SessionLost { .. } => false,
             Self::NotReady { .. } | Self::BadResponse { .. } => true,
         }
     }
@@ -51,7 +54,7 @@ impl ClientError {
         match self {
             Self::Transport(error) => !matches!(error, TransportError::Unreachable { .. }),
             Self::Refused { status, .. } => status.is_client_error() && *status != StatusCode::TOO_MANY_REQUESTS,
-            Self::StepName { .. } => true,
+            Self::StepName { .. } | Self::Breaches { .. } => true,
             Self::NotReady { .. } | Self::BadResponse { .. } | Self::TooOld { .. } | Self::SessionLost { .. } => false,
         }
     }
@@ -71,7 +74,11 @@ impl ClientError {
             Self::Refused { hint, .. } => hint.clone(),
             Self::TooOld { .. } => Some("upgrade the coordinators, then the workers".to_owned()),
             Self::NotReady { .. } => Some("its stderr says what it waits for".to_owned()),
-            Self::Transport(_) | Self::StepName { .. } | Self::BadResponse { .. } | Self::SessionLost { .. } => None,
+            Self::Transport(_)
+            | Self::StepName { .. }
+            | Self::Breaches { .. }
+            | Self::BadResponse { .. }
+            | Self::SessionLost { .. } => None,
         }
     }
 }
@@ -84,6 +91,9 @@ pub(super) async fn expect_success(response: Response) -> Result<Response, Clien
     }
     let body = response.bytes().await.unwrap_or_default();
     Err(match serde_json::from_slice::<ErrorBody>(&body) {
+        Ok(ErrorBody { error }) if !error.breaches.is_empty() => {
+            ClientError::Breaches { message: error.message, breaches: error.breaches }
+        }
         Ok(ErrorBody { error }) => ClientError::Refused { status, message: error.message, hint: error.hint },
         Err(_) if status == StatusCode::PAYLOAD_TOO_LARGE => ClientError::Refused {
             status,

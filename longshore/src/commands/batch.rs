@@ -91,19 +91,20 @@ impl Text {
 
     /// What both steps have. `fits` says whether the step can render a template.
     fn shared_keys(&mut self, args: &BatchArgs, fits: impl Fn(&str) -> bool) {
-        let ContainerArgs { env, secret, workdir, user, network, .. } = &args.container;
+        let ContainerArgs { env, secret, workdir, user, network, allow_host, .. } = &args.container;
         let env = env.iter().filter(|(_, value)| !value.contains("${{") || fits(value));
         self.set("  env", "--env", env.map(|(name, value)| (name.clone(), json!(value))).collect::<Map<_, _>>());
         self.set("  secrets", "--secret", secret.clone());
         self.set("  workdir", "--workdir", workdir.as_deref());
         self.set("  user", "--user", user.as_deref());
         self.set("  network", "--network", network.as_deref());
+        self.set("  network", "--allow-host", (!allow_host.is_empty()).then(|| json!({"allow": allow_host})));
         self.set("  pool", "--pool", args.pool.as_deref());
         self.set("  cache", "--cache", args.cache.then_some(true));
     }
 
     fn keys_of_rows(&mut self, args: &BatchArgs) {
-        let ContainerArgs { outputs, timeout, memory, cpus, gpus, fresh, .. } = &args.container;
+        let ContainerArgs { outputs, timeout, memory, cpus, disk, gpus, fresh, .. } = &args.container;
         self.set("  command", "the command", args.command.clone());
         self.set("  outputs", "--outputs", outputs.clone());
         self.set("  timeout", "--timeout", timeout.as_deref());
@@ -115,11 +116,12 @@ impl Text {
         self.set("    repeat", "--repeat", args.repeat);
         self.set("    parallel", "--parallel", args.parallel);
         self.set("    min_passed", "--min-passed", args.min_passed.as_str());
-        if [memory, cpus, gpus].iter().any(|limit| limit.is_some()) {
+        if [memory, cpus, disk, gpus].iter().any(|limit| limit.is_some()) {
             let number = |text: &String| text.parse().map_or_else(|_| json!(text), Value::Number);
             self.open("  resources");
             self.set("    memory", "--memory", memory.as_deref());
             self.set("    cpus", "--cpus", cpus.as_ref().map(number));
+            self.set("    disk", "--disk", disk.as_deref());
             self.set("    gpus", "--gpus", gpus.as_ref().map(number));
         }
     }

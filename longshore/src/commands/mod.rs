@@ -1,5 +1,6 @@
 //! A file for each command.
 
+mod audit;
 mod backup;
 mod batch;
 mod cancel;
@@ -15,6 +16,7 @@ mod logs;
 mod ls;
 mod pin;
 mod plan;
+mod policy;
 mod replay;
 mod results;
 mod retry;
@@ -61,6 +63,8 @@ pub(crate) async fn run(cli: Cli) -> Result<u8, Failure> {
         Command::Workers(args) => workers::run(&args, output).await,
         Command::Drain(args) => drain::run(&args, output).await,
         Command::Token(args) => token::run(args, output).await,
+        Command::Policy(args) => policy::run(args, output).await,
+        Command::Audit(args) => audit::run(&args, output).await,
         Command::Snapshots(args) => Box::pin(snapshots::run(&args, output)).await,
         Command::Gc(args) => Box::pin(gc::run(&args, output)).await,
         Command::Pin(args) => pin::run(&args, true, output).await,

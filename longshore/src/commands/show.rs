@@ -71,6 +71,7 @@ fn page(run: &RunView, style: Style) -> String {
     }
     text.push_str(&outputs_table(run));
     text.push_str(&usage_table(run));
+    text.push_str(&observed_table(run));
     text
 }
 
@@ -129,6 +130,17 @@ fn beginning(value: &str) -> String {
     if shown == value { shown } else { shown + "…" }
 }
 
+/// The limits that the last attempts hit, and the hosts that they asked for.
+fn observed_table(run: &RunView) -> String {
+    let observed = run.steps.iter().filter_map(|step| Some((&step.step, step.attempts.last()?.observed.as_ref()?)));
+    let lists: Vec<_> = observed.flat_map(|(step, it)| it.lists().into_iter().map(move |list| (step, list))).collect();
+    let mut table = Table::new([("step", Align::Left), ("", Align::Left), ("", Align::Left)]);
+    for (step, (what, list)) in &lists {
+        table.row([step.to_string(), (*what).to_owned(), list.join(", ")]);
+    }
+    if lists.is_empty() { String::new() } else { format!("\n{}", table.render()) }
+}
+
 /// CPU time and memory of the commands, where a supervisor measured them.
 fn usage_table(run: &RunView) -> String {
     let used: Vec<_> = (run.steps.iter())
@@ -180,6 +192,7 @@ mod tests {
             output: None,
             phases: None,
             usage,
+            observed: None,
             log_closed: true,
             origin: None,
             container_use: None,

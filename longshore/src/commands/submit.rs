@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use longshore_pipeline::{Pipeline, check_labels};
+use longshore_pipeline::{Pipeline, check_labels, locate};
 use longshore_protocol::RunId;
 use serde_json::json;
 
 use crate::cli::{Output, SubmitArgs};
-use crate::client::Client;
+use crate::client::{Client, ClientError};
 use crate::failure::Failure;
 use crate::follow::{Host, follow};
 use crate::render::{json, screen};
@@ -16,10 +16,17 @@ use crate::{pipeline_file, runs};
 
 pub(super) async fn run(args: SubmitArgs, output: Output) -> Result<u8, Failure> {
     let run = args.run_id.unwrap_or_default();
-    let pipeline = pipeline_file::read(&args.pipeline, Some(run), args.name.as_deref())?;
+    let (file, text) = (&args.pipeline.file, pipeline_file::text_of(&args.pipeline.file)?);
+    let pipeline = pipeline_file::plan(&args.pipeline, &text, Some(run), args.name.as_deref())?;
     let pipeline = labelled(Pipeline { no_cache: args.no_cache, ..pipeline }, &args.label)?;
     let client = runs::fleet(&args.remote)?;
-    send(&client, run, pipeline, pipeline_file::directory_of(&args.pipeline.file)).await?;
+    let pipeline = pipeline_file::prepare(pipeline, pipeline_file::directory_of(file)).await?.upload(&client).await?;
+    match client.submit(run, &pipeline).await {
+        Err(ClientError::Breaches { breaches, .. }) => {
+            return Err(locate(&file.display().to_string(), &text, &breaches).into());
+        }
+        submitted => submitted?,
+    }
     if args.watch {
         return follow(run, Host::Fleet(&client), None, output, &mut Interrupts::catch()?).await;
     }

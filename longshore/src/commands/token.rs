@@ -5,6 +5,7 @@ use longshore_coordinator::api::types::TokenRequest;
 use serde_json::json;
 
 use crate::cli::{Output, TokenArgs, TokenCommand};
+use crate::client::ClientError;
 use crate::failure::Failure;
 use crate::render::format::local_time;
 use crate::render::table::{Align, Table};
@@ -14,8 +15,14 @@ use crate::runs;
 pub(super) async fn run(args: TokenArgs, output: Output) -> Result<u8, Failure> {
     let client = runs::fleet(&args.remote)?;
     let text = match args.command {
-        TokenCommand::Add { name, scopes, tenant } => {
-            let new = client.add_token(&TokenRequest { name, tenant, scopes: scopes.into_iter().collect() }).await?;
+        TokenCommand::Add { name, scopes, tenant, expires } => {
+            let new = client
+                .add_token(&TokenRequest { name, tenant, scopes: scopes.into_iter().collect(), expires_in_ms: expires })
+                .await?;
+            if expires.is_some() && new.info.expires_at_ms.is_none() {
+                client.revoke_token(&new.info.id).await?;
+                return Err(ClientError::TooOld { what: "tokens that expire" }.into());
+            }
             if output == Output::Json {
                 json::line("token", &new)
             } else {
@@ -51,10 +58,12 @@ fn list(tokens: &[TokenInfo], output: Output) -> String {
         Output::Json => tokens.iter().map(|token| json::line("token", token)).collect(),
         Output::Text if tokens.is_empty() => "no tokens yet; add one with `longshore token add NAME`\n".to_owned(),
         Output::Text => {
-            let mut table = Table::new(["id", "name", "tenant", "scopes", "added"].map(|title| (title, Align::Left)));
+            let mut table =
+                Table::new(["id", "name", "tenant", "scopes", "added", "expires"].map(|title| (title, Align::Left)));
             for token in tokens {
                 let (id, name, tenant) = (token.id.clone(), token.name.clone(), token.grant.tenant.clone());
-                table.row([id, name, tenant, scopes_of(token), local_time(token.created_at_ms)]);
+                let expires = token.expires_at_ms.map_or_else(|| "never".to_owned(), local_time);
+                table.row([id, name, tenant, scopes_of(token), local_time(token.created_at_ms), expires]);
             }
             table.render()
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use longshore_protocol::broker::Broker;
 use longshore_protocol::process::watch;
 use longshore_protocol::secret::SecretValue;
+use longshore_worker::egress::EgressConfig;
 use longshore_worker::{BlobSource, Config, Relay, Worker};
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio_util::sync::CancellationToken;
@@ -26,6 +27,7 @@ const HEARTBEATS_PER_LEASE: u32 = 6;
 
 pub(super) async fn run(args: WorkerArgs) -> Result<u8, Failure> {
     let metrics = metrics::install(longshore_worker::METRICS, longshore_worker::BUCKETS)?;
+    daemon::allow_more_open_files();
     let hurry = CancellationToken::new();
     let shutdown = daemon::shutdown_on_signals(Some(hurry.clone()))?;
     let FoundEngine { engine, info } = find_engine(args.docker.as_deref()).await?;
@@ -70,9 +72,12 @@ fn config(args: WorkerArgs, metrics: PrometheusHandle) -> Result<Config, Failure
         return Err(Failure::input(format!("--disk-low ({disk_low}) must be below --disk-high ({disk_high})")));
     }
     let relay = Some(Relay { url: args.coordinator.clone(), token: args.token.clone().map(SecretValue) });
+    let host_of = |url: &String| Some(reqwest::Url::parse(url).ok()?.host_str()?.trim_matches(['[', ']']).to_owned());
+    let fleet = [&args.fleet.amqp, &args.coordinator].into_iter().filter_map(host_of).collect();
     let blobs = BlobSource::Http { coordinator: args.coordinator, token: args.token };
-    let defaults = args.capacity.apply(Config::new(args.fleet.prefix, dir, blobs));
-    Ok(Config {
+    let defaults = Config::new(args.fleet.prefix, dir, blobs);
+    args.capacity.apply(Config {
+        egress: EgressConfig { fleet, ..EgressConfig::default() },
         pool: args.pool,
         slots: args.slots.unwrap_or_else(default_slots),
         lease,

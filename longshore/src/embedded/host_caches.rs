@@ -20,7 +20,8 @@ pub(super) struct Unused {
 impl Unused {
     /// A run that cannot be read may name anything. So unless `all_read`, nothing is unused, and the runs that would take
     /// something with them are taken out of `expired`.
-    pub(super) fn among(runs: &[KeptRun], all_read: bool, expired: &mut BTreeSet<RunId>) -> Self {
+    pub(super) fn among(runs: &[KeptRun], user: u32, all_read: bool, expired: &mut BTreeSet<RunId>) -> Self {
+        let named_by = |run| named_by(run, user);
         let (going, staying): (Vec<_>, Vec<_>) = runs.iter().partition(|run| expired.contains(&run.summary.run));
         let needed: BTreeSet<HostCache> = staying.into_iter().flat_map(named_by).collect();
         let named: Vec<(_, BTreeSet<_>)> = going.iter().map(|run| (run.summary.run, named_by(run).collect())).collect();
@@ -74,7 +75,11 @@ impl Unused {
     }
 }
 
-fn named_by(run: &KeptRun) -> impl Iterator<Item = HostCache> {
-    let volumes = run.cache_keys.iter().map(|key| HostCache::volume(&run.summary.tenant, key));
+/// Before 0.3.0 the caches of all users had the names that root's have. Those may be in use, so they stay.
+fn named_by(run: &KeptRun, user: u32) -> impl Iterator<Item = HostCache> {
+    let volumes = run
+        .cache_keys
+        .iter()
+        .map(move |key| HostCache::volume(&run.summary.tenant, &HostCache::key_of_user(key, user)));
     volumes.chain(run.built_images.iter().cloned().map(HostCache::Image))
 }

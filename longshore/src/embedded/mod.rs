@@ -113,16 +113,13 @@ impl Embedded {
         let Session { lock, note, starts_before } = session;
         let Settings { slots, capacity, secrets, allow_privileged } = settings;
         let dead = state.dead_runs(&info.id).map_err(|error| unusable(state.root(), &error))?;
+        let config =
+            capacity.apply(WorkerConfig { allow_privileged, ..worker_config(&state, run, slots, starts_before) })?;
         let broker = MemoryBroker::new();
         // Each has its own connection, as on a fleet: closing one does not close the other.
         let (coordinator, worker) = tokio::join!(
             Coordinator::open(coordinator_config(&state, run, secrets), Arc::new(broker.another())),
-            Worker::open_knowing(
-                capacity.apply(WorkerConfig { allow_privileged, ..worker_config(&state, run, slots, starts_before) }),
-                Arc::new(broker.another()),
-                engine.clone(),
-                Some(info.clone())
-            ),
+            Worker::open_knowing(config, Arc::new(broker.another()), engine.clone(), Some(info.clone())),
         );
         let coordinator = coordinator.map_err(|error| Failure::infra(format!("the run cannot be stored: {error}")))?;
         let worker = worker.map_err(|error| Failure::infra(format!("the worker cannot start: {error}")))?;
@@ -189,6 +186,7 @@ fn worker_config(state: &StateDir, run: RunId, slots: u32, starts_before: u64) -
         drain: Duration::ZERO,
         // No other host could take its steps, and it does not know what other runs need. Snapshots go with their runs.
         watches_disk: false,
+        caches_of: Some(state.user()),
         ..WorkerConfig::new(PREFIX, state.worker_dir(run), BlobSource::Dir(state.history().blobs()))
     }
 }

@@ -95,7 +95,7 @@ impl Cleanup<'_> {
         let mut expired = BTreeSet::from_iter(expired.map_err(|error| self.failed(&error))?);
         let (up, held_by_up) = self.lock_up(&mut expired, dry_run).await?;
         let caches = if dry_run {
-            Unused::among(&runs, all_read, &mut expired).caches
+            Unused::among(&runs, self.state.user(), all_read, &mut expired).caches
         } else if matches!(self.scope, Scope::OfUp(_)) && !expired.is_empty() {
             // The runs go first. Until then one may be pinned or retried, or a new run may hit what it has cached.
             self.delete(&runs, &mut expired, None).await?;
@@ -173,7 +173,7 @@ impl Cleanup<'_> {
     ) -> Result<BTreeSet<HostCache>, Failure> {
         references.choose(runs.iter(), expired).await.map_err(|error| self.failed(&error))?;
         self.remove_snapshots(references, expired).await?;
-        Ok(Unused::among(runs, all_read, expired).remove(expired, self.docker).await)
+        Ok(Unused::among(runs, self.state.user(), all_read, expired).remove(expired, self.docker).await)
     }
 
     async fn remove_snapshots(

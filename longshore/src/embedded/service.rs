@@ -47,7 +47,7 @@ impl Service {
             _ => coordinator_failure(&error),
         })?;
         let url = url_of(coordinator.local_addr().unwrap_or(args.listen));
-        let worker = Worker::open(worker_config(state, args, &url), Arc::new(broker.another()), engine).await;
+        let worker = Worker::open(worker_config(state, args, &url)?, Arc::new(broker.another()), engine).await;
         let worker = worker.map_err(|error| worker_failure(&error))?;
         lock.publish(&url)?;
         Ok(Self {
@@ -127,7 +127,7 @@ fn shared_cleanup(state: &StateDir, args: &UpArgs) -> SharedCleanup {
     }))
 }
 
-fn worker_config(state: &StateDir, args: &UpArgs, url: &str) -> WorkerConfig {
+fn worker_config(state: &StateDir, args: &UpArgs, url: &str) -> Result<WorkerConfig, Failure> {
     args.capacity.clone().apply(WorkerConfig {
         slots: args.slots.unwrap_or_else(default_slots),
         allow_privileged: args.allow_privileged,
@@ -135,6 +135,7 @@ fn worker_config(state: &StateDir, args: &UpArgs, url: &str) -> WorkerConfig {
         relay: Some(Relay { url: url.to_owned(), token: args.token.clone().map(SecretValue) }),
         // No other host could take its steps, and the Engine has the snapshots of `longshore run` too.
         watches_disk: false,
+        caches_of: Some(state.user()),
         ..WorkerConfig::new(PREFIX, state.up().worker(), BlobSource::Dir(state.history().blobs()))
     })
 }

@@ -40,6 +40,7 @@ fn attempt(n: u32, outcome: Option<Outcome>, stdout: u64) -> AttemptView {
         parked: false,
         phases: None,
         usage: None,
+        observed: None,
         log_closed: false,
         origin: None,
         container_use: None,

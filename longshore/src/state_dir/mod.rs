@@ -89,6 +89,12 @@ impl StateDir {
         &self.root
     }
 
+    /// The Unix user whose runs these are, also if root cleans up for them.
+    pub(crate) fn user(&self) -> u32 {
+        let owner = self.root().metadata().map(|dir| std::os::unix::fs::MetadataExt::uid(&dir));
+        owner.unwrap_or_else(|_| rustix::process::geteuid().as_raw())
+    }
+
     pub(crate) fn history(&self) -> &History {
         &self.history
     }

@@ -4,6 +4,7 @@
 
 mod builds;
 mod caches;
+mod egress;
 mod outputs;
 mod rows;
 mod secrets;
@@ -18,6 +19,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::builds::{Build, ImageContents};
 pub use self::caches::CacheDir;
+pub use self::egress::{Egress, HostPattern, normal_host};
 pub use self::outputs::{Input, OutputFiles, Outputs, SERVICE_LOGS_DIR};
 pub use self::rows::{REPEAT_VARIABLE, ROW_BYTES_MAX, ROW_KEY_VARIABLE, ROW_VARIABLE, Row, UNSCORED_VALUE};
 pub use self::secrets::SecretUse;
@@ -64,6 +66,16 @@ pub struct Features {
     /// Whether it takes a new container, although one with the same files is waiting.
     #[serde(skip_serializing_if = "Not::not")]
     pub fresh: bool,
+    /// What it may reach through its worker. Its container then has no network.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub egress: Option<Egress>,
+    /// How much its command may write, caches included. `None`: the worker's default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disk_bytes: Option<u64>,
+    /// Its size before its worker gave it default limits, if that differs. Only in that worker's record.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    pub own_size: Option<Box<crate::capacity::Size>>,
     /// The row that it runs. The coordinator fills this.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub row: Option<Box<Row>>,
@@ -77,6 +89,7 @@ impl Features {
             .with_if(self.builds().any(|build| !build.from.is_empty()), Capability::ChainedBuilds)
             .with_if(self.fresh, Capability::Fresh)
             .with_if(self.row.is_some(), Capability::Rows)
+            .with_if(self.egress.is_some() || self.disk_bytes.is_some() || self.shape.sudo, Capability::Guards)
     }
 
     /// Whether the step has only its command.

@@ -26,6 +26,9 @@ pub struct Shape {
     /// How many of its host's devices it has for itself.
     #[serde(skip_serializing_if = "is_zero")]
     pub gpus: u32,
+    /// Whether its processes may gain privileges, as `sudo` does.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub sudo: bool,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]

@@ -65,18 +65,30 @@ docker_flags() {
     fi
 }
 
+# gVisor as docs/guides/untrusted.md sets it up, and in two ways in which Longshore must refuse it.
+runtimes() {
+    local runsc
+    runsc=$(command -v runsc) || return 0
+    runtime() { echo "\"$1\": {\"path\": \"$runsc\", \"runtimeArgs\": [\"--network=none\", $2]}"; }
+    runtime runsc '"--host-uds=open", "--overlay2=none"'
+    echo ", $(runtime runsc-closed '"--overlay2=none"')"
+    echo ", $(runtime runsc-overlay '"--host-uds=open", "--overlay2=root:memory"')"
+}
+
 docker_start() {
     local n=$1
     local -a enter=() flags
+    local settings
     # Engines before 24 derive their id from a key in /etc/docker. With the same key, workers would take both engines
     # for one host.
     if dockerd --version | grep -qE 'version (1[0-9]|2[0-3])\.'; then
-        echo "{\"deprecated-key-path\": \"$data/docker-$n.key\"}" >"$data/docker-$n.json"
+        settings="\"deprecated-key-path\": \"$data/docker-$n.key\""
     elif [ "${DOCKER_STORE:-}" = containerd ]; then
-        echo '{"features": {"cdi": true, "containerd-snapshotter": true}}' >"$data/docker-$n.json"
+        settings='"features": {"cdi": true, "containerd-snapshotter": true}'
     else
-        echo '{"features": {"cdi": true}}' >"$data/docker-$n.json"
+        settings='"features": {"cdi": true}'
     fi
+    echo "{$settings, \"runtimes\": {$(runtimes)}}" >"$data/docker-$n.json"
     if [ "${HOST_NETWORK:-}" ]; then
         host_bridge
     else

@@ -130,7 +130,7 @@ unsafe fn enter(child: &Child<'_>) -> i32 {
         // In a user namespace, the `/proc` files of a process that is not dumpable belong to the host's root. Until the
         // program is executed, this process shows only a copy of the supervisor.
         libc::prctl(libc::PR_SET_DUMPABLE, 1, 0, 0, 0);
-        if reset_oom_score() < 0 {
+        if raise_oom_score() < 0 {
             return AT_SETUP;
         }
         libc::umask(0o022);
@@ -186,21 +186,19 @@ unsafe fn reset_signals() {
     }
 }
 
-/// The kernel's OOM killer must take the command before the supervisor, so a score below zero is reset. Every process
-/// may raise its score. A score that is not below zero is the Engine's choice, and stays.
+/// The kernel's OOM killer must take a command before its supervisor, and before the host's worker and Engine. Every
+/// process may raise its score.
 ///
 /// # Safety
 /// As [`become_program`].
-unsafe fn reset_oom_score() -> libc::c_int {
-    let mut first = 0_u8;
-    // SAFETY: a string that ends in a zero, and buffers of the lengths that are given.
+unsafe fn raise_oom_score() -> libc::c_int {
+    // SAFETY: strings that end in a zero, and a buffer of the length that is given.
     unsafe {
-        let fd = libc::open(c"/proc/self/oom_score_adj".as_ptr(), libc::O_RDWR | libc::O_CLOEXEC);
+        let fd = libc::open(c"/proc/self/oom_score_adj".as_ptr(), libc::O_WRONLY | libc::O_CLOEXEC);
         if fd < 0 {
             return -1;
         }
-        let read = libc::read(fd, (&raw mut first).cast(), 1);
-        let done = read == 1 && (first != b'-' || libc::pwrite(fd, c"0".as_ptr().cast(), 1, 0) == 1);
+        let done = libc::write(fd, c"1000".as_ptr().cast(), 4) == 4;
         libc::close(fd);
         if done { 0 } else { -1 }
     }

@@ -8,4 +8,4 @@ mod process;
 
 pub(crate) use exec::{ExecPlan, SpawnError, spawn};
 pub(crate) use ipc::{IpcKind, remove_ipc};
-pub(crate) use process::{Reaped, Signals, close_on_exec_all, hide, reap, signal_all};
+pub(crate) use process::{Reaped, Signals, acting_as, close_on_exec_all, hide, reap, signal_all};

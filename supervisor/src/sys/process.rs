@@ -120,3 +120,16 @@ pub(crate) fn close_on_exec_all() -> io::Result<()> {
     }
     Ok(())
 }
+
+/// Does something with the rights of another user. Not with `setfsuid`, which gVisor ignores. The real and the saved ids
+/// stay root's, so that user can neither signal nor trace this process meanwhile.
+pub(crate) fn acting_as<T>(uid: u32, gid: u32, act: impl FnOnce() -> T) -> T {
+    // SAFETY: calls of the kernel with numbers. One that is not allowed changes nothing, and the way back always is.
+    unsafe { (libc::setegid(gid), libc::seteuid(uid)) };
+    let done = act();
+    // SAFETY: likewise.
+    unsafe { (libc::seteuid(0), libc::setegid(0)) };
+    // The kernel sets this anew whenever those ids change.
+    hide();
+    done
+}

@@ -28,6 +28,7 @@
 
 mod codec;
 mod contents;
+mod guards;
 mod provided;
 mod undo;
 
@@ -37,6 +38,7 @@ pub use codec::{
     Decoded, Decoder, FRAME_BYTES_MAX, Message, OUTPUT_BYTES_MAX, WireError, encode, encode_inject_data, encode_output,
 };
 pub use contents::{Contents, SparseFile};
+pub use guards::{Guards, Hit, KEY_BYTES, KEY_FILE, PROBE_FILES, PROXY_PORT, PROXY_SOCKET};
 pub use provided::{CacheMount, PRIVATE_DIR, ROW_PATH, SUMMARY_PATH, Secret, VALUES_PATH};
 pub use undo::{FileTime, ORIGINALS_FILE, Original, Undo};
 
@@ -88,7 +90,7 @@ pub enum ToSupervisor {
 pub enum FromSupervisor {
     /// The first frame of every connection.
     Hello(SupervisorHello),
-    /// The command's program runs.
+    /// The command's program runs. A supervisor with a key repeats this every second.
     Started(Started),
     /// The command did not start, and nothing of it runs.
     CannotStart(CannotStart),
@@ -158,6 +160,9 @@ pub struct StartCommand {
     /// Where the container that its files come from had mounts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unmounted: Vec<String>,
+    /// What the supervisor enforces and offers. Only one that says `guards` in its hello may get any.
+    #[serde(default, skip_serializing_if = "Guards::is_empty")]
+    pub guards: Guards,
 }
 
 impl StartCommand {
@@ -260,6 +265,9 @@ pub struct SupervisorHello {
     /// Whether it knows `Extract`, and a command's secrets, values and caches. That of 0.1.0 does not.
     #[serde(default)]
     pub provides: bool,
+    /// Whether it knows a command's [`Guards`].
+    #[serde(default)]
+    pub guards: bool,
 }
 
 /// [`SupervisorHello::state`].
@@ -377,6 +385,9 @@ pub struct Exit {
     /// Whether the file at [`SUMMARY_PATH`] has content. So most steps cost no [`ToSupervisor::Extract`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub wrote_summary: bool,
+    /// The limits that it hit.
+    #[serde(default)]
+    pub hit: Hit,
 }
 
 /// As `wait(2)` reports it.

@@ -35,7 +35,7 @@ fn a_command_inherits_nothing_from_the_supervisor() {
     let rest: Vec<String> = lines.map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
     let none = "0000000000000000";
     let expected =
-        ["0022", "0", "own session", &format!("SigBlk: {none}"), &format!("SigIgn: {none}"), "NoNewPrivs: 1"];
+        ["0022", "1000", "own session", &format!("SigBlk: {none}"), &format!("SigIgn: {none}"), "NoNewPrivs: 1"];
     assert_eq!(rest, expected, "{said}");
 }
 

@@ -74,7 +74,14 @@ fn bytes_of(messages: &[FromSupervisor]) -> Vec<u8> {
 #[test]
 fn frames_are_decoded_however_they_are_cut() {
     let messages = [
-        FromSupervisor::Hello(SupervisorHello { version: 1, pid: 1, state: State::Idle, clean: true, provides: true }),
+        FromSupervisor::Hello(SupervisorHello {
+            version: 1,
+            pid: 1,
+            state: State::Idle,
+            clean: true,
+            provides: true,
+            guards: false,
+        }),
         FromSupervisor::Started(Started { id: "a\"b".to_owned(), pid: 7 }),
         FromSupervisor::Output(Output {
             id: "a\"b".to_owned(),

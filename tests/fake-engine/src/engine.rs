@@ -95,6 +95,10 @@ impl FakeEngine {
 }
 
 impl Host for FakeEngine {
+    fn proxies(&self) -> Vec<(String, String)> {
+        Vec::new()
+    }
+
     async fn info(&self) -> Result<EngineInfo, EngineError> {
         let state = self.enter("info").await?;
         Ok(EngineInfo {
@@ -105,6 +109,7 @@ impl Host for FakeEngine {
             data_root: "/".to_owned(),
             cpus: Some(CPUS),
             memory_bytes: Some(MEMORY_BYTES),
+            gvisor_by_default: None,
         })
     }
 
@@ -215,6 +220,11 @@ impl Containers for FakeEngine {
 }
 
 impl Commands for FakeEngine {
+    /// Its commands make no connections.
+    async fn connections(&self, _: &ContainerName) -> Result<tokio::net::UnixListener, EngineError> {
+        Err(EngineError::CannotStart { reason: "the fake Engine has no network".to_owned(), exit: None })
+    }
+
     async fn inject(
         &self,
         container: &ContainerName,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use longshore_engine::{CommandSpec, ContainerName, Exit, ExitStatus, StepFile, WorkerSetup};
+use longshore_engine::{CommandSpec, ContainerName, Exit, ExitStatus, Hit, StepFile, WorkerSetup};
 use longshore_protocol::WorkerId;
 use longshore_protocol::event::Usage;
 use tokio::runtime::Handle;
@@ -41,7 +41,16 @@ impl FakeEngine {
                 // P17: the supervisor kills the command, and ends.
                 let status = ExitStatus::Signal(9);
                 let (ran, usage) = (Some(run.ran()), Some(USAGE));
-                run.end(Ok(Exit { status, oom_killed: false, ran, usage, out_of_lease: false, wrote_summary: false }));
+                let hit = Hit::default();
+                run.end(Ok(Exit {
+                    status,
+                    oom_killed: false,
+                    ran,
+                    usage,
+                    out_of_lease: false,
+                    wrote_summary: false,
+                    hit,
+                }));
                 engine.kill(&name);
             }
             engine.lock().release(&name);
@@ -105,5 +114,6 @@ pub(crate) async fn run_to_end(run: &Run, process: Process) {
         usage: (!direct).then_some(USAGE),
         out_of_lease: run.is_out_of_lease(),
         wrote_summary,
+        hit: Hit { memory: oom_killed, ..Hit::default() },
     }));
 }

@@ -49,7 +49,9 @@ async fn create_container(parts: &Parts, spec: &ContainerSpec) -> Result<Created
 
 async fn create_supervised(parts: &Parts, spec: &ContainerSpec, image: &ImageInspect) -> Result<(), EngineError> {
     let joined = match spec.network {
-        Network::None if spec.hosts.is_empty() => parts.namespaces.take(&spec.tenant, &spec.name).await,
+        Network::None if spec.hosts.is_empty() && parts.supervisors.runtime().is_none() => {
+            parts.namespaces.take(&spec.tenant, &spec.name).await
+        }
         Network::None | Network::Bridge => None,
     };
     let config = image.config.as_ref();

@@ -168,6 +168,7 @@ fn body(step: &ContainerName, service: &Service, proxies: &ProxyEnvironment) -> 
             typ: Some("json-file".to_owned()),
             config: Some(HashMap::from(rotation)),
         }),
+        oom_score_adj: Some(containers::OOM_SCORE_OF_STEPS),
         // It has no caches, which alone belong to a tenant.
         ..containers::with_shape(containers::host_config(&service.resources), &service.shape, "")
     };

@@ -6,12 +6,17 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use longshore_engine::{EngineError, ErrorClass, ExecMode, WorkerSetup};
-use longshore_protocol::WorkerId;
+use bollard::models::ContainerCreateBody;
+use longshore_engine::{ContainerName, EngineError, ErrorClass, ExecMode, WorkerSetup};
+use longshore_protocol::job::{Network, Resources};
+use longshore_protocol::{Attempt, ExecutionId, Fence, WorkerId};
+use uuid::Uuid;
 
 use super::api::QUESTION;
-use super::containers::names_of;
+use super::containers::{self, names_of};
 use super::findings::{Findings, Subject};
+use super::images::{EMPTY_IMAGE, ensure_empty_image};
+use super::lifecycle;
 use super::parts::Parts;
 
 /// An Engine that does not answer is asked again after this, which doubles up to the maximum, as everywhere.
@@ -32,6 +37,39 @@ pub(super) async fn begin(parts: &Arc<Parts>, duty: WorkerSetup) {
     parts.supervisors.set_way(None);
     let (parts, life) = (Arc::clone(parts), parts.api.life().clone());
     tokio::spawn(async move { Box::pin(life.run_until_cancelled(run(&parts, worker, refused))).await });
+}
+
+/// Under another runtime there is no direct mode, and no pooled namespace. A container that tries it all ends the worker
+/// now, or else every step would fail.
+pub(super) async fn begin_under_runtime(parts: &Parts, duty: WorkerSetup) -> Result<(), EngineError> {
+    let (worker, runtime, dir) = (duty.worker.clone(), duty.runtime.clone().unwrap_or_default(), duty.dir.clone());
+    let unusable =
+        |why: String| EngineError::Unusable { reason: format!("steps cannot run under the runtime {runtime}: {why}") };
+    parts.supervisors.begin(duty).await.map_err(unusable)?;
+    parts.ipv6.set(false);
+    // The name of an attempt, so that the next incarnation removes it if this one is killed.
+    let name = ContainerName::of(&Fence {
+        execution: ExecutionId(Uuid::new_v4()),
+        attempt: Attempt(0),
+        owner: worker.clone(),
+    });
+    let body = ContainerCreateBody {
+        image: Some(EMPTY_IMAGE.to_owned()),
+        host_config: Some(containers::host_config(&Resources::default())),
+        ..Default::default()
+    };
+    ensure_empty_image(&parts.api).await?;
+    let body = containers::own_network(body, Network::None, false);
+    match parts.supervisors.create(name.as_str(), body, None, Resources::default()).await {
+        Ok(()) => lifecycle::destroy(parts, &name).await?,
+        Err(error @ EngineError::Unreachable { .. }) => return Err(error),
+        Err(error) => return Err(unusable(explain(&error, &dir, false))),
+    }
+    if let Err(error) = parts.snapshots.remove_unfinished(&worker).await {
+        tracing::debug!(%error, "unfinished snapshots could not be removed");
+    }
+    use_supervisors(parts).await;
+    Ok(())
 }
 
 /// Finds out how commands run here, and then pools network namespaces until the Engine is dropped. `refused` says why
@@ -164,6 +202,10 @@ fn explain(error: &EngineError, dir: &Path, has_selinux: bool) -> String {
         format!(
             "the Engine does not see the worker's state directory {dir}: it has other files (another machine, or the \
              worker is in a container). Mount the directory at the same path on both sides. ({reason})"
+        )
+    } else if has(&["root network namespace"]) {
+        format!(
+            "this gVisor cannot set up its network on this kernel: give it the argument `--network=none`. ({reason})"
         )
     } else if has_selinux {
         format!(

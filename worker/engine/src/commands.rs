@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::UnixListener;
 
 use crate::{BootTime, CommandSpec, ContainerName, EngineError, Extract, Extracted, Running, StepFile};
 
@@ -27,6 +28,10 @@ pub trait Commands {
         container: &ContainerName,
         command: &CommandSpec,
     ) -> impl Future<Output = Result<Running, EngineError>> + Send;
+
+    /// Supervised: listens for the connections of a command to its [proxy](crate::Provided::proxy), in place of an earlier
+    /// listener. Any process of the container can connect. While nobody listens, their connections end at once.
+    fn connections(&self, container: &ContainerName) -> impl Future<Output = Result<UnixListener, EngineError>> + Send;
 
     /// Supervised, P18: extends the [`CommandLease`] of the running command. `Ok` means that the supervisor will be told.
     /// A lease is never shortened, and not extended once TERM was sent.

@@ -151,6 +151,11 @@ pub struct Provided {
     /// Names that [`parse_devices`](crate::parse_devices) has accepted. Only a container's first command can have any,
     /// and the container keeps them.
     pub devices: Vec<String>,
+    /// Supervised: it is killed when it has written more, caches included.
+    pub disk_bytes: Option<u64>,
+    /// Supervised: whether it finds a proxy at [`PROXY_PORT`](crate::PROXY_PORT) of its loopback, whose connections
+    /// [arrive](super::Commands::connections) at the worker.
+    pub proxy: bool,
 }
 
 /// A file to which a command appends, and which the worker reads afterwards.
@@ -187,11 +192,12 @@ impl Provided {
 
     /// Refuses what only a supervisor can provide.
     pub fn check_direct(&self) -> Result<(), EngineError> {
-        if self.secrets.is_empty() && self.caches.iter().all(|cache| !cache.exclusive) {
+        let has_guards = self.proxy || self.disk_bytes.is_some();
+        if self.secrets.is_empty() && self.caches.iter().all(|cache| !cache.exclusive) && !has_guards {
             return Ok(());
         }
         Err(EngineError::CannotStart {
-            reason: "secrets and exclusive caches need a supervisor".to_owned(),
+            reason: "secrets, exclusive caches, a proxy and a limit on the disk need a supervisor".to_owned(),
             exit: None,
         })
     }

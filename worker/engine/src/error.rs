@@ -52,6 +52,12 @@ pub enum EngineError {
         /// Its name.
         name: String,
     },
+    /// Under another runtime the kernel has killed a whole container for lack of memory.
+    #[error("container {name} was killed for lack of memory")]
+    OutOfMemory {
+        /// The container.
+        name: String,
+    },
     /// A layer was deleted behind the Engine's back.
     #[error("the Engine lost its layer {layer}")]
     LayerLost {
@@ -141,6 +147,7 @@ impl EngineError {
             | Self::DiskFull { .. }
             | Self::Gone { .. }
             | Self::LayerLost { .. }
+            | Self::OutOfMemory { .. }
             | Self::Exists { .. }
             | Self::Output { .. }
             | Self::Refused { status: 410, .. } => ErrorClass::Host,

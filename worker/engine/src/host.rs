@@ -14,11 +14,15 @@ pub trait Host {
     fn info(&self) -> impl Future<Output = Result<EngineInfo, EngineError>> + Send;
 
     /// Prepares the Engine for a worker: once, before anything is created. Unpacks the supervisor, and takes over the
-    /// network namespaces of the worker's last incarnation. New ones are made in the background.
+    /// network namespaces of the worker's last incarnation. New ones are made in the background. Fails if steps
+    /// could not run under the [runtime](WorkerSetup::runtime).
     fn begin(&self, duty: WorkerSetup) -> impl Future<Output = Result<(), EngineError>> + Send;
 
     /// How commands run here. A test container finds it out once; until then this waits.
     fn exec_mode(&self) -> impl Future<Output = Result<ExecMode, EngineError>> + Send;
+
+    /// The variables by which the Engine's operator has named proxies for containers, such as `HTTPS_PROXY`.
+    fn proxies(&self) -> Vec<(String, String)>;
 
     /// Removes what the Engine kept for the worker. It is the last call of a worker that leaves.
     fn end(&self) -> impl Future<Output = ()> + Send;
@@ -54,12 +58,15 @@ pub struct WorkerSetup {
     pub findings: Option<PathBuf>,
     /// Whether a container may read the Engine's layers for it, so that it can [reset](crate::Reuse::reset) others.
     pub uses_viewer: bool,
+    /// The Engine's name of the runtime for the containers of steps, if that is not its default. They then always have a
+    /// supervisor, share no network namespace, and are never reset.
+    pub runtime: Option<String>,
 }
 
 impl WorkerSetup {
     /// With supervisors, one namespace, no shared findings and no viewer.
     pub fn new(worker: WorkerId, dir: PathBuf, orphan: Duration) -> Self {
-        Self { worker, dir, namespaces: 1, direct: false, orphan, findings: None, uses_viewer: false }
+        Self { worker, dir, namespaces: 1, direct: false, orphan, findings: None, uses_viewer: false, runtime: None }
     }
 
     /// Whether this process needs a viewer. Root gets none: if it cannot read the layers, its operator has chosen that.
@@ -97,4 +104,6 @@ pub struct EngineInfo {
     pub cpus: Option<u32>,
     /// How much memory its host has, if it says so.
     pub memory_bytes: Option<u64>,
+    /// The name of its default runtime, if that is gVisor.
+    pub gvisor_by_default: Option<String>,
 }

@@ -41,6 +41,11 @@ impl HostCache {
         Self::Volume(format!("{}{}", Self::CACHE_PREFIX, BlobHash::of(format!("{tenant}\0{key}").as_bytes())))
     }
 
+    /// The key by which a worker knows a cache, if its caches are those of one Unix user. Root's keep the plain key.
+    pub fn key_of_user(key: &str, uid: u32) -> String {
+        if uid == 0 { key.to_owned() } else { format!("{key}\0{uid}") }
+    }
+
     /// The image that a pull of this reference has brought.
     pub fn pulled(reference: &str, hash: ImageHash) -> Self {
         Self::Pulled(format!("{hash} {reference}"))

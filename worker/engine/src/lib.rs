@@ -25,7 +25,7 @@ mod shell;
 mod snapshots;
 
 pub use longshore_supervisor::extraction::{Extract, Extracted};
-pub use longshore_supervisor::wire::{CacheMount, Secret};
+pub use longshore_supervisor::wire::{CacheMount, Hit, PROXY_PORT, Secret};
 
 pub use self::clock::BootTime;
 pub use self::commands::Commands;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use longshore_protocol::event::Usage;
 use longshore_protocol::output::{Offsets, Stream};
 use longshore_protocol::process::watch;
+use longshore_supervisor::wire::Hit;
 use tokio::sync::{mpsc, oneshot};
 
 use super::error::EngineError;
@@ -57,6 +58,8 @@ pub struct Exit {
     pub out_of_lease: bool,
     /// Supervised: [`StepFile::Summary`](super::StepFile::Summary) has content.
     pub wrote_summary: bool,
+    /// The limits that it hit. Without a supervisor only a lack of memory is known.
+    pub hit: Hit,
 }
 
 /// What `wait(2)` says.

@@ -35,7 +35,7 @@ impl Blobs {
     pub(crate) fn new(config: &Config) -> Result<Self, WorkerError> {
         let is_remote = matches!(config.blobs, BlobSource::Http { .. });
         let cache = is_remote.then(|| Cache::new(config.state_dir.join("sources"), config.sources_bytes_max));
-        Ok(Self { store: BlobStore::new(config.blobs.clone())?, cache })
+        Ok(Self { store: BlobStore::new(config.blobs.clone(), config.relay.clone())?, cache })
     }
 
     /// Cleans up after the last incarnation. Call before the first copy.

@@ -11,7 +11,7 @@ mod user;
 
 use longshore_engine::Engine;
 use longshore_protocol::ExecutionId;
-use longshore_protocol::debug::{DebugInput, DebugOrder, DebugOutput};
+use longshore_protocol::debug::{DebugInput, DebugOrder, DebugOutput, Lineage};
 use longshore_protocol::process::random;
 use tokio::sync::mpsc;
 use uuid::Uuid;
@@ -21,6 +21,7 @@ pub(crate) use self::sandbox::sweep;
 use self::user::{Failed, User};
 use crate::config::DEBUG_SESSIONS_MAX;
 use crate::state::context::Context;
+use crate::step::features::support;
 
 /// An id that no step has, for a session or one of its snapshots.
 pub(crate) fn new_id() -> ExecutionId {
@@ -32,15 +33,20 @@ pub(crate) fn new_id() -> ExecutionId {
 pub(crate) async fn run<E: Engine>(
     context: &Context<E>,
     session: ExecutionId,
-    order: DebugOrder,
+    mut order: DebugOrder,
     inputs: mpsc::Receiver<DebugInput>,
     outputs: mpsc::Sender<DebugOutput>,
 ) {
+    let Lineage { ancestors, step, .. } = &mut order.lineage;
+    for step in ancestors.iter_mut().chain([step]) {
+        context.config.limits.fill(&mut step.spec);
+    }
     let user = User { outputs, stopping: context.shutdown.stopping.clone() };
     let mut sandbox = Sandbox::new(context, session, &order.lineage);
     let served = async {
         let busy = |_| Failed(format!("worker {} has {DEBUG_SESSIONS_MAX} sessions already", context.id));
         let _permit = context.debug_sessions.try_acquire().map_err(busy)?;
+        Box::pin(check_allowed(context, &order.lineage)).await?;
         let missing = Box::pin(restore::restore(&mut sandbox, &order, &user)).await?;
         Box::pin(shell::run(&mut sandbox, &order, &missing, &user, inputs)).await
     };
@@ -50,4 +56,15 @@ pub(crate) async fn run<E: Engine>(
     };
     sandbox.clear().await;
     user.send(last).await;
+}
+
+/// A session may do no more than its steps could now.
+async fn check_allowed<E: Engine>(context: &Context<E>, lineage: &Lineage) -> Result<(), Failed> {
+    let mut image = Some(lineage.image.as_str());
+    for step in lineage.ancestors.iter().chain([&lineage.step]) {
+        if let Some(reason) = support::refusal(context, &lineage.tenant, &step.spec, image.take()).await {
+            return Err(Failed(reason));
+        }
+    }
+    Ok(())
 }

@@ -43,7 +43,9 @@ impl<'a, E: Engine> Sandbox<'a, E> {
         // P18: others trust it to mean that this is the one running attempt.
         env.retain(|(name, _)| name != command::FENCE_VARIABLE);
         let is_supervised = self.context.supervised().await;
-        rows::give(command::of(self.next_fence(), spec, entrypoint, env), spec, is_supervised)
+        let mut command = command::of(self.next_fence(), spec, entrypoint, env);
+        command.provided.disk_bytes = spec.features.disk_bytes.filter(|_| is_supervised);
+        rows::give(command, spec, is_supervised)
     }
 
     /// Continues with the files of a container in which no command runs.

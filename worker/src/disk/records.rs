@@ -8,6 +8,7 @@ use longshore_protocol::event::{AttemptId, AttemptRecord, Finished, Phase, Usage
 use longshore_protocol::features::Outputs;
 use longshore_protocol::fit::MadeWith;
 use longshore_protocol::job::Job;
+use longshore_protocol::observed::Observed;
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::{Attempt, ExecutionId, ImageHash, Outcome, SnapshotId};
 use serde::{Deserialize, Serialize};
@@ -89,6 +90,8 @@ pub(crate) struct CommandResult {
     /// What it handed out. Its files are in the blob store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) outputs: Option<Box<Outputs>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) observed: Option<Box<Observed>>,
 }
 
 /// A container that is kept so that a child can continue in it.
@@ -400,7 +403,7 @@ pub(crate) mod tests {
     /// A parent whose container is parked, and a child that takes the container and is cancelled.
     fn history() -> Vec<Entry> {
         let child = claimed("child").claim();
-        let ended = CommandResult { outcome: Outcome::Passed, exec_ms: 5, usage: None, outputs: None };
+        let ended = CommandResult { outcome: Outcome::Passed, exec_ms: 5, usage: None, outputs: None, observed: None };
         vec![
             claimed("parent"),
             Entry::Running { claim: claimed("parent").claim(), image: Some(ImageHash::of(b"i")) },

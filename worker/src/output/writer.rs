@@ -199,6 +199,13 @@ impl SpoolWriter {
         self.file.sync().await
     }
 
+    /// The limit on the command's whole output, if it has printed more.
+    pub(crate) fn exceeded_limit(&self) -> Option<u64> {
+        let end = self.file.written();
+        let printed = end.command_output().total() + end.missing.total();
+        (end.missing.total() > 0 && printed > self.limits.total).then_some(self.limits.total)
+    }
+
     /// The end of what the command has printed, on both streams.
     pub(crate) fn tail(&mut self) -> &[u8] {
         self.tail.make_contiguous()

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use longshore_engine::{Adopted, ContainerName, Engine, EngineError};
 use longshore_protocol::Fence;
-use longshore_protocol::capacity::Size;
 use longshore_protocol::event::{Event, Finished, Phase};
 use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::output::Offsets;
@@ -82,7 +81,7 @@ async fn adopt_attempt<E: Engine>(context: &Context<E>, record: &Unfinished) -> 
     }
     let taken = record.taken.clone().map(Box::new);
     let room = (!matches!(state, FoundState::Nothing))
-        .then(|| context.admission.adopt(&claim, Size::of(&record.job.spec), record.devices.clone()));
+        .then(|| context.admission.adopt(&claim, crate::limits::size_of(&record.job.spec), record.devices.clone()));
     (record.clone(), attempt, Found { spool: Some(spool), taken, image: record.image, room, state })
 }
 

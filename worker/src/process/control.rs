@@ -151,7 +151,9 @@ impl<E: Engine> Controller<'_, E> {
                     attempts.update_lease(AttemptKey::of(&claim), heard);
                 }
             }
-            Control::Secrets { claim, answer } => {
+            // P33: its next heartbeat asks again.
+            Control::Secrets { lacks_pass: true, .. } if self.context.blobs.store.can_get_pass() => {}
+            Control::Secrets { claim, answer, .. } => {
                 if let Some(answer) = self.context.keys.open(answer) {
                     attempts.give_secrets(AttemptKey::of(&claim), answer);
                 } else {

@@ -21,7 +21,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::token_watch;
 use super::{adopt, control, disk_watch, host_cache_watch, http, probe, snapshot_watch, sweep};
-use crate::config::BlobSource;
 use crate::config::Config;
 use crate::disk::records::Records;
 use crate::disk::{Disk, Identity};
@@ -70,7 +69,7 @@ impl<E: Engine> Worker<E> {
 
     /// The same, perhaps with what the Engine has just said of itself: Docker starts three programs to answer that.
     pub async fn open_knowing(
-        config: Config,
+        mut config: Config,
         broker: Arc<dyn Broker>,
         engine: E,
         info: Option<EngineInfo>,
@@ -85,6 +84,8 @@ impl<E: Engine> Worker<E> {
             Some(info) => info,
             None => engine.info().await?,
         };
+        // Otherwise it would get no supervisor, and nobody would notice snapshots without their steps' writes.
+        config.runtime = config.runtime.or_else(|| info.gvisor_by_default.clone());
         probe::check_identity(&disk, &engine, &info.id).await?;
         let (given, starts_before, reading) = (config.worker_id.clone(), config.starts_before, Arc::clone(&disk));
         let (identity, epoch, log) = blocking(move || {
@@ -225,11 +226,12 @@ async fn start<E: Engine>(
     if let Err(error) = declare(context).await {
         return context.fail(error.into());
     }
+    context.check_token_briefly().await; // P33: before `hello` is sent
     context.sender_tasks.spawn(events::run(Arc::clone(context), events));
     // Before `hello` is confirmed: the answer to it may be that this incarnation is refused.
     tasks.spawn(control::run(Arc::clone(context), epoch, Orders::new(context, tasks), evictions));
     tasks.spawn(probe::run(Arc::clone(context)));
-    if matches!(context.config.blobs, BlobSource::Http { .. }) {
+    if context.blobs.store.pass.is_some() {
         tasks.spawn(token_watch::run(Arc::clone(context)));
     }
     if hello.await.is_ok() {
@@ -249,8 +251,9 @@ async fn begin_engine<E: Engine>(context: &Context<E>) -> Result<(), WorkerError
         namespaces: config.slots as usize + config.parked_max(),
         direct: config.direct,
         orphan: config.orphan,
-        findings: config.findings.clone(),
-        uses_viewer: WorkerSetup::is_unprivileged(),
+        findings: config.findings.clone().filter(|_| config.runtime.is_none()),
+        uses_viewer: WorkerSetup::is_unprivileged() && config.runtime.is_none(),
+        runtime: config.runtime.clone(),
     };
     Ok(context.retrying("begin", || context.engine.begin(duty.clone())).await?)
 }

@@ -1,7 +1,8 @@
 //! Where blobs are kept for all hosts: the coordinator's [`store`], or an OCI [`registry`]. Each call tries once; its
-//! [`RemoteError`] says whether to try again.
+//! [`RemoteError`] says whether to try again. The coordinator knows a worker by its [`pass`].
 
 mod http;
+pub(crate) mod pass;
 pub(crate) mod registry;
 pub(crate) mod store;
 

@@ -8,11 +8,14 @@ use std::time::{Duration, UNIX_EPOCH};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use longshore_engine::scratch::Section;
 use longshore_protocol::BlobHash;
+use longshore_protocol::pass::PASS_HEADER;
 use longshore_protocol::process::{blocking, wall_ms, watch};
+use longshore_protocol::secret::SecretValue;
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
 
+use super::pass::Pass;
 use super::{Content, Download, RemoteError, Upload, http};
-use crate::config::BlobSource;
+use crate::config::{BlobSource, Relay};
 use crate::error::WorkerError;
 use crate::metrics::TOKEN_REFUSED;
 
@@ -28,6 +31,8 @@ pub(crate) struct BlobStore {
     client: reqwest::Client,
     /// Whether the coordinator refuses our token. Every step that needs a blob would fail.
     pub(crate) refused: watch::Sender<bool>,
+    /// `None` without a coordinator that speaks HTTP.
+    pub(crate) pass: Option<Pass>,
 }
 
 /// How one blob is reached.
@@ -44,14 +49,19 @@ pub(crate) enum Stored {
 }
 
 impl BlobStore {
-    pub(crate) fn new(source: BlobSource) -> Result<Self, WorkerError> {
-        let address = if let BlobSource::Http { coordinator, .. } = &source { coordinator.as_str() } else { "" };
+    pub(crate) fn new(source: BlobSource, relay: Option<Relay>) -> Result<Self, WorkerError> {
+        let coordinator = match source.clone() {
+            BlobSource::Http { coordinator, token } => Some(Relay { url: coordinator, token: token.map(SecretValue) }),
+            BlobSource::Dir(_) => relay,
+        };
+        let address = coordinator.as_ref().map_or("", |coordinator| &coordinator.url);
         let unusable = |reason: String| WorkerError::Blobs { reason };
         let client = longshore_protocol::http::for_address(address).map_err(|error| unusable(error.to_string()))?;
         // The coordinator never redirects. Following one would send the token to another server.
         let client = client.redirect(reqwest::redirect::Policy::none()).connect_timeout(http::CONNECT_MAX).build();
         let client = client.map_err(|error| unusable(error.to_string()))?;
-        Ok(Self { source, client, refused: watch::Sender::new(false) })
+        let pass = coordinator.map(|coordinator| Pass::new(client.clone(), coordinator));
+        Ok(Self { source, client, refused: watch::Sender::new(false), pass })
     }
 
     /// Asks whether the token is good. If no coordinator answers, [`refused`](Self::refused) stays as it is.
@@ -66,6 +76,11 @@ impl BlobStore {
         if answer.is_ok_and(|answer| answer.status() == StatusCode::BAD_REQUEST) {
             self.set_refused(false);
         }
+    }
+
+    /// Whether it has a token that is not known to be refused.
+    pub(crate) fn can_get_pass(&self) -> bool {
+        matches!(self.source, BlobSource::Http { token: Some(_), .. }) && !*self.refused.borrow()
     }
 
     async fn send(&self, request: RequestBuilder, content: Option<&Content>) -> Result<Response, RemoteError> {
@@ -88,10 +103,10 @@ impl BlobStore {
         }
     }
 
-    /// Whether the store has a blob. If so, this renews it.
+    /// Whether the store has a part of a snapshot. If so, this renews it.
     pub(crate) async fn has(&self, hash: &BlobHash) -> Result<bool, RemoteError> {
         match self.place(Method::HEAD, hash) {
-            Place::Request(request) => http::exists(self.send(*request, None).await?),
+            Place::Request(request) => http::exists(self.send(request.query(&[("layer", true)]), None).await?),
             Place::File { path, .. } => {
                 let now = UNIX_EPOCH + Duration::from_millis(wall_ms());
                 Ok(blocking(move || File::open(path)?.set_modified(now)).await.is_ok())
@@ -127,9 +142,14 @@ impl BlobStore {
     }
 
     /// Uploads the outputs of a step. Nobody could upload them again, so they are on the store's disk afterwards.
-    pub(crate) async fn put_outputs(&self, hash: &BlobHash, content: Content) -> Result<Stored, RemoteError> {
+    pub(crate) async fn put_outputs(
+        &self,
+        tenant: &str,
+        hash: &BlobHash,
+        content: Content,
+    ) -> Result<Stored, RemoteError> {
         match self.place(Method::PUT, hash) {
-            Place::Request(request) => match self.send(*request, Some(&content)).await? {
+            Place::Request(request) => match self.send(request.query(&[("made_by", tenant)]), Some(&content)).await? {
                 answer if answer.status() == StatusCode::PAYLOAD_TOO_LARGE => Ok(Stored::TooLarge),
                 answer => http::check(answer).map(|_| Stored::Whole),
             },
@@ -180,7 +200,10 @@ impl BlobStore {
     }
 
     fn request(&self, method: Method, coordinator: &str, token: Option<&str>, name: &str) -> RequestBuilder {
-        let request = self.client.request(method, format!("{}/v1/blobs/{name}", coordinator.trim_end_matches('/')));
+        let mut request = self.client.request(method, format!("{}/v1/blobs/{name}", coordinator.trim_end_matches('/')));
+        if let Some(SecretValue(pass)) = self.pass.as_ref().and_then(Pass::text) {
+            request = request.header(PASS_HEADER, pass);
+        }
         match token {
             Some(token) => request.bearer_auth(token),
             None => request,

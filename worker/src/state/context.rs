@@ -173,6 +173,20 @@ impl<E: Engine> Context<E> {
         self.config.slots.saturating_sub(running)
     }
 
+    /// Renews its pass and its pool's rules (P33), and asks whether its token is good.
+    pub(crate) async fn check_token(&self) {
+        if let Some(pass) = &self.blobs.store.pass {
+            pass.renew(&self.id, &self.config.pool, &self.keys.private).await;
+        }
+        self.blobs.store.check_token().await;
+    }
+
+    /// A coordinator that is slow, or away, does not keep the worker from its jobs.
+    pub(crate) async fn check_token_briefly(&self) {
+        const ANSWER_MAX: std::time::Duration = std::time::Duration::from_secs(2);
+        let _ = tokio::time::timeout(ANSWER_MAX, Box::pin(self.check_token())).await;
+    }
+
     /// What this worker can do (P28).
     pub(crate) fn capabilities(&self) -> Capabilities {
         Capabilities::of_worker(self.admission.capacity)

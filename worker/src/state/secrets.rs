@@ -34,7 +34,7 @@ impl Secrets {
 
 /// The keys of one incarnation.
 pub(crate) struct KeyPair {
-    private: PrivateKey,
+    pub(super) private: PrivateKey,
     pub(crate) public: PublicKey,
 }
 

@@ -2,15 +2,15 @@
 
 use longshore_engine::Engine;
 use longshore_protocol::InfraStage;
-use longshore_protocol::capacity::Size;
 
 use super::task::{End, Task, unless_stopped};
+use crate::limits;
 use crate::state::context::Context;
 use crate::state::stop::StopReason;
 
 /// Sets [`Task::room`]. The wait does not count towards the step's timeout.
 pub(super) async fn admit<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
-    let (size, capacity) = (Size::of(&task.job.spec), context.admission.capacity);
+    let (size, capacity) = (limits::size_of(&task.job.spec), context.admission.capacity);
     let (mut room, mut admitted) = context.admission.ask(&task.attempt.claim, size);
     if !capacity.holds(size) {
         let (needs, has) = capacity.exceeded_by(size);

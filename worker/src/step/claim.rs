@@ -33,13 +33,9 @@ use crate::state::stop::StopReason;
 /// A job that cannot be claimed is given back. Without this pause its deliveries would be used up within a second.
 const AFTER_FAILURE: Duration = Duration::from_secs(3);
 
-/// A coordinator that is slower, or away, does not keep the worker from its first job.
-const TOKEN_ANSWER_MAX: Duration = Duration::from_secs(2);
-
 /// Claims jobs until the worker stops.
 pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
     let stopping = context.shutdown.stopping.clone();
-    let _ = tokio::time::timeout(TOKEN_ANSWER_MAX, Box::pin(context.blobs.store.check_token())).await;
     let mut last = FromConsumer::Pool2;
     while let Some(slot) = stopping.run_until_cancelled(free_slot(&context)).await {
         if let Err(error) = consume(&context, slot, &mut last).await {
@@ -193,13 +189,19 @@ enum Claimed {
 /// Writes the record, then gets `accepted` confirmed (P4).
 async fn claim<E: Engine>(context: &Context<E>, delivery: &Delivery) -> Claimed {
     let count = |result| metrics::counter!(CLAIMS, "result" => result).increment(1);
-    let job: Box<Job> = match wire::decode(&delivery.body) {
+    let mut job: Box<Job> = match wire::decode(&delivery.body) {
         Ok(job) => Box::new(job),
         Err(reason) => {
             count("unreadable");
             return Claimed::Unreadable(reason);
         }
     };
+    context.config.adapt(&mut job.spec);
+    // P33: the coordinator may have come back since this worker has asked.
+    let needs_pass = !job.spec.features.secrets.is_empty() || job.spec.blobs().next().is_some();
+    if needs_pass && context.blobs.store.pass.as_ref().is_some_and(|pass| !pass.was_answered()) {
+        context.check_token_briefly().await;
+    }
     let claim = attempt_id_of(&job);
     // Its container is parked, or a child runs in it: the attempt ran here and was settled long ago.
     let ran_here = context.pool.parked(AttemptKey::of(&claim)).is_some();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use longshore_engine::clock::{now_ms, since_ms};
-use longshore_engine::{CommandSpec, ContainerName, Engine, EngineError, Exit, ExitStatus, Running};
+use longshore_engine::{CommandSpec, ContainerName, Engine, EngineError, Exit, ExitStatus, Hit, Running};
 use longshore_protocol::event::{Event, Started};
 use longshore_protocol::process::watch;
 use longshore_protocol::{InfraStage, Outcome};
@@ -11,6 +11,8 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::features::limits;
+use super::features::network::Proxy;
 use super::task::{End, Task, unless_stopped};
 use super::{exclusive, features};
 use crate::metrics::{PHASE_SECONDS, QUEUE_TO_START_SECONDS};
@@ -54,12 +56,16 @@ pub(super) async fn exec<E: Engine>(context: &Context<E>, task: &mut Task) -> En
     if let Some(reason) = task.attempt.stop.reason() {
         return End::stopped(reason, InfraStage::Exec);
     }
+    let proxy = match Proxy::open(context, task).await {
+        Ok(proxy) => proxy,
+        Err(end) => return end,
+    };
     let started = match start_when_free(context, task).await {
         Ok(started) => started,
         Err(end) => return noted(task, end).await,
     };
     match started {
-        Ok(running) => follow(context, task, running, Duration::ZERO).await,
+        Ok(running) => follow(context, task, running, Duration::ZERO, proxy).await,
         Err(EngineError::CannotStart { reason, exit: Some(exit) }) => {
             // A shell would fail with this exit status: the user's failure, and the log says why.
             task.note(&format!("the command cannot be started: {reason}")).await;
@@ -121,14 +127,31 @@ async fn start<E: Engine>(context: &Context<E>, task: &Task, command: &CommandSp
     context.engine.start(task.workspace.container(), command).await
 }
 
-/// Follows a command that was started `ran` ago, perhaps by an earlier incarnation (P10).
-pub(super) async fn follow<E: Engine>(context: &Context<E>, task: &mut Task, running: Running, ran: Duration) -> End {
+/// P10: follows a command that an earlier incarnation has started `ran` ago.
+pub(super) async fn resume<E: Engine>(context: &Context<E>, task: &mut Task, running: Running, ran: Duration) -> End {
+    match Proxy::open(context, task).await {
+        Ok(proxy) => follow(context, task, running, ran, proxy).await,
+        Err(end) => end,
+    }
+}
+
+async fn follow<E: Engine>(
+    context: &Context<E>,
+    task: &mut Task,
+    running: Running,
+    ran: Duration,
+    proxy: Option<Proxy>,
+) -> End {
     task.started = true;
     let now = Instant::now();
     let began = now.checked_sub(ran).unwrap_or(now);
     let timeout = Duration::from_millis(task.job.spec.timeout_ms);
     let started = started(task, ran);
-    let followed = write_output_until_end(context, task, running, started, began + timeout).await;
+    let followed = tokio::select! {
+        biased;
+        followed = write_output_until_end(context, task, running, started, began + timeout) => followed,
+        never = Proxy::serve(proxy.as_ref()) => never,
+    };
     let took = began.elapsed();
     let (ended, may_still_run) = match followed {
         Ok(followed) => followed,
@@ -145,7 +168,13 @@ pub(super) async fn follow<E: Engine>(context: &Context<E>, task: &mut Task, run
     task.set_run_time(ran);
     task.wrote_summary = exit.is_some_and(|exit| exit.wrote_summary);
     metrics::histogram!(PHASE_SECONDS, "phase" => "exec").record(ran);
-    let end = end_of(context, ended, timeout);
+    let is_killed_whole = matches!(ended, Ended::Exited(Err(EngineError::OutOfMemory { .. })));
+    let hit = exit.map_or(Hit { memory: is_killed_whole, ..Hit::default() }, |exit| exit.hit);
+    if let Some(proxy) = proxy {
+        proxy.close(task).await;
+    }
+    limits::report_output(task).await;
+    let end = limits::report(task, hit, end_of(context, ended, timeout)).await;
     if let Outcome::Infra { reason, .. } = &end.outcome {
         task.note(reason).await;
     }
@@ -347,6 +376,7 @@ fn end_of<E: Engine>(context: &Context<E>, ended: Ended, timeout: Duration) -> E
         // late.
         Ended::TimedOut(Some(exit)) if exit.ran.is_some() => End::of(outcome(exit, timeout)),
         Ended::TimedOut(_) => End::of(Outcome::TimedOut),
+        Ended::Exited(Err(EngineError::OutOfMemory { .. })) => End::of(Outcome::OomKilled),
         Ended::Exited(Err(error)) => {
             context.note_engine_error(&error);
             End::infra(InfraStage::Exec, error.to_string())
@@ -383,7 +413,8 @@ mod tests {
         let limit = Duration::from_secs(10);
         let of = |status, oom_killed, ran: Option<u64>| {
             let ran = ran.map(Duration::from_secs);
-            outcome(Exit { status, oom_killed, ran, usage: None, out_of_lease: false, wrote_summary: false }, limit)
+            let (usage, hit) = (None, Hit::default());
+            outcome(Exit { status, oom_killed, ran, usage, out_of_lease: false, wrote_summary: false, hit }, limit)
         };
         assert_eq!(of(Code(0), false, Some(9)), Outcome::Passed);
         assert_eq!(of(Code(0), true, None), Outcome::Passed, "a child process was killed, and the command coped");

@@ -104,6 +104,7 @@ fn finished(task: &Task, end: End, output: Offsets, parked: bool) -> Finished {
         other_images: task.other_images.clone(),
         outputs,
         container_use: task.workspace.container_use(&task.job),
+        observed: task.observed.boxed(),
     };
     Finished { claim: task.attempt.claim.clone(), result }
 }

@@ -7,6 +7,7 @@ use longshore_engine::{Engine, EngineError, Entrypoint};
 use longshore_protocol::event::{AttemptResult, Finished, Phases};
 use longshore_protocol::features::ImageContents;
 use longshore_protocol::job::Job;
+use longshore_protocol::observed::Observed;
 use longshore_protocol::{InfraStage, Outcome};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
@@ -54,6 +55,7 @@ pub(crate) async fn run<E: Engine>(
                 failed_service: None,
                 values_room: None,
                 outputs: None,
+                observed: Observed::default(),
                 spool,
                 phases: Phases::default(),
                 delivered,
@@ -103,11 +105,11 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
             Ok(()) => exec::exec(context, task).await,
             Err(end) => return end,
         },
-        FoundState::Command { ran, running } => exec::follow(context, task, running, ran).await,
-        FoundState::Result(CommandResult { outcome, exec_ms, usage, outputs }) => {
+        FoundState::Command { ran, running } => exec::resume(context, task, running, ran).await,
+        FoundState::Result(CommandResult { outcome, exec_ms, usage, outputs, observed }) => {
             // The last incarnation may have begun its commit.
             task.workspace.doubt();
-            task.outputs = outputs;
+            (task.outputs, task.observed) = (outputs, observed.map(|it| *it).unwrap_or_default());
             task.set_run_time(Duration::from_millis(exec_ms));
             End { usage, ..End::of(outcome) }
         }

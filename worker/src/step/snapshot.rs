@@ -90,6 +90,7 @@ pub(super) async fn record_result<E: Engine>(context: &Context<E>, task: &mut Ta
         exec_ms: task.phases.exec_ms,
         usage: end.usage,
         outputs: task.outputs.clone(),
+        observed: task.observed.boxed(),
     };
     context.attempts.ended(&task.attempt.claim, ended).await
 }

@@ -7,6 +7,7 @@ use longshore_engine::{EngineError, Entrypoint, Running, Secret};
 use longshore_protocol::event::{Phases, Usage};
 use longshore_protocol::features::{ImageContents, Outputs};
 use longshore_protocol::job::{Handover, Job};
+use longshore_protocol::observed::Observed;
 use longshore_protocol::outcome::{InfraCause, InfraReason};
 use longshore_protocol::{Fence, ImageHash, InfraStage, Outcome, SnapshotId};
 use tokio::time::Instant;
@@ -45,6 +46,8 @@ pub(crate) struct Task {
     pub(crate) failed_service: Option<String>,
     /// What it has handed out. The files are in the blob store.
     pub(crate) outputs: Option<Box<Outputs>>,
+    /// The limits that its command has hit, and the hosts that it has asked this incarnation for.
+    pub(crate) observed: Observed,
     /// Held for its values until they are in its record (P9).
     pub(crate) values_room: Option<ValuesRoom>,
     pub(crate) spool: SpoolWriter,

@@ -121,7 +121,9 @@ async fn stalling_store() -> (BlobSource, mpsc::Receiver<()>) {
         let _ = begun.send(()).await;
         std::future::pending::<Infallible>().await
     };
-    tokio::spawn(async move { axum::serve(listener, axum::Router::new().fallback(stall)).await });
+    tokio::spawn(async move {
+        axum::serve(listener, axum::Router::new().route("/v1/blobs/{hash}", axum::routing::put(stall))).await
+    });
     (BlobSource::Http { coordinator, token: None }, uploads)
 }
 

@@ -28,7 +28,12 @@ fn sealed(key: &PublicKey) -> SecretsAnswer {
 /// Answers the first heartbeat that asks for a job's secrets.
 pub(crate) async fn give(fleet: &mut Fleet, worker: &Process, job: &Job) {
     let asking = fleet.heartbeat_where(|hb| hb.needs_secrets == [claim(job)]).await;
-    fleet.control(worker, Control::Secrets { claim: claim(job), answer: sealed(&asking.key.unwrap()) }).await;
+    fleet
+        .control(
+            worker,
+            Control::Secrets { claim: claim(job), answer: sealed(&asking.key.unwrap()), lacks_pass: false },
+        )
+        .await;
 }
 
 fn is_in(path: &Path) -> bool {
@@ -46,7 +51,7 @@ async fn p29_a_step_waits_for_secrets_that_it_can_open_and_its_log_is_masked() {
     fleet.dispatch(&job).await;
     fleet.accepted().await;
     let answer = sealed(&PrivateKey::random().public());
-    fleet.control(&worker, Control::Secrets { claim: claim(&job), answer }).await;
+    fleet.control(&worker, Control::Secrets { claim: claim(&job), answer, lacks_pass: false }).await;
     fleet.wait_for_heartbeats(3).await;
     assert_eq!(fleet.engine.calls("create"), 0);
     give(&mut fleet, &worker, &job).await;
@@ -112,7 +117,7 @@ async fn p29_a_missing_secret_is_the_steps_own_error() {
     fleet.dispatch(&job).await;
     fleet.accepted().await;
     let answer = SecretsAnswer::Missing("no TOKEN is set".to_owned());
-    fleet.control(&worker, Control::Secrets { claim: claim(&job), answer }).await;
+    fleet.control(&worker, Control::Secrets { claim: claim(&job), answer, lacks_pass: false }).await;
     let finished = fleet.finished().await;
     assert_error(&finished, "no TOKEN is set");
     assert_eq!(log_of(&mut fleet, &finished).await.1, "longshore: no TOKEN is set\n");

@@ -53,7 +53,9 @@ impl Server {
             server.content.send_modify(|content| answer = Some(content.answer(&server.host, &request, &body)));
             answer.unwrap()
         };
-        let app = axum::Router::new().fallback(handle).layer(DefaultBodyLimit::disable()).with_state(server.clone());
+        // As a coordinator that gives no passes.
+        let app = axum::Router::new().route("/v1/workers/{worker}/pass", axum::routing::post(StatusCode::NOT_FOUND));
+        let app = app.fallback(handle).layer(DefaultBodyLimit::disable()).with_state(server.clone());
         tokio::spawn(async move { axum::serve(listener, app).await });
         server
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use longshore_pipeline::SnapshotRule;
 use longshore_protocol::capabilities::{Capabilities, Capability};
 use longshore_protocol::fit::MadeWith;
-use longshore_protocol::job::{Base, Handover, Job, Network, Source, StepSpec};
+use longshore_protocol::job::{Base, Handover, Job, Source, StepSpec};
 use longshore_protocol::{RunId, Shard, WorkerId};
 
 use super::placement::Placement;
@@ -131,7 +131,7 @@ fn only_child_can_continue(run: &Run, parent: usize) -> bool {
     let Some(child) = children.next() else { return false };
     let (from, to) = (run.planned(parent), run.planned(child));
     // A row with a network may be unscored, and a rebuild of its parent would be another answer.
-    let may_repeat = to.retry.max > 0 || (is_of_row(child) && to.spec.network != Network::None);
+    let may_repeat = to.retry.max > 0 || (is_of_row(child) && to.spec.has_network());
     let once = !may_repeat || run.steps[child].rebuild_of.is_some();
     let misfit = MadeWith::of(&run.tenant, &from.spec).misfit(&run.tenant, &to.spec);
     let fits = from.spec.features.shares_containers() && misfit.is_none();

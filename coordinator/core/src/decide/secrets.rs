@@ -1,12 +1,32 @@
-//! Who may have secrets (P29): the owner of an attempt that has not ended, and only those that its step names.
+//! Who may have secrets (P29) and blobs (P33): the owner of an attempt that has not ended, and only those that its step names.
 
+use longshore_protocol::control::Control;
 use longshore_protocol::event::AttemptId;
+use longshore_protocol::secret::PublicKey;
+use longshore_protocol::{BlobHash, WorkerId};
 
+use super::dispatch::spec_of;
 use super::{Core, Decision, Sender};
 use crate::journal::SecretsWanted;
-use crate::state::Ownership;
+use crate::state::{AttemptKey, Ownership};
 
 impl Core {
+    /// Whether a worker is alive, and its incarnation has this key.
+    pub fn has_key(&self, worker: &WorkerId, key: &PublicKey) -> bool {
+        self.state.workers.get(worker).is_some_and(|worker| worker.alive && worker.hello.key.as_ref() == Some(key))
+    }
+
+    /// Whether one of a worker's attempts, or a fetch that it was ordered, needs a blob.
+    pub fn needs_blob(&self, worker: &WorkerId, blob: &BlobHash) -> bool {
+        let mut owned = self.state.workers.get(worker).into_iter().flat_map(|worker| worker.owned.keys());
+        let of_attempt = |key: &AttemptKey| {
+            spec_of(&self.state.runs[&key.run], key.step).is_ok_and(|spec| spec.blobs().any(|it| it == blob))
+        };
+        let of_order =
+            |(_, order): (_, &Control)| matches!(order, Control::Fetch(it) if it.from.blobs().contains(blob));
+        owned.any(of_attempt) || self.fleet.transfers.orders_of(worker).any(of_order)
+    }
+
     pub(super) fn grant_secrets(&self, sender: Sender, claim: &AttemptId, out: &mut Decision) {
         let Ownership::Owner(attempt) = self.state.ownership(sender.worker, claim) else { return };
         let run = &self.state.runs[&attempt.run];

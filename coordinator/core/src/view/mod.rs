@@ -14,6 +14,7 @@ use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::capacity::Capacity;
 use longshore_protocol::event::{Phases, Usage};
 use longshore_protocol::features::Outputs;
+use longshore_protocol::observed::Observed;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::reuse::ContainerUse;
 use longshore_protocol::{Attempt, EngineId, ExecutionId, Outcome, PoolName, RunId, SnapshotId, StepName, WorkerId};
@@ -184,6 +185,9 @@ pub struct AttemptView {
     /// What its command used, if a supervisor could measure it.
     #[serde(default)]
     pub usage: Option<Usage>,
+    /// The limits that it hit, and the hosts that it asked its proxy for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub observed: Option<Box<Observed>>,
     /// Whether its log will not grow any more.
     pub log_closed: bool,
     /// The equal step that ran the command in its place.

@@ -203,6 +203,7 @@ fn attempt_view(number: u32, attempt: &AttemptState) -> AttemptView {
         parked: result.is_some_and(|result| result.parked),
         phases: result.map(|result| result.phases),
         usage: result.and_then(|result| result.usage),
+        observed: result.and_then(|result| result.observed.clone()),
         log_closed: attempt.log.is_some() || (attempt.end.is_some() && !attempt.has_log()),
         origin: attempt.follows.as_ref().map(|follows| follows.origin.clone()),
         container_use: result.and_then(|result| result.container_use),

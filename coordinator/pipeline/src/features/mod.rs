@@ -3,6 +3,7 @@
 pub(crate) mod builds;
 pub(crate) mod caches;
 pub(crate) mod for_each;
+pub(crate) mod network;
 pub(crate) mod outputs;
 pub(crate) mod secrets;
 pub(crate) mod services;
@@ -26,6 +27,9 @@ pub(crate) fn check(features: &Features) -> Check {
         entrypoint: _,
         shape,
         fresh: _,
+        egress,
+        disk_bytes,
+        own_size: _,
         row,
     } = features;
     if !inputs.is_empty() {
@@ -37,6 +41,8 @@ pub(crate) fn check(features: &Features) -> Check {
     if row.is_some() {
         return Err("`spec.extras.row` must be empty: the coordinator fills it from `for_each`".to_owned());
     }
+    egress.iter().try_for_each(network::check)?;
+    disk_bytes.map_or(Ok(()), shape::disk)?;
     outputs::check(outputs)?;
     secrets::check(secrets, &shape.caches)?;
     services::check(services)?;

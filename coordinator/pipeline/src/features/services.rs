@@ -82,6 +82,9 @@ fn read_one(
     let (mut own_limits, place) = (Limits::new(None), node.get("resources"));
     let shape = shape::read(reader, &[(&raw.resources, place)], &mut own_limits, values);
     let shape = shape.filter(|shape| reader.check(no_gpus(shape), place.and_then(|it| it.get("gpus"))).is_some());
+    let no_disk =
+        raw.resources.disk.as_ref().map_or(Ok(()), |_| Err("only a step has a limit on the `disk`".to_owned()));
+    let shape = reader.check(no_disk, place.and_then(|it| it.get("disk"))).and(shape);
     let ready = raw.ready.as_ref().zip(node.get("ready"));
     let probe =
         ready.map_or(Some(None), |(ready, place)| read_probe(reader, &raw.name, ready, place, values).map(Some));

@@ -39,7 +39,7 @@ const ULIMITS: [&str; 15] = [
     "stack",
 ];
 
-/// Limits of a container; none by default.
+/// Limits of a container; by default those of its host.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RawResources {
@@ -53,6 +53,8 @@ pub(crate) struct RawResources {
     /// How many of its host's GPUs the step has for itself.
     #[schemars(range(max = 64))]
     pub(crate) gpus: Option<Templated<u32>>,
+    /// How much the command may write, caches included.
+    pub(crate) disk: Option<SizeText>,
     /// The size of `/dev/shm`; `64MiB` by default.
     pub(crate) shm: Option<SizeText>,
     /// Directories in memory, each with its size: `/tmp: 1GiB`.
@@ -160,6 +162,11 @@ pub(crate) fn check(shape: &Shape) -> Check {
     unique("two mounts have the path", shape.mount_points().map(|path| path.trim_end_matches('/')))?;
     // The step would wait for its own lock.
     unique("two caches have the key", shape.caches.iter().map(|cache| &*cache.key))
+}
+
+/// A directory takes 4 KiB.
+pub(crate) fn disk(bytes: u64) -> Check {
+    if bytes >= 1 << 20 { Ok(()) } else { Err("`disk` must be at least `1MiB`".to_owned()) }
 }
 
 fn ulimit(name: &str, limit: i64) -> Check {

@@ -6,7 +6,6 @@ use std::iter;
 use std::sync::LazyLock;
 
 use indexmap::IndexMap;
-use longshore_protocol::job::Network;
 use schemars::generate::SchemaSettings;
 use schemars::transform::{Transform, transform_subschemas};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
@@ -17,6 +16,7 @@ use super::nested_keys::{RawMatrix, RawParameter, RawRunGroup};
 use crate::features::builds::RawImage;
 use crate::features::caches::RawCacheDir;
 use crate::features::for_each::RawForEach;
+use crate::features::network::RawNetwork;
 use crate::features::outputs::RawInput;
 use crate::features::secrets::RawSecret;
 use crate::features::services::RawService;
@@ -96,13 +96,15 @@ pub(crate) struct RawDefaults {
     #[serde(default)]
     pub(crate) resources: RawResources,
     /// The network that steps can use.
-    pub(crate) network: Option<Network>,
+    pub(crate) network: Option<RawNetwork>,
     /// The workers that run steps.
     pub(crate) pool: Option<String>,
     /// The shell for `run`, with its flags but without `-c`.
     pub(crate) shell: Option<Vec<String>>,
     /// Whether steps run although another step failed.
     pub(crate) keep_going: Option<bool>,
+    /// Whether `sudo` and other set-user-id programs work in steps.
+    pub(crate) sudo: Option<bool>,
     /// Whether steps always take a new container.
     pub(crate) fresh: Option<bool>,
     /// Local directories for the steps that start from an image.
@@ -188,7 +190,7 @@ pub(crate) struct RawStep {
     #[serde(default)]
     pub(crate) resources: RawResources,
     /// The network that the step can use; `none` by default.
-    pub(crate) network: Option<Network>,
+    pub(crate) network: Option<RawNetwork>,
     /// The workers that run the step; `default` by default.
     pub(crate) pool: Option<String>,
     /// The shell for `run`, with its flags but without `-c`; `[/bin/sh, -e]` by default.
@@ -198,6 +200,8 @@ pub(crate) struct RawStep {
     /// Whether two attempts must never run at the same time, as for a deployment; `false` by default. If its worker is
     /// lost, the attempt ends before the next one starts.
     pub(crate) exclusive: Option<bool>,
+    /// Whether `sudo` and other set-user-id programs work; `false` by default.
+    pub(crate) sudo: Option<bool>,
     /// Whether the step always takes a new container, and never one that another step or row has used; `false` by
     /// default.
     pub(crate) fresh: Option<bool>,
@@ -352,11 +356,13 @@ impl Transform for NoNull {
     }
 }
 
-static SCHEMA: LazyLock<serde_json::Value> = LazyLock::new(|| {
-    // Without `$ref`: the types are not recursive, and editors show on hover what is in place.
+static SCHEMA: LazyLock<serde_json::Value> = LazyLock::new(schema_of::<RawPipeline>);
+
+/// Without `$ref`: the types are not recursive, and editors show on hover what is in place.
+pub(crate) fn schema_of<T: JsonSchema>() -> serde_json::Value {
     let settings = SchemaSettings::draft2020_12().with(|settings| settings.inline_subschemas = true);
-    settings.with_transform(NoNull).into_generator().into_root_schema_for::<RawPipeline>().to_value()
-});
+    settings.with_transform(NoNull).into_generator().into_root_schema_for::<T>().to_value()
+}
 
 /// The schema of a pipeline file, for editors and for [`parse`](crate::parse) itself.
 pub fn json_schema() -> serde_json::Value {

@@ -5,7 +5,7 @@
 
 pub(super) mod keys;
 pub(super) mod nested_keys;
-mod shape;
+pub(super) mod shape;
 mod unknown;
 
 use serde::Deserialize;

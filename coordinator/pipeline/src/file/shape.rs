@@ -15,7 +15,7 @@ pub(super) fn shape(root: &Node, diagnostics: &mut Diagnostics) -> Option<Json> 
 }
 
 /// `what` names the node in messages, for example `` `needs` ``.
-fn node(node: &Node, schema: &Json, what: &str, diagnostics: &mut Diagnostics) -> Option<Json> {
+pub(crate) fn node(node: &Node, schema: &Json, what: &str, diagnostics: &mut Diagnostics) -> Option<Json> {
     if let Some(words) = words(schema) {
         return word(node, &words, what, diagnostics);
     }

@@ -10,17 +10,22 @@ use crate::reader::Reader as _;
 use crate::syntax::tree::Node;
 
 impl Resolver<'_> {
-    /// Without the build, and whether its values are read. `shape` is that of its `resources`.
+    /// Without the build, the network, and whether its values are read. `shape` is that of its `resources`.
     pub(super) fn features(&mut self, step: &RawStep, node: &Node, shape: Shape, values: &Values) -> Option<Features> {
         let (defaults, named) = (&self.raw.defaults, self.builds);
         let [of_secrets, of_services, of_caches] =
             ["secrets", "services", "caches"].map(|key| self.own_or_default(node, key));
+        let (disk, of) = match &step.resources.disk {
+            Some(own) => (Some(own), Some(node)),
+            None => (defaults.resources.disk.as_ref(), self.root.get("defaults")),
+        };
+        let disk_bytes = self.size(disk, of.and_then(|of| of.get("resources")?.get("disk")), shape::disk);
         let outputs = outputs::read(self, &step.outputs, node.get("outputs"), values);
         let secrets = secrets::read(self, either(step.secrets.as_ref(), defaults.secrets.as_ref()), of_secrets, values);
         let services = either(step.services.as_ref(), defaults.services.as_ref());
         let services = services::read(self, named, services, of_services, values);
         let caches = caches::read(self, either(step.caches.as_ref(), defaults.caches.as_ref()), of_caches, values)?;
-        let shape = Shape { caches, ..shape };
+        let shape = Shape { caches, sudo: step.sudo.or(defaults.sudo).unwrap_or_default(), ..shape };
         self.check(shape::check(&shape), of_caches)?;
         let secrets = secrets?;
         self.check(secrets::check_outside(&secrets, &shape.caches), of_secrets)?;
@@ -33,6 +38,7 @@ impl Resolver<'_> {
             entrypoint,
             shape,
             fresh,
+            disk_bytes: disk_bytes?,
             ..Features::default()
         })
     }

@@ -2,12 +2,14 @@
 
 use indexmap::IndexMap;
 use longshore_protocol::PoolName;
+use longshore_protocol::features::Features;
 use longshore_protocol::job::{Command, StepSpec};
 
 use super::misplaced::Misplaced;
 use super::resolver::Resolver;
 use crate::deferred::Template;
 use crate::diagnostic::Diagnostic;
+use crate::features::network;
 use crate::features::shape::{self, Limits};
 use crate::file::keys::RawStep;
 use crate::limits;
@@ -52,6 +54,8 @@ impl Resolver<'_> {
         let shape = shape::read(self, &layers, &mut own_limits, values);
         let features = self.features(step, node, shape.clone().unwrap_or_default(), values);
         self.deferred.limits = own_limits.by_row.unwrap_or_default();
+        let (network, egress) =
+            network::read(self, step.network.as_ref().or(defaults.network.as_ref()), place("network"), values)?;
         timeout.and(shape)?;
         Some(StepSpec {
             command: command?,
@@ -64,9 +68,9 @@ impl Resolver<'_> {
             output_max: output_max?,
             exclusive: step.exclusive.unwrap_or_default(),
             resources: own_limits.known.resources,
-            network: step.network.or(defaults.network).unwrap_or_default(),
+            network,
             pool: pool?,
-            features: features?,
+            features: Features { egress, ..features? },
         })
     }
 

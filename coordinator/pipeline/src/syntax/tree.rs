@@ -192,6 +192,10 @@ impl<'t> Reader<'t> {
             }
             Some(Err(error)) => {
                 let at = error.marker().byte_offset().unwrap_or_default();
+                // The scanner reads brackets ahead, up to a limit of its own.
+                if error.info() == "recursion limit exceeded" {
+                    check_depth(usize::MAX, &(at..at + 1))?;
+                }
                 let error = Diagnostic::new(format!("invalid YAML: {}", error.info())).at(at..at + 1, "here");
                 Err(Box::new(match not_yaml::hint(self.text, at) {
                     Some(hint) => error.hint(hint),

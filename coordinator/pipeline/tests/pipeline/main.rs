@@ -372,6 +372,7 @@ fn schema_keys() -> BTreeMap<String, BTreeSet<String>> {
         ("for_each", &step["for_each"]["properties"]),
         ("cache", &step["cache"]["properties"]),
         ("resources", &step["resources"]["properties"]),
+        ("network", &step["network"]["properties"]),
         ("concurrency", &step["concurrency"]["properties"]),
         ("parameters", &root["parameters"]["additionalProperties"]["properties"]),
         ("image", &step["image"]["properties"]),

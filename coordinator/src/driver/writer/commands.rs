@@ -7,9 +7,10 @@ use longshore_core::journal::{Input, NotPassed};
 use longshore_protocol::RunId;
 
 use super::{Changes, Writer};
-use crate::driver::request::Request;
+use crate::driver::request::{Request, SubmitReply};
 use crate::store::StoreError;
 use crate::store::batch::SecretRow;
+use crate::store::documents::DocumentChanges;
 
 /// How long the writer waits for the journal of a run that is reopened: less than the epoch takes to lapse.
 const REOPEN_MAX: Duration = Duration::from_secs(1);
@@ -20,9 +21,20 @@ impl Writer {
             // It may have waited since an earlier term, and its sender was told that it failed.
             return Ok(());
         }
+        let (command, mut audit) = match command {
+            Request::Audited { entry, request } => (*request, entry),
+            command => (command, DocumentChanges::new()),
+        };
         match command {
+            Request::Audited { .. } => unreachable!("a request has one entry"),
+            Request::MayRead { worker, key, blob, is_in_session, reply } => {
+                reply
+                    .send(self.core.has_key(&worker, &key) && (is_in_session || self.core.needs_blob(&worker, &blob)))
+                    .ok();
+            }
             Request::Submit { submit, reply } => {
                 let answer = self.submit(*submit, changes).await?;
+                audit.retain(|_, _| answer == SubmitReply::New);
                 changes.replies.submits.push((reply, answer));
             }
             Request::Cancel { run, by, reply } => {
@@ -36,7 +48,10 @@ impl Writer {
             // Errors and views need no transaction, so their replies go at once.
             Request::Retry { run, only, reply } => match self.retry(run, only, changes).await {
                 Ok(()) => changes.replies.retries.push(reply),
-                Err(refused) => drop(reply.send(Err(refused))),
+                Err(refused) => {
+                    audit.clear();
+                    reply.send(Err(refused)).ok();
+                }
             },
             Request::LiveStep { run, execution, reply } => {
                 drop(reply.send(self.core.present(run, execution, self.now)));
@@ -69,6 +84,7 @@ impl Writer {
                 if let Some(worker) = chosen.clone() {
                     self.apply(&Input::Debug { worker, session }, changes);
                 }
+                audit.retain(|_, _| chosen.is_some());
                 reply.send(chosen).ok();
             }
             Request::Running { limit, reply } => drop(reply.send(self.core.running().take(limit).collect())),
@@ -84,6 +100,7 @@ impl Writer {
                 changes.replies.saved.push(reply);
             }
         }
+        changes.batch.documents.extend(audit);
         Ok(())
     }
 

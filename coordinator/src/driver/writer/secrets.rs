@@ -7,6 +7,7 @@ use longshore_protocol::control::Control;
 use longshore_protocol::secret::{SecretValue, SecretsAnswer};
 
 use super::{Changes, Writer};
+use crate::accounts::WorkerPass;
 use crate::secrets::SecretSource;
 use crate::store::StoreError;
 
@@ -19,6 +20,16 @@ impl Writer {
         let mut found: BTreeMap<(String, String), Found> = BTreeMap::new();
         for SecretsWanted { worker, incarnation, key, claim, tenant, names } in std::mem::take(&mut changes.secrets) {
             let mut values = Vec::new();
+            // P33. A worker gets its pass before it takes a job.
+            if self.shared.strict_workers && !WorkerPass::exists(&*self.shared.store, &worker, &key, self.now).await? {
+                tracing::warn!(%worker, "a worker without a pass gets no secrets");
+                let reason = format!(
+                    "worker {worker} gets no secrets: it has shown no token, and the coordinator has --strict-workers"
+                );
+                let control = Control::Secrets { claim, answer: SecretsAnswer::Missing(reason), lacks_pass: true };
+                self.queue_message(Effect::Tell { worker, incarnation, control }, changes);
+                continue;
+            }
             for name in names {
                 let id = (tenant.clone(), name);
                 if !found.contains_key(&id) {
@@ -30,7 +41,7 @@ impl Writer {
             let sealed = values.and_then(|values| key.seal(&values).ok_or(format!("worker {worker} has no valid key")));
             let answer = sealed.map_or_else(SecretsAnswer::Missing, SecretsAnswer::Sealed);
             self.queue_message(
-                Effect::Tell { worker, incarnation, control: Control::Secrets { claim, answer } },
+                Effect::Tell { worker, incarnation, control: Control::Secrets { claim, answer, lacks_pass: false } },
                 changes,
             );
         }

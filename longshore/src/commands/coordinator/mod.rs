@@ -12,7 +12,7 @@ use longshore_coordinator::backup::{BLOB_DIR, Place, SQLITE_FILE};
 use longshore_coordinator::blobs::Bucket;
 use longshore_coordinator::retention::Retention;
 use longshore_coordinator::store::postgres::PostgresAddress;
-use longshore_coordinator::{Config, Coordinator, StateLocation};
+use longshore_coordinator::{Certificate, Config, Coordinator, StateLocation};
 use longshore_core::CoreConfig;
 use longshore_protocol::Shard;
 use longshore_protocol::broker::Broker;
@@ -43,15 +43,16 @@ pub(super) async fn run(args: CoordinatorArgs) -> Result<u8, Failure> {
     daemon::allow_more_open_files();
     let shutdown = daemon::shutdown_on_signals(None)?;
     let config = config(&args, metrics)?;
+    let scheme = if config.tls.is_some() { "https" } else { "http" };
     let broker = daemon::broker(&args.fleet, NAME)?;
     // Fails at once if something here is wrong. The broker may come back by itself.
     let coordinator =
         Coordinator::open(config, Arc::new(broker.clone())).await.map_err(|error| coordinator_failure(&error))?;
     let address = coordinator.local_addr().unwrap_or(args.listen);
-    screen::note(&format!("{NAME}: listens on http://{address}"));
+    screen::note(&format!("{NAME}: listens on {scheme}://{address}"));
     // The API answers while the coordinator waits for the broker.
     let topology = Topology::new(args.fleet.prefix, Duration::from_secs(args.fleet.lease.into()));
-    let ready = when_ready(coordinator.leading(), broker.clone(), topology, format!("on http://{address}"));
+    let ready = when_ready(coordinator.leading(), broker.clone(), topology, format!("on {scheme}://{address}"));
     let announce = daemon::announce(args.fleet.amqp, NAME, ready);
     let announced = tokio::spawn(shutdown.clone().run_until_cancelled_owned(announce));
     let done = coordinator.run(shutdown.clone()).await;
@@ -70,12 +71,18 @@ fn config(args: &CoordinatorArgs, metrics: PrometheusHandle) -> Result<Config, F
     }
     let secrets = secrets::stored(args.secrets_key.as_deref())?;
     let Place { dir, postgres, bucket } = place(&args.place)?;
-    let advertise = advertised_url(args.advertise.clone(), args.listen, postgres.is_some())?;
+    if args.strict_workers && tokens.is_empty() {
+        return Err(Failure::input("--strict-workers needs tokens").hint("start the coordinator with --token"));
+    }
+    let tls = certificate(args)?;
+    let advertise = advertised_url(args.advertise.clone(), args.listen, postgres.is_some(), tls.is_some())?;
     let store = postgres.map_or_else(|| StateLocation::Sqlite(dir.join(SQLITE_FILE)), StateLocation::Postgres);
     create_private_dir(&dir).map_err(|error| unusable(&dir, &error))?;
     Ok(Config {
         listen: Some(args.listen),
         advertise,
+        tls,
+        strict_workers: args.strict_workers,
         tokens,
         limits,
         deliver_webhooks: !args.pause_webhooks,
@@ -93,6 +100,15 @@ fn config(args: &CoordinatorArgs, metrics: PrometheusHandle) -> Result<Config, F
         }),
         ..Config::new(args.fleet.prefix.clone(), store, dir.join(BLOB_DIR))
     })
+}
+
+/// An empty variable counts as none.
+fn certificate(args: &CoordinatorArgs) -> Result<Option<Arc<Certificate>>, Failure> {
+    match [&args.tls_cert, &args.tls_key].map(|file| file.as_deref().filter(|file| !file.as_os_str().is_empty())) {
+        [None, None] => Ok(None),
+        [Some(chain), Some(key)] => Certificate::open(chain, key).map(Some).map_err(Failure::input),
+        _ => Err(Failure::input("--tls-cert and --tls-key need each other")),
+    }
 }
 
 pub(super) fn place(args: &PlaceArgs) -> Result<Place, Failure> {
@@ -127,9 +143,18 @@ async fn when_ready(
 }
 
 /// The URL at which other coordinators of the database reach this one. `0.0.0.0` and `[::]` are not an address of it.
-fn advertised_url(given: Option<String>, listen: SocketAddr, is_shared: bool) -> Result<Option<String>, Failure> {
-    let own = || (!listen.ip().is_unspecified()).then(|| format!("http://{listen}"));
+fn advertised_url(
+    given: Option<String>,
+    listen: SocketAddr,
+    is_shared: bool,
+    has_tls: bool,
+) -> Result<Option<String>, Failure> {
+    let scheme = if has_tls { "https://" } else { "http://" };
+    let own = || (!listen.ip().is_unspecified()).then(|| format!("{scheme}{listen}"));
     let advertise = given.filter(|url| !url.is_empty()).or_else(own);
+    if has_tls && advertise.as_ref().is_some_and(|url| !url.starts_with(scheme)) {
+        return Err(Failure::input("with --tls-cert, --advertise begins with https://"));
+    }
     if advertise.is_none() && is_shared {
         return Err(Failure::input(format!("other coordinators cannot reach this one at {listen}"))
             .hint("name its URL with --advertise http://HOST:PORT or LONGSHORE_ADVERTISE"));

@@ -4,6 +4,7 @@ use longshore_coordinator::store::StoreError;
 use longshore_coordinator::store::postgres::{PostgresAddress, probe};
 use longshore_core::view::WorkerView;
 use longshore_protocol::broker::amqp::{AmqpBroker, shown_address};
+use longshore_protocol::capabilities::Capability;
 
 use super::check::{Check, State};
 use crate::cli::Remote;
@@ -59,10 +60,10 @@ pub(super) async fn coordinator(remote: &Remote) -> Check {
         let client = runs::fleet(remote)?;
         client.ready().await?;
         // This needs the token, which /readyz does not.
-        Ok::<_, Failure>(client.workers().await?)
+        Ok::<_, Failure>(client.worker_list().await?)
     };
-    let workers = match workers.await {
-        Ok(workers) => workers,
+    let (workers, trusts_any_worker) = match workers.await {
+        Ok(list) => (list.workers, list.trusts_any_worker),
         Err(failure) => return Check::problem(name, failure),
     };
     let alive = workers.iter().filter(|worker| worker.alive).count();
@@ -82,6 +83,18 @@ pub(super) async fn coordinator(remote: &Remote) -> Check {
     if let Some(names) = those(|worker| worker.disk_full) {
         return Check::new(name, State::Warning, format!("{found}; the disk of {names} is nearly full"))
             .hint("these take no steps until they have room");
+    }
+    if trusts_any_worker {
+        let found = format!("{found}; any broker account gets secrets, and any token of --tokens every blob");
+        let hint = match those(|worker| !worker.capabilities.has(Capability::Guards)) {
+            Some(names) => format!("upgrade {names}, then start the coordinator with --strict-workers"),
+            None => {
+                "give workers a token of `longshore token add NAME --scopes worker`, and start the coordinator with \
+                     --strict-workers"
+                    .to_owned()
+            }
+        };
+        return Check::new(name, State::Warning, found).hint(hint);
     }
     Check::new(name, State::Ok, found)
 }

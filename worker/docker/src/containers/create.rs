@@ -25,6 +25,10 @@ pub(crate) const CPU_PERIOD_US: i64 = 100_000;
 /// driver, and a reused one none. The Engine takes -1 for no number.
 pub(crate) const NO_PIDS_LIMIT: i64 = 4 * 1024 * 1024;
 
+/// A host that is out of memory kills the processes of steps and services before its worker and its Engine. A supervisor
+/// gives its commands the same.
+pub(crate) const OOM_SCORE_OF_STEPS: i64 = 1000;
+
 /// The sysctl by which a container's loopback has `::1`, if it is `0`.
 pub(super) const LOOPBACK_SYSCTL: &str = "net.ipv6.conf.lo.disable_ipv6";
 
@@ -91,7 +95,7 @@ pub(crate) fn direct_body(
         user: command.user.clone(),
         attach_stdout: Some(true),
         attach_stderr: Some(true),
-        host_config: Some(step_config(spec)),
+        host_config: Some(HostConfig { oom_score_adj: Some(OOM_SCORE_OF_STEPS), ..step_config(spec) }),
         ..bare_body(spec, image)
     }
 }

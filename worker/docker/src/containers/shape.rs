@@ -37,6 +37,7 @@ pub(crate) fn with_shape(host: HostConfig, shape: &Shape, tenant: &str) -> HostC
         tmpfs: Some(tmpfs.collect()),
         ulimits: Some(ulimits.collect()),
         shm_size: shape.shm_bytes.map(|bytes| i64::try_from(bytes).unwrap_or(i64::MAX)),
+        security_opt: host.security_opt.filter(|_| !shape.sudo), // no-new-privileges
         ..host
     }
 }

@@ -6,6 +6,7 @@ use longshore_engine::{
     BootTime, CommandSpec, Commands, ContainerName, EngineError, Extract, Extracted, Running, StepFile,
 };
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::UnixListener;
 
 use super::{extract, inject, run};
 use crate::api::{Api, errors};
@@ -30,6 +31,10 @@ impl Commands for Direct {
             return Err(no_lease("start"));
         }
         run::start(&self.0, container, &command.provided).await
+    }
+
+    async fn connections(&self, _: &ContainerName) -> Result<UnixListener, EngineError> {
+        Err(EngineError::CannotStart { reason: "a proxy needs a supervisor".to_owned(), exit: None })
     }
 
     async fn extend(&self, _: &ContainerName, _: BootTime) -> Result<(), EngineError> {

@@ -8,7 +8,9 @@ use std::time::Duration;
 use bollard::errors::Error as ClientError;
 use bollard::query_parameters::{AttachContainerOptionsBuilder, EventsOptionsBuilder, WaitContainerOptionsBuilder};
 use futures_util::stream::StreamExt;
-use longshore_engine::{ContainerName, EngineError, Exit, ExitStatus, OUTPUT_PIECES_MAX, Piece, Provided, Running};
+use longshore_engine::{
+    ContainerName, EngineError, Exit, ExitStatus, Hit, OUTPUT_PIECES_MAX, Piece, Provided, Running,
+};
 use longshore_protocol::output::Offsets;
 use longshore_protocol::process::watch;
 use tokio::sync::{mpsc, oneshot};
@@ -140,6 +142,7 @@ async fn exit_of(api: &Api, container: &ContainerName, code: u8, ran: Duration) 
         usage: None,
         out_of_lease: false,
         wrote_summary: false,
+        hit: Hit { memory: oom_killed, ..Hit::default() },
     })
 }
 

@@ -6,6 +6,7 @@ use longshore_engine::{
     BootTime, CommandSpec, Commands, ContainerName, EngineError, Extract, Extracted, Running, StepFile,
 };
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::UnixListener;
 
 use crate::DockerEngine;
 
@@ -33,6 +34,10 @@ impl Commands for DockerEngine {
 
     async fn start(&self, container: &ContainerName, command: &CommandSpec) -> Result<Running, EngineError> {
         in_its_way!(self.start(container, command))
+    }
+
+    async fn connections(&self, container: &ContainerName) -> Result<UnixListener, EngineError> {
+        in_its_way!(self.connections(container))
     }
 
     async fn extend(&self, container: &ContainerName, dead_by: BootTime) -> Result<(), EngineError> {

@@ -16,7 +16,12 @@ impl Host for DockerEngine {
             [info.id.as_deref(), info.server_version.as_deref()].map(Option::unwrap_or_default).join(" ")
         });
         let version = client.client_version();
+        let is_gvisor = |name: &String| {
+            let path = info.runtimes.as_ref().and_then(|all| all.get(name)?.path.as_ref());
+            [name].into_iter().chain(path).any(|text| text.contains("runsc") || text.contains("gvisor"))
+        };
         Ok(EngineInfo {
+            gvisor_by_default: info.default_runtime.filter(is_gvisor),
             id: EngineId::from(info.id.unwrap_or_default()),
             version: info.server_version.unwrap_or_default(),
             api_version: format!("{}.{}", version.major_version, version.minor_version),
@@ -28,12 +33,19 @@ impl Host for DockerEngine {
     }
 
     async fn begin(&self, duty: WorkerSetup) -> Result<(), EngineError> {
+        if duty.runtime.is_some() {
+            return Box::pin(setup::begin_under_runtime(&self.parts, duty)).await;
+        }
         setup::begin(&self.parts, duty).await;
         Ok(())
     }
 
     async fn exec_mode(&self) -> Result<ExecMode, EngineError> {
         Ok(self.parts.supervisors.exec_mode().await)
+    }
+
+    fn proxies(&self) -> Vec<(String, String)> {
+        self.parts.proxies.below(&[])
     }
 
     async fn end(&self) {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bollard::models::MountPoint;
 use longshore_engine::{Adopted, ContainerName, EngineError};
 use longshore_protocol::output::Offsets;
+use longshore_supervisor::wire::KEY_FILE;
 use tokio::sync::oneshot;
 
 use super::create::OOM_SCORE_ADJ;
@@ -12,8 +13,10 @@ use super::errors::broken;
 use super::files::Files;
 use super::limits::limits_of;
 use super::link::Opening;
+use super::runtime;
 use super::start::{Begun, MOUNTED_AT};
 use super::supervisors::{ImageDefaults, Supervised, Supervisors};
+use crate::containers::OOM_SCORE_OF_STEPS;
 
 impl Supervisors {
     /// Takes over a step's container. `have` is how much of its command's output is on the worker's disk.
@@ -33,7 +36,20 @@ impl Supervisors {
         let image = self.api.inspect_image(&inspected.image.unwrap_or_default()).await?;
         let image = image.ok_or_else(|| broken(name, "the image that it was created from is gone"))?;
         let host = inspected.host_config.unwrap_or_default();
-        let resources = limits_of(&host);
+        let mut resources = limits_of(&host);
+        if let Some(runtime) = self.runtime() {
+            if host.runtime.as_deref() != Some(runtime) {
+                return Err(broken(name, &format!("it does not run under {runtime}")));
+            }
+            // The last incarnation may have died before it had removed the key and seen the probes.
+            if begun.files.dir(name).join(KEY_FILE).exists() {
+                return Err(broken(name, "it was not created to the end"));
+            }
+            resources = runtime::inner(resources);
+        } else if host.oom_score_adj == Some(OOM_SCORE_OF_STEPS) {
+            // Only `runtime::apply` gives that to a supervisor. Its process id would be that of the whole step.
+            return Err(broken(name, "it runs under another runtime than this worker's"));
+        }
         let (connected, adopted) = self.take_over(begun, name, have).await?;
         let image = Arc::new(ImageDefaults::of(image.config.as_ref()).without_caches(Some(&host)));
         let supervised = Supervised { image, resources, ..connected };

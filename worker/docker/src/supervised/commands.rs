@@ -5,10 +5,12 @@ use std::time::Duration;
 use longshore_engine::{
     BootTime, CommandSpec, Commands, ContainerName, EngineError, Extract, Extracted, Running, StepFile,
 };
-use longshore_supervisor::wire::{self, StartCommand};
+use longshore_supervisor::wire::{self, Guards, StartCommand};
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::UnixListener;
 use tokio::time::timeout;
 
+use super::files::Files;
 use super::inject;
 use super::link::Request;
 use super::supervisors::{ImageDefaults, Supervisors};
@@ -38,9 +40,15 @@ impl Commands for Supervisors {
         if command.argv.is_empty() {
             return Err(EngineError::CannotStart { reason: "an empty command".to_owned(), exit: None });
         }
-        let run = run_of(&supervised.image, command, &self.proxies);
+        let mut run = run_of(&supervised.image, command, &self.proxies);
+        run.guards.processes = supervised.resources.pids.filter(|_| self.runtime().is_some());
         let call = supervised.link.call(|answer| Request::Start(Box::new(run), answer));
         timeout(START, call).await.unwrap_or(Err(EngineError::Slow { operation: "start", limit: START }))
+    }
+
+    async fn connections(&self, container: &ContainerName) -> Result<UnixListener, EngineError> {
+        self.require(container).await?;
+        self.begun()?.listen(container.as_str(), Files::listen_for_proxy).await
     }
 
     /// The supervisor does not answer.
@@ -111,6 +119,7 @@ fn run_of(image: &ImageDefaults, command: &CommandSpec, proxies: &ProxyEnvironme
         row: command.provided.row.clone(),
         caches: command.provided.caches.clone(),
         unmounted: command.provided.unmounted.clone(),
+        guards: Guards { disk_bytes: command.provided.disk_bytes, processes: None, proxy: command.provided.proxy },
     }
 }
 

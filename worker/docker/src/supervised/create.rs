@@ -14,14 +14,16 @@ use longshore_supervisor::overlay::Overlay;
 use tokio::net::UnixListener;
 use tokio::sync::oneshot;
 
+use super::door::{Door, Proof};
 use super::errors::{broken, disk};
 use super::files::Files;
 use super::link::{self, Identity, Opening};
+use super::runtime;
 use super::start::{Begun, MOUNTED_AT, START};
 use super::supervisors::{ImageDefaults, Supervised, Supervisors};
 use crate::containers::{self, layer_of};
 
-/// With this score the kernel's OOM killer ends the step's processes before the supervisor, which resets the score for
+/// With this score the kernel's OOM killer ends the step's processes before the supervisor, which raises the score for
 /// all that it starts. If the Engine cannot set it, a supervisor of 1 MB is still the last to be killed in a container
 /// whose memory something else has filled.
 pub(super) const OOM_SCORE_ADJ: i64 = -999;
@@ -62,9 +64,14 @@ impl Supervisors {
         blocking(move || files.make_dir(&of_name)).await.map_err(|error| disk(name, &error))?;
         let dir = begun.files.dir(name).display().to_string();
         add_supervisor(&mut body, &image, self.lowers_oom_score(), dir, begun.duty.orphan);
+        let mut probes = [].as_slice();
+        if let (Some(runtime), Some(host)) = (self.runtime(), &mut body.host_config) {
+            probes = runtime::apply(host, runtime, &begun.files.empty_dir(), &image.volumes);
+            host.pids_limit = runtime::outer(resources).pids.map(i64::from).or(host.pids_limit);
+        }
         containers::create(&self.api, name, body).await?;
 
-        match self.start_supervisor(begun, name).await {
+        match self.start_supervisor(begun, name, probes).await {
             Ok(connected) => {
                 let supervised = Supervised { image: Arc::new(image), resources, ..connected };
                 self.containers().insert(name.to_owned(), supervised);
@@ -81,7 +88,7 @@ impl Supervisors {
     }
 
     /// Starts a created container, and waits until its supervisor has connected.
-    async fn start_supervisor(&self, begun: &Begun, name: &str) -> Result<Supervised, EngineError> {
+    async fn start_supervisor(&self, begun: &Begun, name: &str, probes: &[&str]) -> Result<Supervised, EngineError> {
         let listener = begun.listen(name, Files::install).await?;
         let call = self.api.client().start_container(name, None);
         self.api.limited("start", START, call).await.map_err(|error| match error {
@@ -94,6 +101,11 @@ impl Supervisors {
         let (answer, opened) = oneshot::channel();
         let connected = self.connect(begun, name, listener, Opening::New(answer)).await?;
         connected.link.answer(opened).await?;
+        if self.runtime().is_some() {
+            Box::pin(runtime::check_writes(&self.api, name, probes)).await?;
+            let (files, of_name) = (Arc::clone(&begun.files), name.to_owned());
+            blocking(move || files.remove_key(&of_name)).await.map_err(|error| disk(name, &error))?;
+        }
         Ok(connected)
     }
 
@@ -116,8 +128,9 @@ impl Supervisors {
             return Err(broken(name, &format!("its supervisor ended at once, with {code}")));
         };
         let client = Docker::clone(self.api.client());
-        let identity = Identity { container: name.to_owned(), pid, client, orphan: begun.duty.orphan };
-        let link = link::open(identity, listener, opening, self.api.life().clone());
+        let has_runtime = self.runtime().is_some();
+        let identity = Identity { container: name.to_owned(), pid, client, orphan: begun.duty.orphan, has_runtime };
+        let link = link::open(identity, begun.door(name, pid, listener), opening, self.api.life().clone());
         let upper = layer.clone();
         let overlay =
             blocking(move || Overlay::of(pid, upper.as_deref()).and_then(|it| it.check_seen().map(|()| it))).await;
@@ -139,6 +152,11 @@ impl Supervisors {
 }
 
 impl Begun {
+    /// Lets only a container's supervisor through. `pid` is its first process.
+    pub(super) fn door(&self, container: &str, pid: i32, listener: UnixListener) -> Door {
+        Door::new(listener, self.files.key(container).map_or(Proof::Process(pid), Proof::Key))
+    }
+
     /// Listens in a container's directory.
     pub(super) async fn listen(
         &self,

@@ -6,9 +6,10 @@ use std::time::Duration;
 use longshore_engine::{ContainerName, EngineError};
 use longshore_supervisor::extraction::{Extract, Extracted};
 use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::net::{UnixListener, UnixStream};
+use tokio::net::UnixStream;
 use tokio::time::timeout;
 
+use super::door::{Door, Visitor};
 use super::errors::broken;
 use super::files::Files;
 use super::link::Request;
@@ -43,7 +44,7 @@ impl Supervisors {
         supervised.link.call(|answer| Request::Extract(Extract { workdir, ..request.clone() }, answer)).await?;
 
         let lost = |error: io::Error| broken(container.as_str(), &format!("its files broke off: {error}"));
-        let accepted = timeout(CONNECT, accept(&listener, supervised.pid)).await;
+        let accepted = timeout(CONNECT, accept(self.begun()?.door(container.as_str(), supervised.pid, listener))).await;
         let mut stream = accepted.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(lost)?;
         let mut buffer = Vec::with_capacity(READ_BYTES);
         while let length @ 1.. = stream.read_u32_le().await.map_err(lost)? {
@@ -62,11 +63,9 @@ impl Supervisors {
     }
 }
 
-/// The first connection that the kernel attributes to the supervisor.
-async fn accept(listener: &UnixListener, pid: i32) -> io::Result<UnixStream> {
+async fn accept(mut door: Door) -> io::Result<UnixStream> {
     loop {
-        let (stream, _) = listener.accept().await?;
-        if stream.peer_cred().is_ok_and(|peer| peer.pid() == Some(pid)) {
+        if let Visitor::Supervisor(stream) = door.next().await? {
             return Ok(stream);
         }
     }

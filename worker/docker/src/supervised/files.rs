@@ -2,9 +2,12 @@
 //!
 //! ```text
 //! DIR/supervisor-<hash>        the binary of this version
+//! DIR/keys, DIR/empty          for another runtime: what the keys of containers follow from, and a directory to mount
 //! DIR/c/<short>/supervisor     the same file again: a container sees its own directory only
 //! DIR/c/<short>/sock           while a worker listens
 //! DIR/c/<short>/out            since the worker has first extracted files
+//! DIR/c/<short>/net            since a command has first had a proxy
+//! DIR/c/<short>/key            under another runtime, until the supervisor has read it
 //! DIR/c/<short>/originals      during a reset: the contents of the files that it puts back
 //! DIR/c/view/viewer            the program of the viewer, with its `sock`
 //! ```
@@ -17,7 +20,8 @@ use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt};
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 
-use longshore_supervisor::wire::EXTRACT_SOCKET;
+use longshore_supervisor::wire::{EXTRACT_SOCKET, KEY_FILE, PROXY_SOCKET};
+use uuid::Uuid;
 
 /// A static program for this machine's architecture, built by `build.rs`.
 static BINARY: &[u8] = include_bytes!(env!("LONGSHORE_SUPERVISOR"));
@@ -42,10 +46,11 @@ const ALL: u32 = 0o711;
 const SOCKET: u32 = 0o666;
 
 /// The paths of these files.
-#[derive(Debug)]
 pub(super) struct Files {
     binary: PathBuf,
     containers: PathBuf,
+    /// Set if supervisors prove themselves by keys.
+    keys: Option<[u8; 32]>,
 }
 
 impl Files {
@@ -62,7 +67,39 @@ impl Files {
             write_binary(BINARY, &binary, &dir.join(format!("{NAME}.new")))?;
         }
         remove_other_versions(dir, NAME);
-        Ok(Self { binary, containers })
+        Ok(Self { binary, containers, keys: None })
+    }
+
+    /// From now on supervisors prove themselves by keys, the same ones after a restart. Blocks.
+    pub(super) fn with_keys(self) -> io::Result<Self> {
+        fs::create_dir_all(self.empty_dir())?;
+        let path = self.containers.with_file_name("keys");
+        // With new keys no container can be adopted, which is right after a crash of the host.
+        let keys = if let Some(keys) = fs::read(&path).ok().and_then(|bytes| bytes.try_into().ok()) {
+            keys
+        } else {
+            let keys = blake3::derive_key(
+                "longshore supervisors",
+                [Uuid::new_v4(), Uuid::new_v4()].map(Uuid::into_bytes).as_flattened(),
+            );
+            create_private(&path)?.write_all(&keys)?;
+            keys
+        };
+        Ok(Self { keys: Some(keys), ..self })
+    }
+
+    pub(super) fn empty_dir(&self) -> PathBuf {
+        self.containers.with_file_name("empty")
+    }
+
+    /// The key of a container's supervisor, if it has one.
+    pub(super) fn key(&self, container: &str) -> Option<blake3::Hash> {
+        self.keys.map(|keys| blake3::keyed_hash(&keys, container.as_bytes()))
+    }
+
+    /// The supervisor has its key. No command may find it. Blocks.
+    pub(super) fn remove_key(&self, container: &str) -> io::Result<()> {
+        remove_if_there(&self.dir(container).join(KEY_FILE))
     }
 
     /// The directory that is mounted into a container.
@@ -87,6 +124,9 @@ impl Files {
             // The file system has no hard links, or this file has too many.
             write_binary(BINARY, &binary, &dir.join("supervisor.new"))?;
         }
+        if let Some(key) = self.key(container) {
+            fs::write(dir.join(KEY_FILE), key.as_bytes())?;
+        }
         self.listen(container)
     }
 
@@ -106,6 +146,11 @@ impl Files {
     /// Likewise, for the files that are extracted. Blocks.
     pub(super) fn listen_for_files(&self, container: &str) -> io::Result<UnixListener> {
         self.bind(container, EXTRACT_SOCKET)
+    }
+
+    /// Likewise, for the connections to a command's proxy. Blocks.
+    pub(super) fn listen_for_proxy(&self, container: &str) -> io::Result<UnixListener> {
+        self.bind(container, PROXY_SOCKET)
     }
 
     fn bind(&self, container: &str, socket: &str) -> io::Result<UnixListener> {

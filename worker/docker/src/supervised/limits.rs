@@ -29,6 +29,11 @@ impl Supervisors {
         if supervised.resources == *resources {
             return Ok(());
         }
+        if self.runtime().is_some() {
+            // gVisor has no `update`. The step gets a new container.
+            let reason = "a container under another runtime keeps its limits".to_owned();
+            return Err(EngineError::Refused { operation: "update", status: 410, reason });
+        }
         let change = change(&supervised.resources, resources);
         let call = self.api.client().update_container(container.as_str(), change);
         self.api.limited("update", QUESTION, call).await.map_err(|error| refused(error, container))?;

@@ -1,17 +1,18 @@
 //! Containers with a supervisor: a program of Longshore's own is their first process, and starts the commands.
 //!
 //! 1. [`files`] has its binary, and a directory for each container;
-//! 2. [`create`] makes a container and waits for its supervisor;
+//! 2. [`create`] makes a container perhaps under another [`runtime`], and waits for its supervisor;
 //! 3. [`commands`] runs commands in it, [`inject`] streams files to it and [`extract`] from it, [`clean`] prepares it for
 //!    the next command, [`reset`] for a sibling (with a [`viewer`], if the worker is not root), [`limits`] changes its
 //!    limits, and [`adopt`] takes it over after a restart of the worker;
 //! 4. [`supervisors`] knows all of these containers;
-//! 5. [`link`] talks to one supervisor.
+//! 5. [`link`] talks to one supervisor, which has come through its [`door`].
 
 mod adopt;
 mod clean;
 mod commands;
 mod create;
+mod door;
 mod errors;
 mod extract;
 mod files;
@@ -19,6 +20,7 @@ mod inject;
 mod limits;
 mod link;
 mod reset;
+mod runtime;
 mod start;
 mod supervisors;
 mod viewer;

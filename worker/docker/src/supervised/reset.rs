@@ -72,6 +72,9 @@ impl Supervisors {
     }
 
     async fn take_baseline(&self, supervised: &Supervised) -> Result<Notes, Failure> {
+        if let Some(runtime) = self.runtime() {
+            return Err(Failure::Unfit(ContainerUse::Runtime, format!("it runs under {runtime}")));
+        }
         let (begun, pid, upper) = (self.begun()?, supervised.pid, supervised.layer.clone());
         let overlay = blocking(move || Overlay::of(pid, upper.as_deref())).await.map_err(no_layers)?;
         let needs_viewer = begun.duty.uses_viewer && !overlay.is_rootless();

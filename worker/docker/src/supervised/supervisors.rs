@@ -138,8 +138,9 @@ impl Supervisors {
         if duty.direct {
             return Err("it was asked for".to_owned());
         }
-        let dir = duty.dir.clone();
-        let files = blocking(move || Files::unpack(&dir)).await;
+        let (dir, has_keys) = (duty.dir.clone(), duty.runtime.is_some());
+        let files =
+            blocking(move || Files::unpack(&dir).and_then(|it| if has_keys { it.with_keys() } else { Ok(it) })).await;
         let files =
             files.map_err(|error| format!("the supervisor cannot be unpacked in {}: {error}", duty.dir.display()))?;
         Ok(self.begun.set(Begun { duty, files: Arc::new(files) }).is_ok())
@@ -157,6 +158,11 @@ impl Supervisors {
     /// What the worker asked for when it began, unless it does without supervisors.
     pub(crate) fn duty(&self) -> Option<&WorkerSetup> {
         self.begun.get().map(|begun| &begun.duty)
+    }
+
+    /// The runtime of its containers, if that is not the Engine's default.
+    pub(crate) fn runtime(&self) -> Option<&str> {
+        self.duty()?.runtime.as_deref()
     }
 
     /// How commands run here. Waits until that is known.

@@ -1,19 +1,21 @@
 //! What a step has beside its command: one module for each feature. They join its way at the points below, and nowhere
-//! else but where it needs an image ([`builds`]) or its files ([`inputs`]).
+//! else but where it needs an image ([`builds`]) or its files ([`inputs`]), and while its command runs ([`network`], [`limits`]).
 //!
 //! The rare ones are boxed, so that they do not make the future of every step large.
 
 pub(crate) mod builds;
 mod caches;
 pub(crate) mod inputs;
-mod network;
+pub(super) mod limits;
+pub(super) mod network;
 mod outputs;
 mod problem;
 pub(crate) mod rows;
 mod secrets;
 mod services;
+mod sudo;
 mod summary;
-mod support;
+pub(crate) mod support;
 mod values;
 
 use longshore_engine::{CommandSpec, Engine, Provided, StepFile};
@@ -28,6 +30,7 @@ use crate::state::context::Context;
 /// Before anything is created or taken, so that a step that cannot run leaves its parent's container alone.
 pub(super) async fn before_workspace<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
     support::check_needs(context, &task.job)?;
+    support::check_allowed(context, &task.job).await?;
     if task.job.spec.features.is_empty() {
         return Ok(());
     }
@@ -66,10 +69,12 @@ pub(super) fn command_of(task: &Task) -> CommandSpec {
             caches: caches::mounts(&task.job),
             unmounted,
             devices,
+            disk_bytes: spec.features.disk_bytes,
+            proxy: false,
         },
         ..command::of(&task.fence, spec, &task.entrypoint, command::environment(*run, step, *attempt, spec, paths))
     };
-    rows::give(command, spec, is_supervised)
+    rows::give(network::give(command, spec), spec, is_supervised)
 }
 
 /// The container is there, and has its files.
@@ -94,6 +99,7 @@ pub(super) async fn after_command<E: Engine>(
     if hands_out {
         end = Box::pin(values::wait_for_room(context, task, end)).await;
     }
+    sudo::explain_failure(task).await;
     network::explain_failure(task, &end.outcome).await;
     end
 }

@@ -1,9 +1,16 @@
-//! Tells a step that failed on a name lookup that it has no network. Most other systems give one unasked.
+//! A step's proxy, and what its log says about its network.
 
-use longshore_protocol::Outcome;
-use longshore_protocol::job::Network;
+use std::sync::Arc;
 
-use crate::step::task::Task;
+use longshore_engine::{CommandSpec, Engine, PROXY_PORT};
+use longshore_protocol::job::StepSpec;
+use longshore_protocol::{InfraStage, Outcome};
+use longshore_supervisor::mask::Masker;
+use tokio::net::UnixListener;
+
+use crate::egress::{self, Gate};
+use crate::state::context::Context;
+use crate::step::task::{End, Task};
 
 /// What resolvers and the usual tools say then, in lower case.
 const FAILED_LOOKUPS: [&str; 17] = [
@@ -26,11 +33,76 @@ const FAILED_LOOKUPS: [&str; 17] = [
     "network is unreachable",
 ];
 
-/// Call it last: people look at a log's last line.
+/// The worker's end of a step's proxy.
+pub(crate) struct Proxy {
+    listener: UnixListener,
+    gate: Arc<Gate>,
+}
+
+impl Proxy {
+    /// Listens, if the step has a proxy. Its connections wait until they are [served](Self::serve).
+    pub(in crate::step) async fn open<E: Engine>(context: &Context<E>, task: &Task) -> Result<Option<Self>, End> {
+        let Some(wanted) = task.job.spec.features.egress.clone() else { return Ok(None) };
+        let listener = Box::pin(context.engine.connections(task.workspace.container())).await;
+        let failed = |error| End { may_still_run: true, ..End::infra(InfraStage::Exec, format!("its proxy: {error}")) };
+        let gate = Arc::new(Gate::new(wanted, context.config.egress.clone(), &context.engine.proxies()));
+        Ok(Some(Self { listener: listener.map_err(failed)?, gate }))
+    }
+
+    pub(in crate::step) async fn serve(proxy: Option<&Self>) -> ! {
+        match proxy {
+            Some(Self { listener, gate }) => Box::pin(egress::serve(listener, gate)).await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// The command has ended. Names can hold anything that it knew, so they are masked.
+    pub(in crate::step) async fn close(self, task: &mut Task) {
+        let seen = self.gate.seen();
+        // A name has lost its capitals on the way.
+        let secrets: Vec<_> = task.secrets.iter().flat_map(|it| [it.value.clone(), it.value.to_lowercase()]).collect();
+        let mut masker = Masker::new(secrets.iter().map(String::as_str));
+        let mut mask = |text: &str| {
+            String::from_utf8_lossy(&[masker.push(text.as_bytes()), masker.finish()].concat()).into_owned()
+        };
+        task.observed.reached = seen.reached.iter().map(|host| mask(host)).collect();
+        for (host, reason) in seen.refused {
+            task.observed.refused.push(mask(&host));
+            task.note(&mask(&reason)).await;
+        }
+    }
+}
+
+/// Tells a command where its proxy is. No other one could be reached, so this replaces the step's own variables.
+pub(super) fn give(mut command: CommandSpec, spec: &StepSpec) -> CommandSpec {
+    if spec.features.egress.is_none() {
+        return command;
+    }
+    let proxy = format!("http://127.0.0.1:{PROXY_PORT}");
+    let services = spec.features.services.iter().map(|service| service.name.as_str());
+    let direct = ["localhost", "127.0.0.1", "::1"].into_iter().chain(services).collect::<Vec<_>>().join(",");
+    for (name, value) in [("http_proxy", &proxy), ("https_proxy", &proxy), ("all_proxy", &proxy), ("no_proxy", &direct)]
+    {
+        command.env.extend([name.to_owned(), name.to_uppercase()].map(|name| (name, value.clone())));
+    }
+    // Node's own `fetch` looks at them only with this.
+    command.env.push(("NODE_USE_ENV_PROXY".to_owned(), "1".to_owned()));
+    command.provided.proxy = true;
+    command
+}
+
+/// Tells a step that failed on a name lookup why. Most other systems give a network unasked. Call it last: people look at
+/// a log's last line.
 pub(super) async fn explain_failure(task: &mut Task, outcome: &Outcome) {
     let has_failed = matches!(outcome, Outcome::Failed { .. } | Outcome::TimedOut);
-    if has_failed && task.job.spec.network == Network::None && names_a_failed_lookup(task.spool.tail()) {
-        task.note("this step has no network; if it needs one, write `network: bridge`").await;
+    if !has_failed || !task.observed.refused.is_empty() || !names_a_failed_lookup(task.spool.tail()) {
+        return;
+    }
+    if task.job.spec.features.egress.is_some() {
+        task.note("this step reaches other hosts only through $HTTPS_PROXY; a program that ignores it has no network")
+            .await;
+    } else if !task.job.spec.has_network() {
+        task.note("this step has no network; if it needs one, write `network: internet` or `network: bridge`").await;
     }
 }
 

@@ -190,7 +190,12 @@ async fn begin_archive<E: Engine>(context: &Context<E>, logs: &[Log]) -> Result<
 async fn upload<E: Engine>(context: &Context<E>, task: &mut Task, archive: &Archive) -> Result<Stored, RemoteError> {
     let (began, mut pause) = (Instant::now(), UPLOAD_WAIT_FIRST);
     loop {
-        match context.blobs.store.put_outputs(&archive.hash(), Content::File(archive.tar().clone())).await {
+        match context
+            .blobs
+            .store
+            .put_outputs(&task.job.tenant, &archive.hash(), Content::File(archive.tar().clone()))
+            .await
+        {
             Err(RemoteError::Transient { reason, wait }) if began.elapsed().saturating_add(wait) < UPLOAD_PATIENCE => {
                 if pause == UPLOAD_WAIT_FIRST {
                     task.note(&format!("the upload of the outputs is tried again: {reason}")).await;

@@ -7,6 +7,7 @@ use longshore_engine::clock::since_ms;
 use longshore_engine::{ContainerName, Engine, EngineError, Probed, ServiceExit};
 use longshore_protocol::InfraStage;
 use longshore_protocol::features::Service;
+use longshore_protocol::observed::{LimitHit, LimitKind};
 use tokio::time::{Instant, sleep};
 
 use super::builds;
@@ -127,7 +128,7 @@ async fn wait_until_ready<E: Engine>(
         let probed = context.retrying("probe_service", || context.engine.probe_service(step, name, probe)).await;
         let Probed::NotReady(answer) = probed.map_err(NotReady::Engine)? else { return Ok(()) };
         if let Some(exit) = exit_of(context, step, name).await.map_err(NotReady::Engine)? {
-            return failed(format!("{} before it was ready", describe(exit)));
+            return failed(format!("{} before it was ready", describe(exit, service)));
         }
         if began.elapsed() >= limit {
             return failed(format!("was not ready after {limit:?}: {}", answer.trim()));
@@ -153,7 +154,9 @@ pub(super) async fn note_ends(task: &mut Task, found: Vec<Found>) -> Vec<Log> {
     for Found { name, exit, log } in found {
         let log = note_unread(task, &name, log).await;
         if let Some(exit) = exit.filter(|_| task.failed_service.as_ref() != Some(&name)) {
-            task.note(&format!("the service `{name}` {} before the step's end", describe(exit))).await;
+            let service = task.job.spec.features.services.iter().find(|service| service.name == name);
+            let how = service.map(|service| describe(exit, service)).unwrap_or_default();
+            task.note(&format!("the service `{name}` {how} before the step's end")).await;
             if let Some(log) = &log {
                 note_last_lines(task, log).await;
             }
@@ -171,8 +174,12 @@ async fn exit_of<E: Engine>(
     context.retrying("service_exit", || context.engine.service_exit(step, name)).await
 }
 
-fn describe(ServiceExit { code, oom_killed }: ServiceExit) -> String {
-    if oom_killed { "ran out of memory".to_owned() } else { format!("exited with {code}") }
+fn describe(ServiceExit { code, oom_killed }: ServiceExit, service: &Service) -> String {
+    match service.resources.memory_bytes.map(|value| LimitHit { limit: LimitKind::Memory, value }) {
+        _ if !oom_killed => format!("exited with {code}"),
+        Some(limit) => format!("ran out of memory at its limit `{limit}`"),
+        None => "ran out of memory".to_owned(),
+    }
 }
 
 async fn read_log<E: Engine>(context: &Context<E>, task: &Task, name: &str) -> Result<Log, EngineError> {

@@ -51,7 +51,7 @@ async fn store<E: Engine>(context: &Context<E>, task: &Task) -> Result<Option<Bl
     }
     let (blob, content) = (BlobHash::of(text.as_bytes()), Content::Memory(text.into()));
     let backoff = ExponentialBuilder::default().with_min_delay(UPLOAD_WAIT_FIRST).with_max_times(UPLOAD_RETRIES);
-    let upload = (|| context.blobs.store.put_outputs(&blob, content.clone())).retry(backoff);
+    let upload = (|| context.blobs.store.put_outputs(&task.job.tenant, &blob, content.clone())).retry(backoff);
     let upload = timeout(UPLOAD_MAX, upload.when(|error| matches!(error, RemoteError::Transient { .. })));
     match upload.await.map_err(|_| "the coordinator does not answer".to_owned())? {
         Ok(Stored::Whole) => Ok(Some(blob)),

@@ -1,11 +1,13 @@
-//! Checks that this worker can give a step what it asks for.
+//! Checks that this worker can give a step what it asks for, and may.
 
 use longshore_engine::{Engine, ExecMode};
-use longshore_protocol::InfraStage;
 use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::features::Features;
-use longshore_protocol::job::Job;
+use longshore_protocol::job::{Base, Job, Network, StepSpec};
+use longshore_protocol::policy::StartImage;
+use longshore_protocol::{DEFAULT_TENANT, InfraStage, SnapshotId};
 
+use crate::remote::pass::Pass;
 use crate::state::context::Context;
 use crate::step::task::End;
 
@@ -26,7 +28,59 @@ pub(super) fn check_needs<E: Engine>(context: &Context<E>, job: &Job) -> Result<
     ))
 }
 
-/// Refuses what this host does not allow.
+pub(super) async fn check_allowed<E: Engine>(context: &Context<E>, job: &Job) -> Result<(), End> {
+    let image = if let Base::Image { reference, .. } = &job.base { Some(reference.as_str()) } else { None };
+    refusal(context, &job.tenant, &job.spec, image).await.map_or(Ok(()), |reason| Err(End::error(reason)))
+}
+
+/// Why a tenant's step may not run on this host, for its author. `image` is the one that it starts from, if it has no parent.
+pub(crate) async fn refusal<E: Engine>(
+    context: &Context<E>,
+    tenant: &str,
+    step: &StepSpec,
+    image: Option<&str>,
+) -> Option<String> {
+    let breach = || {
+        let rules = context.blobs.store.pass.as_ref().and_then(Pass::rules)?;
+        rules.breaches(tenant, step, image.map_or(StartImage::None, StartImage::Named)).into_iter().next()
+    };
+    if breach().is_some() {
+        // The policy may have changed since this worker has asked.
+        Box::pin(context.check_token()).await;
+    }
+    let under_runtime = || {
+        let (runtime, what) = (context.config.runtime.as_ref()?, needs_default_runtime(step)?);
+        Some(format!("worker {} runs steps under {runtime}, where {what}", context.id))
+    };
+    let reason = breach().map(|breach| breach.message).or_else(|| names_a_snapshot(tenant, step, image));
+    reason.or_else(|| context.config.limits.excess(step)).or_else(under_runtime)
+}
+
+/// An Engine does not know whose a snapshot is. The tenant of the operator's own token may name any.
+fn names_a_snapshot(tenant: &str, step: &StepSpec, image: Option<&str>) -> Option<String> {
+    let pulled = image.filter(|_| step.features.build.is_none());
+    let mut names = pulled.into_iter().chain(step.features.other_images().map(String::as_str));
+    let name = names.find(|name| tenant != DEFAULT_TENANT && SnapshotId::is_named_by(name))?;
+    Some(format!("{name} is a snapshot, and no image for tenant {tenant}: continue a step's files with `from`"))
+}
+
+fn needs_default_runtime(step: &StepSpec) -> Option<&'static str> {
+    let features = &step.features;
+    let needs = [
+        (!features.services.is_empty(), "services cannot share its network"),
+        (features.build.is_some(), "no image is built: the Engine would build it under its own runtime"),
+        (step.exclusive, "a step cannot be `exclusive`: its container has a clock of its own"),
+        (
+            features.shape.caches.iter().any(|cache| cache.exclusive),
+            "a cache cannot be `exclusive`: others would not see its lock",
+        ),
+        (step.network == Network::Bridge, "`network: bridge` is not offered; write `internet` or `allow`"),
+        (features.shape.sudo, "`sudo` gains nothing; give the step `user: root`"),
+    ];
+    needs.into_iter().find_map(|(is_so, what)| is_so.then_some(what))
+}
+
+/// Refuses what this host cannot give.
 pub(super) async fn check_host<E: Engine>(context: &Context<E>, features: &Features) -> Result<(), End> {
     let mode = context.retrying("exec_mode", || context.engine.exec_mode()).await.map_err(End::unprepared)?;
     if let (ExecMode::Direct { because }, Some(what)) = (&mode, needs_supervisor(features)) {
@@ -51,6 +105,8 @@ fn needs_supervisor(features: &Features) -> Option<&'static str> {
     let needs = [
         ("secrets", !features.secrets.is_empty()),
         ("services", !features.services.is_empty()),
+        ("the networks `internet` and `allow`", features.egress.is_some()),
+        ("limits on the `disk`", features.disk_bytes.is_some()),
         ("exclusive caches", features.shape.caches.iter().any(|cache| cache.exclusive)),
     ];
     needs.into_iter().find_map(|(what, is_used)| is_used.then_some(what))

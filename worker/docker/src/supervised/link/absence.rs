@@ -20,17 +20,20 @@ const CHECK_PAUSE: Duration = Duration::from_millis(50);
 /// Identifies a container and its supervisor.
 pub(in super::super) struct Identity {
     pub(in super::super) container: String,
-    /// The container's first process, as this host numbers it: only its connections are accepted.
+    /// The container's first process, as this host numbers it.
     pub(in super::super) pid: i32,
     pub(in super::super) client: Docker,
     pub(in super::super) orphan: Duration,
+    /// Whether it is under another runtime. Its command then is not killed alone for lack of memory.
+    pub(in super::super) has_runtime: bool,
 }
 
 /// Asks the Engine about the container. `Some` if it has ended, or its supervisor was disconnected for too long.
 pub(super) async fn check_container(identity: &Identity, away_since: Instant) -> Option<EngineError> {
     let away = away_since.elapsed();
     if away >= AWAY_MAX {
-        let reason = format!("its supervisor was not connected for {} s", AWAY_MAX.as_secs());
+        let hint = if identity.has_runtime { "; gVisor needs the argument `--host-uds=open`" } else { "" };
+        let reason = format!("its supervisor was not connected for {} s{hint}", AWAY_MAX.as_secs());
         return Some(broken(&identity.container, &reason));
     }
     sleep_until(Instant::now() + CHECK_PAUSE).await;
@@ -41,6 +44,9 @@ pub(super) async fn check_container(identity: &Identity, away_since: Instant) ->
             // With another process it was restarted, and is no longer the same.
             if state.running == Some(true) && state.pid == Some(identity.pid.into()) {
                 return None;
+            }
+            if identity.has_runtime && state.oom_killed == Some(true) {
+                return Some(EngineError::OutOfMemory { name: identity.container.clone() });
             }
             let code = state.exit_code.unwrap_or_default();
             let oom = if state.oom_killed == Some(true) { ", out of memory" } else { "" };

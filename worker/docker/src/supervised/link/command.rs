@@ -243,6 +243,7 @@ fn outcome(id: &str, ended: &wire::Exit) -> Exit {
         usage: Some(Usage { user_ms, system_ms, max_rss_bytes, peak_memory_bytes }),
         out_of_lease: ended.by == wire::EndedBy::Lease,
         wrote_summary: ended.wrote_summary,
+        hit: ended.hit,
     }
 }
 
@@ -264,6 +265,7 @@ mod tests {
             offsets: wire::Offsets { stdout, stderr: 0 },
             by: wire::EndedBy::Itself,
             wrote_summary: false,
+            hit: wire::Hit::default(),
         }
     }
 

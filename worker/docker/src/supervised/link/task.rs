@@ -2,6 +2,7 @@
 //! until the container has ended or nobody holds the link any more.
 
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use longshore_engine::BootTime;
 use longshore_engine::EngineError;
@@ -9,11 +10,11 @@ use longshore_protocol::features::SUMMARY_VARIABLE;
 use longshore_protocol::output::Offsets;
 use longshore_supervisor::extraction::Extract;
 use longshore_supervisor::wire::{self, ToSupervisor};
-use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::mpsc;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::super::door::{Door, Visitor};
 use super::super::errors::broken;
 use super::absence::{Identity, check_container};
 use super::command::{Command, Starting};
@@ -23,22 +24,21 @@ use super::handle::{Answer, Link, Opening, Request};
 /// Of a container that was adopted over an upgrade. The step's next attempt gets a new one.
 const TOO_OLD: &str = "its supervisor is of a version without outputs, values, secrets and caches";
 
+/// Under another runtime a command can stop its supervisor, which otherwise speaks every second. After this it counts as
+/// disconnected.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
+
 /// Begins to talk to a supervisor. `opening` gets its first answer.
-pub(in super::super) fn open(
-    identity: Identity,
-    listener: UnixListener,
-    opening: Opening,
-    life: CancellationToken,
-) -> Link {
+pub(in super::super) fn open(identity: Identity, door: Door, opening: Opening, life: CancellationToken) -> Link {
     let (link, requests, lost) = Link::new();
-    let task = Task::new(identity, listener, requests, opening);
+    let task = Task::new(identity, door, requests, opening);
     tokio::spawn(task.run(life, lost));
     link
 }
 
 pub(super) struct Task {
     pub(super) identity: Identity,
-    listener: UnixListener,
+    door: Door,
     requests: mpsc::Receiver<Request>,
     pub(super) connection: Option<Connection>,
     /// Since when the supervisor is not connected.
@@ -46,6 +46,7 @@ pub(super) struct Task {
     pub(super) opening: Option<Opening>,
     /// As in the supervisor's hello.
     pub(super) provides: bool,
+    pub(super) guards: bool,
     pub(super) command: Option<Command>,
     /// P18: the end of the command's lease, as it was extended last.
     extended: Option<BootTime>,
@@ -64,7 +65,7 @@ struct Stop {
 /// What happens next.
 enum Event {
     Request(Option<Request>),
-    Accepted(std::io::Result<UnixStream>),
+    Accepted(std::io::Result<Visitor>),
     Exchanged(std::io::Result<Exchanged>),
     Checked(Option<EngineError>),
     /// Some output was handed on, or spooled.
@@ -72,20 +73,16 @@ enum Event {
 }
 
 impl Task {
-    pub(super) fn new(
-        identity: Identity,
-        listener: UnixListener,
-        requests: mpsc::Receiver<Request>,
-        opening: Opening,
-    ) -> Self {
+    pub(super) fn new(identity: Identity, door: Door, requests: mpsc::Receiver<Request>, opening: Opening) -> Self {
         Self {
             identity,
-            listener,
+            door,
             requests,
             connection: None,
             away_since: Instant::now(),
             opening: Some(opening),
             provides: false,
+            guards: false,
             command: None,
             extended: None,
             stops: Vec::new(),
@@ -133,15 +130,17 @@ impl Task {
     /// Waits for the next event. Nothing is lost when the other branches are dropped.
     async fn next_event(&mut self) -> Event {
         let stopping = !self.stops.is_empty();
-        let Self { identity, listener, requests, connection, command, away_since, .. } = self;
+        let Self { identity, door, requests, connection, command, away_since, .. } = self;
         let away_since = *away_since;
         let is_away = connection.is_none();
         let has_room = connection.as_ref().is_none_or(Connection::has_room);
         let is_idle = connection.as_ref().is_some_and(|connection| connection.greeted && connection.is_idle());
         let wants_more = command.as_ref().is_none_or(|command| command.wants_more(stopping));
         let has_queued = command.as_ref().is_some_and(Command::has_queued);
+        let is_watched = identity.has_runtime && wants_more && command.as_ref().is_some_and(Command::runs);
         let exchange = async {
             match connection {
+                Some(connection) if is_watched => timeout(SILENCE_MAX, connection.exchange(true)).await?,
                 Some(connection) => connection.exchange(wants_more).await,
                 None => std::future::pending().await,
             }
@@ -156,7 +155,7 @@ impl Task {
         };
         tokio::select! {
             request = requests.recv(), if has_room => Event::Request(request),
-            accepted = listener.accept() => Event::Accepted(accepted.map(|(stream, _)| stream)),
+            visitor = door.next() => Event::Accepted(visitor),
             exchanged = exchange => Event::Exchanged(exchanged),
             () = progress => Event::Moved,
             found = check_container(identity, away_since), if is_away => Event::Checked(found),
@@ -190,6 +189,9 @@ impl Task {
         match request {
             Request::Start(run, answer) if run.needs_provision() && !self.provides => {
                 let _ = answer.send(Err(self.broken(TOO_OLD)));
+            }
+            Request::Start(run, answer) if !run.guards.is_empty() && !self.guards => {
+                let _ = answer.send(Err(self.broken("its supervisor is of a version without a proxy and `disk`")));
             }
             Request::Start(mut run, answer) => {
                 if run.summary && !self.provides {
@@ -306,17 +308,18 @@ impl Task {
     }
 
     /// Takes a connection if the kernel says that it comes from the container's first process.
-    fn accepted(&mut self, accepted: std::io::Result<UnixStream>) -> Result<(), EngineError> {
-        let stream = accepted.map_err(|error| self.broken(&format!("its socket failed: {error}")))?;
-        let pid = stream.peer_cred().ok().and_then(|cred| cred.pid());
-        if pid == Some(self.identity.pid) {
-            // The supervisor has closed its first connection, and this side may not have noticed.
-            if self.connection.is_some() {
-                self.disconnected(&std::io::Error::other("it connected again"))?;
+    fn accepted(&mut self, accepted: std::io::Result<Visitor>) -> Result<(), EngineError> {
+        let pid = match accepted.map_err(|error| self.broken(&format!("its socket failed: {error}")))? {
+            Visitor::Process(pid) => pid,
+            Visitor::Supervisor(stream) => {
+                // The supervisor has closed its first connection, and this side may not have noticed.
+                if self.connection.is_some() {
+                    self.disconnected(&std::io::Error::other("it connected again"))?;
+                }
+                self.connection = Some(Connection::new(stream));
+                return Ok(());
             }
-            self.connection = Some(Connection::new(stream));
-            return Ok(());
-        }
+        };
         let Some(pid) = pid.filter(|pid| *pid != 0) else {
             // The worker cannot see this process, so nobody can prove to be the supervisor.
             let why = "the kernel does not tell the process id of its supervisor: the worker is in a process namespace \
@@ -346,7 +349,7 @@ impl Task {
         self.away_since = Instant::now();
         if let Some(answer) = self.ending.take() {
             let _ = answer.send(Ok(()));
-            return Err(self.broken("its supervisor was told to end"));
+            return Err(EngineError::Gone { name: self.identity.container.clone() });
         }
         if let Some(answer) = self.injecting.take() {
             // The tar cannot be sent again from its beginning.

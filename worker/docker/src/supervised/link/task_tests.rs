@@ -15,6 +15,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
+use super::super::super::door::{Door, Proof};
 use super::super::{Identity, Link, Opening, Request};
 use super::open;
 
@@ -31,13 +32,15 @@ impl Rig {
         let dir = tempfile::tempdir().unwrap();
         let listener = UnixListener::bind(dir.path().join("sock")).unwrap();
         let identity = Identity {
+            has_runtime: false,
             container: "c".to_owned(),
             // The supervisor of these tests is this process.
             pid: i32::try_from(std::process::id()).unwrap(),
             client: Docker::connect_with_http(NO_ENGINE, 5, API_DEFAULT_VERSION).unwrap(),
             orphan: Duration::from_mins(10),
         };
-        let link = open(identity, listener, opening, CancellationToken::new());
+        let door = Door::new(listener, Proof::Process(identity.pid));
+        let link = open(identity, door, opening, CancellationToken::new());
         Self { dir, link }
     }
 
@@ -54,6 +57,7 @@ impl Rig {
         let mut supervisor = self.connect_silently().await;
         supervisor
             .send(FromSupervisor::Hello(SupervisorHello {
+                guards: true,
                 version: VERSION,
                 pid: 1,
                 state,
@@ -140,6 +144,7 @@ fn exit(stdout: u64) -> wire::Exit {
         offsets: wire::Offsets { stdout, stderr: 0 },
         by: wire::EndedBy::Itself,
         wrote_summary: false,
+        hit: wire::Hit::default(),
     }
 }
 
@@ -266,7 +271,8 @@ async fn a_supervisor_of_another_version_is_an_error() {
     let (answer, opened) = oneshot::channel();
     let rig = Rig::new(Opening::New(answer));
     let mut supervisor = rig.connect_silently().await;
-    let hello = SupervisorHello { version: VERSION + 1, pid: 1, state: State::Idle, clean: true, provides: true };
+    let hello =
+        SupervisorHello { version: VERSION + 1, pid: 1, state: State::Idle, clean: true, provides: true, guards: true };
     supervisor.send(FromSupervisor::Hello(hello)).await;
     assert!(opened.await.unwrap().unwrap_err().to_string().contains("version"));
     supervisor.until_left().await;

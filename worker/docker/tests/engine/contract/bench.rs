@@ -44,6 +44,7 @@ pub struct Kit<E> {
     pub left_of: Arc<dyn Fn(WorkerId) -> Later<Vec<String>> + Send + Sync>,
     /// Whether to do without supervisors.
     pub direct: bool,
+    pub runtime: Option<&'static str>,
 }
 
 pub struct Bench<E: Engine> {
@@ -85,7 +86,9 @@ impl<E: Engine> Bench<E> {
         let dir = tempfile::tempdir().unwrap();
         let worker = format!("Test-{}", Uuid::new_v4().simple()).parse().unwrap();
         let orphan = Duration::from_mins(10);
-        let duty = WorkerSetup { direct: kit.direct, ..WorkerSetup::new(worker, dir.path().to_owned(), orphan) };
+        let runtime = kit.runtime.map(str::to_owned);
+        let duty =
+            WorkerSetup { direct: kit.direct, runtime, ..WorkerSetup::new(worker, dir.path().to_owned(), orphan) };
         Self { engine: (kit.connect)().await, duty, kit, begun: OnceCell::new(), used: AtomicU32::new(0), _dir: dir }
     }
 

@@ -180,7 +180,7 @@ async fn the_kernel_enforces_limits_and_hardening() {
         // NET_BIND_SERVICE 10, SETFCAP 31, SETGID 6, SETUID 7, SYS_CHROOT 18.
         let bits: u64 = [0, 1, 3, 4, 5, 6, 7, 10, 18, 29, 31].iter().map(|bit| 1 << bit).sum();
         let bits = format!("{bits:016x}");
-        let expected = ["67108864", "77", "50000", "CapEff:", &bits, "NoNewPrivs:", "1", "0", "lo"];
+        let expected = ["67108864", "77", "50000", "CapEff:", &bits, "NoNewPrivs:", "1", "1000", "lo"];
         assert_eq!(words, expected, "{ran:?}");
 
         let config = behind().await.inspect_container(spec.name.as_str(), None).await.unwrap();

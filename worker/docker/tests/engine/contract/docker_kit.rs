@@ -37,7 +37,12 @@ pub fn kit(direct: bool) -> Kit<DockerEngine> {
             })
         }),
         direct,
+        runtime: None,
     }
+}
+
+pub fn under(runtime: &'static str) -> Kit<DockerEngine> {
+    Kit { runtime: Some(runtime), ..kit(false) }
 }
 
 pub async fn supervised() -> Bench<DockerEngine> {

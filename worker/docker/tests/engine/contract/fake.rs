@@ -28,6 +28,7 @@ pub fn kit(direct: bool) -> Kit<FakeEngine> {
             })
         }),
         direct,
+        runtime: None,
     }
 }
 

@@ -1,0 +1,122 @@
+//! The operator's policy: reads its file, checks a pipeline by it, and shows each breach at its line.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use longshore_protocol::PoolName;
+use longshore_protocol::policy::{Breach, OTHER_POOLS, Policy, PoolRules, StartImage};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::deferred::Part;
+use crate::diagnostic::{Diagnostic, Diagnostics, PipelineErrors};
+use crate::file::{keys, shape};
+use crate::model::{Parent, Pipeline, PlannedStep};
+use crate::normalize::normalized;
+use crate::syntax::tree::{self, Node};
+
+/// As many as people read.
+const BREACHES_MAX: usize = 20;
+
+/// A breach in a pipeline.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub struct StepBreach {
+    /// The step, without the values of its matrix.
+    pub step: String,
+    /// What it asks for.
+    #[serde(flatten)]
+    pub breach: Breach,
+}
+
+/// Reads a policy, YAML or JSON.
+///
+/// # Errors
+/// Everything that is wrong with the file. An unknown key is wrong: a misspelt rule would not hold.
+pub fn parse_policy(file_name: &str, text: &str) -> Result<Policy, PipelineErrors> {
+    let (text, mut diagnostics) = (without_mark(text), Diagnostics::default());
+    match read(text, &mut diagnostics) {
+        Some(policy) if diagnostics.is_empty() => Ok(policy),
+        _ => Err(diagnostics.into_errors(file_name, text)),
+    }
+}
+
+fn read(text: &str, diagnostics: &mut Diagnostics) -> Option<Policy> {
+    let root = tree::parse(text, diagnostics)?;
+    let value = shape::node(&root, &keys::schema_of::<Policy>(), "the policy", diagnostics)?;
+    let mut check = |checked: Result<(), String>, span| {
+        checked.map_err(|message| diagnostics.add(Diagnostic::new(message).at(span, "invalid value"))).ok()
+    };
+    for pool in root.get("pools")?.entries() {
+        if pool.key != OTHER_POOLS {
+            check(pool.key.parse::<PoolName>().map(drop).map_err(|error| error.to_string()), pool.key_span.clone());
+        }
+        for pattern in pool.node.get("images").map(Node::items).unwrap_or_default() {
+            check(PoolRules::check_pattern(pattern.text()), pattern.span.clone());
+        }
+    }
+    let policy = Policy::deserialize(value);
+    check(policy.as_ref().map(drop).map_err(ToString::to_string), root.head());
+    policy.ok()
+}
+
+/// The first things in a tenant's pipeline that the policy does not allow.
+pub fn breaches(policy: &Policy, tenant: &str, pipeline: &Pipeline) -> Vec<StepBreach> {
+    let (mut found, mut seen, mut roots) = (Vec::new(), BTreeSet::new(), BTreeMap::new());
+    for step in &pipeline.steps {
+        // Files that come from another pool began with an image too.
+        let root = match &step.parent {
+            Parent::Step(parent) => roots.get(parent).copied().unwrap_or(step),
+            Parent::Image(_) => step,
+        };
+        roots.insert(&step.name, root);
+        let Some(rules) = policy.of(&step.spec.pool) else { continue };
+        let mut own =
+            rules.breaches(tenant, &step.spec, if root.name == step.name { image_of(step) } else { StartImage::None });
+        if root.spec.pool != step.spec.pool {
+            let mut inherited = root.spec.clone();
+            inherited.pool = step.spec.pool.clone();
+            let of_root = rules.breaches(tenant, &inherited, image_of(root)).into_iter();
+            own.extend(of_root.filter(|it| it.key == "image").map(|it| Breach { key: "from".to_owned(), ..it }));
+        }
+        let own = own.into_iter().map(|breach| StepBreach { step: step.name.base().to_owned(), breach });
+        found.extend(own.filter(|breach| seen.insert(breach.clone())));
+        if found.len() >= BREACHES_MAX {
+            break;
+        }
+    }
+    found
+}
+
+fn image_of(step: &PlannedStep) -> StartImage<'_> {
+    match (step.deferred.as_ref().and_then(|deferred| deferred.image.as_ref()), &step.parent) {
+        (Some(template), _) => match template.0.first() {
+            Some(Part::Text(start)) => StartImage::BeginsWith(start),
+            Some(Part::Expression(_)) | None => StartImage::BeginsWith(""),
+        },
+        (None, Parent::Image(image)) => StartImage::Named(image),
+        (None, Parent::Step(_)) => StartImage::None,
+    }
+}
+
+/// The breaches of the pipeline in this file, each at the key that asks for it.
+pub fn locate(file_name: &str, text: &str, breaches: &[StepBreach]) -> PipelineErrors {
+    let (text, mut diagnostics) = (without_mark(text), Diagnostics::default());
+    let root = tree::parse(text, &mut diagnostics);
+    for StepBreach { step, breach } in breaches {
+        let place = root.as_ref().and_then(|root| {
+            let is_it = |node: &&Node| node.get("name").is_some_and(|name| normalized(name.text()) == **step);
+            let node = root.get("steps")?.items().iter().find(is_it)?;
+            let key = [Some(node), root.get("defaults")].into_iter().flatten().find_map(|it| it.entry(&breach.key));
+            Some(key.map_or_else(|| node.head(), |entry| entry.key_span.clone()))
+        });
+        let diagnostic = Diagnostic::new(&breach.message);
+        diagnostics.add(match place {
+            Some(place) => diagnostic.at(place, format!("in step `{step}`")),
+            None => diagnostic,
+        });
+    }
+    diagnostics.into_errors(file_name, text)
+}
+
+fn without_mark(text: &str) -> &str {
+    text.strip_prefix('\u{feff}').unwrap_or(text)
+}

@@ -1,0 +1,116 @@
+//! The flags that keep the steps of a host within bounds.
+
+use clap::Args;
+use longshore_pipeline::size_bytes;
+use longshore_worker::egress::{Destination, EgressConfig};
+use longshore_worker::{Config, HostLimits, Limits};
+
+use crate::failure::Failure;
+
+/// The least that the Engine takes.
+const MEMORY_BYTES_MIN: u64 = 6 << 20;
+const CPUS_MIN: f64 = 0.01;
+
+const PROXY_VARIABLES: [&str; 4] = ["https_proxy", "http_proxy", "all_proxy", "no_proxy"];
+
+#[derive(Args, Clone, Debug)]
+pub(crate) struct GuardArgs {
+    /// Limits of the steps that name none, for example memory=2GiB,cpus=1,pids=1024,disk=10GiB [default: --max-limits]
+    #[arg(long, env = "LONGSHORE_DEFAULT_LIMITS", value_name = "LIMITS", value_parser = limits)]
+    default_limits: Option<Limits>,
+
+    /// Most that a step may ask for, written likewise [default: no maximum]
+    #[arg(long, env = "LONGSHORE_MAX_LIMITS", value_name = "LIMITS", value_parser = limits)]
+    max_limits: Option<Limits>,
+
+    /// What steps with `network: internet` or `allow` may reach although it is not public: NAME[:PORT], ADDRESS[:PORT] or
+    /// ADDRESS/BITS, separated by commas
+    #[arg(long, env = "LONGSHORE_NETWORK_ALLOW", value_name = "HOSTS", value_parser = destinations)]
+    network_allow: Vec<Destinations>,
+
+    /// What they never reach, written likewise
+    #[arg(long, env = "LONGSHORE_NETWORK_DENY", value_name = "HOSTS", value_parser = destinations)]
+    network_deny: Vec<Destinations>,
+
+    /// Run steps under this runtime of the Engine, such as runsc [default: the Engine's own]
+    #[arg(long, env = "LONGSHORE_RUNTIME", value_name = "NAME")]
+    runtime: Option<String>,
+}
+
+/// Not spelt as a `Vec`, or clap would group the flag's occurrences.
+type Destinations = Vec<Destination>;
+
+impl GuardArgs {
+    /// A worker's configuration with these guards.
+    pub(crate) fn apply(self, config: Config) -> Result<Config, Failure> {
+        let (default, max) = (self.default_limits.unwrap_or_default(), self.max_limits.unwrap_or_default());
+        if let Some((default, max)) = default.above(&max) {
+            return Err(Failure::input(format!("--default-limits has `{default}`, and --max-limits only `{max}`")));
+        }
+        let runtime = self.runtime.filter(|name| !name.is_empty());
+        if config.direct && (runtime.is_some() || default.disk_bytes.or(max.disk_bytes).is_some()) {
+            return Err(Failure::input("--runtime and a limit on the disk need a supervisor, and --direct has none"));
+        }
+        let (allow, deny) = (self.network_allow.concat(), self.network_deny.concat());
+        let egress = EgressConfig { allow, deny, proxies: proxies(), ..config.egress };
+        // Another runtime takes two tasks of the host for each process, and has its own.
+        let shares = config.slots.saturating_mul(if runtime.is_some() { 3 } else { 1 });
+        Ok(Config { limits: HostLimits { default, max }.with_share_of_pids(shares), egress, runtime, ..config })
+    }
+}
+
+/// Those of this process, if it has one.
+fn proxies() -> Vec<(String, String)> {
+    let names = PROXY_VARIABLES.into_iter().flat_map(|name| [name.to_owned(), name.to_uppercase()]);
+    let set = |name: String| std::env::var(&name).ok().filter(|value| !value.is_empty()).map(|value| (name, value));
+    let all: Vec<_> = names.filter_map(set).collect();
+    if all.iter().all(|(name, _)| name.eq_ignore_ascii_case("no_proxy")) { Vec::new() } else { all }
+}
+
+fn parts(text: &str) -> impl Iterator<Item = &str> {
+    text.split(',').map(str::trim).filter(|part| !part.is_empty())
+}
+
+fn destinations(text: &str) -> Result<Destinations, String> {
+    parts(text).map(str::parse).collect()
+}
+
+fn limits(text: &str) -> Result<Limits, String> {
+    let mut limits = Limits::default();
+    for part in parts(text) {
+        let wrong = |what: &str| format!("`{part}`: write {what}");
+        let size =
+            |text, least, what| Some(size_bytes(text)?).filter(|bytes| *bytes >= least).ok_or_else(|| wrong(what));
+        match part.split_once('=').map(|(key, value)| (key.trim(), value.trim())) {
+            Some(("memory", text)) => {
+                limits.resources.memory_bytes = Some(size(text, MEMORY_BYTES_MIN, "6MiB or more")?);
+            }
+            Some(("disk", text)) => limits.disk_bytes = Some(size(text, 1 << 20, "1MiB or more")?),
+            Some(("cpus", text)) => {
+                let cores = text.parse().ok().filter(|cores| (CPUS_MIN..=1e6).contains(cores));
+                limits.resources.cpus = Some(cores.ok_or_else(|| wrong("a number from 0.01"))?);
+            }
+            Some(("pids", text)) => {
+                limits.resources.pids =
+                    Some(text.parse().ok().filter(|pids| *pids > 1).ok_or_else(|| wrong("a whole number from 2"))?);
+            }
+            _ => return Err(wrong("memory=SIZE, cpus=CORES, pids=N or disk=SIZE")),
+        }
+    }
+    Ok(limits)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn limits_are_read_or_refused() {
+        let Limits { resources, disk_bytes } = limits("memory=1GiB, cpus = 0.5,pids=64,disk=2MiB,").unwrap();
+        assert_eq!((resources.memory_bytes, resources.cpus, resources.pids), (Some(1 << 30), Some(0.5), Some(64)));
+        assert_eq!((disk_bytes, limits("")), (Some(2 << 20), Ok(Limits::default())));
+        for wrong in ["memory", "mem=1GiB", "memory=1KiB", "cpus=0", "cpus=NaN", "pids=-1", "disk=much"] {
+            assert!(limits(wrong).is_err(), "{wrong}");
+        }
+    }
+}

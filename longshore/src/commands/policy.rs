@@ -1,0 +1,29 @@
+//! `longshore policy set FILE`, `show`: who may use the pools of a fleet, and what those allow.
+
+use longshore_pipeline::parse_policy;
+
+use crate::cli::{Output, PolicyArgs, PolicyCommand};
+use crate::failure::Failure;
+use crate::render::format::counted;
+use crate::render::{json, screen};
+use crate::{pipeline_file, runs};
+
+pub(super) async fn run(args: PolicyArgs, output: Output) -> Result<u8, Failure> {
+    let client = runs::fleet(&args.remote)?;
+    let (policy, text) = match args.command {
+        PolicyCommand::Set { file } => {
+            // Here too, so that errors have the file's name.
+            let policy = parse_policy(&file.display().to_string(), &pipeline_file::text_of(&file)?)?;
+            let policy = client.set_policy(&policy).await?;
+            let text = format!("the policy has rules for {}\n", counted(policy.pools.len() as u64, "pool"));
+            (policy, text)
+        }
+        PolicyCommand::Show => {
+            let policy = client.policy().await?;
+            let text = serde_json::to_string_pretty(&policy).expect("rules have no failing serializers") + "\n";
+            (policy, text)
+        }
+    };
+    screen::print(if output == Output::Json { json::line("policy", &policy) } else { text }.as_bytes())?;
+    Ok(0)
+}

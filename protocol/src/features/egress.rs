@@ -1,0 +1,126 @@
+//! A network between none and all. The container has none, and the worker makes its connections for it.
+
+use std::fmt;
+use std::net::IpAddr;
+use std::str::FromStr;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// What a step may reach through its worker's proxy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Egress {
+    /// Any name.
+    Internet,
+    /// The names that fit one of these, each a [`HostPattern`].
+    Allow(Vec<String>),
+}
+
+impl Egress {
+    /// Whether the step may ask for a host. Its address is judged afterwards.
+    pub fn allows(&self, host: &str, port: u16) -> bool {
+        match self {
+            Self::Internet => true,
+            Self::Allow(patterns) => {
+                patterns.iter().any(|pattern| pattern.parse::<HostPattern>().is_ok_and(|it| it.matches(host, port)))
+            }
+        }
+    }
+}
+
+/// `example.org`, `*.example.org` or an address, with `:PORT` or for every port.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HostPattern {
+    /// As [`normal_host`] gives it.
+    host: String,
+    /// It stands for the names below `host`, and not for that itself.
+    is_below: bool,
+    port: Option<u16>,
+}
+
+impl HostPattern {
+    /// Whether it fits a host as [`normal_host`] gives it.
+    pub fn matches(&self, host: &str, port: u16) -> bool {
+        let fits = match host.strip_suffix(&self.host) {
+            Some(before) if self.is_below => before.ends_with('.'),
+            Some(before) => before.is_empty(),
+            None => false,
+        };
+        fits && self.port.is_none_or(|own| own == port)
+    }
+}
+
+impl FromStr for HostPattern {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let wrong = |hint: &str| format!("`{text}` is no host: {hint}");
+        if text.contains('/') {
+            return Err(wrong("write the name alone, as in `example.org`, without a scheme or a path"));
+        }
+        let (host, port) = match text.rsplit_once(':').filter(|_| normal_host(text).is_none()) {
+            Some((host, port)) => {
+                (host, Some(port.parse().ok().filter(|port| *port > 0).ok_or_else(|| wrong("a port is 1 to 65535"))?))
+            }
+            None => (text, None),
+        };
+        let (host, is_below) = host.strip_prefix("*.").map_or((host, false), |parent| (parent, true));
+        // Below a number there are only addresses.
+        let is_name = |host: &String| host.rsplit('.').next().is_some_and(|top| top.starts_with(char::is_alphabetic));
+        let host = normal_host(host).filter(|host| !is_below || (is_name(host) && !host.contains(':')));
+        let hint = "write `example.org`, `*.example.org` or `example.org:443`, in ASCII";
+        Ok(Self { host: host.ok_or_else(|| wrong(hint))?, is_below, port })
+    }
+}
+
+impl fmt::Display for Egress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Internet => f.write_str("internet"),
+            Self::Allow(patterns) => write!(f, "allow {}", patterns.join(" ")),
+        }
+    }
+}
+
+/// The one spelling of a name or an address: in lower case, without brackets and a final dot. `None` if it is neither.
+pub fn normal_host(text: &str) -> Option<String> {
+    let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
+    if let Ok(address) = bare.parse::<IpAddr>() {
+        return Some(address.to_string());
+    }
+    let name = text.strip_suffix('.').unwrap_or(text);
+    let is_label = |label: &str| {
+        (1..=63).contains(&label.len()) && label.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it))
+    };
+    (name.len() <= 253 && name.split('.').all(is_label)).then(|| name.to_ascii_lowercase())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pattern_fits_its_own_names_and_no_others() {
+        for (pattern, host, port, fits) in [
+            ("example.org", "Example.ORG.", 80, true),
+            ("example.org", "www.example.org", 80, false),
+            ("example.org", "badexample.org", 80, false),
+            ("example.org", "example.org.bad.test", 80, false),
+            ("*.example.org", "a.b.example.org", 443, true),
+            ("*.example.org", "example.org", 443, false),
+            ("*.example.org", "badexample.org", 443, false),
+            ("example.org:443", "example.org", 443, true),
+            ("example.org:443", "example.org", 22, false),
+            ("192.0.2.1", "192.0.2.1", 22, true),
+            ("[2001:DB8::1]:443", "[2001:db8:0::1]", 443, true),
+            ("2001:db8::1", "[2001:db8::1]", 80, true),
+        ] {
+            let found = Egress::Allow(vec![pattern.to_owned()]).allows(&normal_host(host).unwrap(), port);
+            assert_eq!(found, fits, "{pattern} and {host}:{port}");
+        }
+        for wrong in ["", "*", "a.*.org", "*.0.1", "https://example.org", "a b", "a..b", "a:0", "a:x", "bücher.test"] {
+            assert!(wrong.parse::<HostPattern>().is_err(), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! What a worker has seen of a command beside its outcome: the limits that it hit, and the hosts that it asked for.
+
+use std::fmt;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Results travel in every heartbeat until they are settled (P9).
+pub const HOSTS_MAX: usize = 50;
+
+/// What was seen of one attempt.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Observed {
+    /// The limits that its command hit, also if it survived that.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub limits: Vec<LimitHit>,
+    /// The first 50 hosts that it reached through its worker's proxy, as `name:port`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub reached: Vec<String>,
+    /// Likewise those that it was refused.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub refused: Vec<String>,
+}
+
+/// A limit that a command hit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LimitHit {
+    /// Which one.
+    pub limit: LimitKind,
+    /// Its value: bytes, processes, or thousandths of a core.
+    pub value: u64,
+}
+
+/// A limit, by its key in a pipeline file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::IntoStaticStr)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum LimitKind {
+    /// A process was killed.
+    Memory,
+    /// The command was slowed down for a second or more.
+    Cpus,
+    /// A process or a thread could not be made.
+    Pids,
+    /// The command wrote more.
+    Disk,
+    /// The rest of the output was dropped.
+    OutputMax,
+    /// A name from a later version.
+    #[serde(other)]
+    Unknown,
+}
+
+impl Observed {
+    /// For people: each list that has something, with its title.
+    pub fn lists(&self) -> Vec<(&'static str, Vec<String>)> {
+        let limits = self.limits.iter().map(ToString::to_string).collect();
+        let lists = [("limits hit", limits), ("reached", self.reached.clone()), ("refused", self.refused.clone())];
+        lists.into_iter().filter(|(_, list)| !list.is_empty()).collect()
+    }
+
+    /// `None` if nothing was seen.
+    pub fn boxed(&self) -> Option<Box<Self>> {
+        (*self != Self::default()).then(|| Box::new(self.clone()))
+    }
+}
+
+impl fmt::Display for LimitHit {
+    /// As in a pipeline file: `memory: 512MiB`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { limit, value } = *self;
+        write!(f, "{}: ", <&str>::from(limit))?;
+        match limit {
+            LimitKind::Cpus => write!(f, "{}", value as f64 / 1000.0),
+            LimitKind::Pids | LimitKind::Unknown => write!(f, "{value}"),
+            LimitKind::Memory | LimitKind::Disk | LimitKind::OutputMax => {
+                let binary = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
+                let units = [(1_000_000_000, "GB"), (1_000_000, "MB")].into_iter().chain(binary);
+                let whole = units.filter(|(unit, _)| value >= *unit && value % unit == 0).max();
+                let (unit, name) = whole.unwrap_or((1, "B"));
+                write!(f, "{}{name}", value / unit)
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::LimitKind::{Cpus, Disk, Memory, OutputMax, Pids};
+    use super::*;
+
+    #[test]
+    fn a_limit_reads_as_it_was_written() {
+        let hits = [(Memory, 512 << 20), (Disk, 2_000_000_000), (OutputMax, 1500), (Cpus, 500), (Pids, 64)];
+        let texts = hits.map(|(limit, value)| LimitHit { limit, value }.to_string());
+        assert_eq!(texts, ["memory: 512MiB", "disk: 2GB", "output_max: 1500B", "cpus: 0.5", "pids: 64"]);
+    }
+}

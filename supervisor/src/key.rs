@@ -1,0 +1,42 @@
+//! Under another runtime the supervisor proves itself with a key, and shows that the Engine sees what is written here.
+
+use std::path::Path;
+use std::{fs, io};
+
+use longshore_supervisor::wire::{KEY_FILE, PROBE_FILES};
+
+/// Empty if the kernel vouches for this process.
+pub(crate) struct Key {
+    bytes: Vec<u8>,
+    has_probes: bool,
+}
+
+impl Key {
+    /// Call before the first connection: the worker then removes the file, before any command runs.
+    pub(crate) fn read(socket: &Path) -> io::Result<Self> {
+        let bytes = match fs::read(socket.with_file_name(KEY_FILE)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            read => read?,
+        };
+        let has_probes = !bytes.is_empty();
+        crate::files::MAY_FOLLOW_LINKS.store(has_probes, std::sync::atomic::Ordering::Relaxed);
+        for probe in PROBE_FILES.iter().filter(|_| has_probes) {
+            // The worker notices one that is missing.
+            drop(fs::write(probe, ""));
+        }
+        Ok(Self { bytes, has_probes })
+    }
+
+    /// What each connection to the worker begins with.
+    pub(crate) fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    pub(crate) fn remove_probes(&mut self) {
+        if std::mem::take(&mut self.has_probes) {
+            for probe in PROBE_FILES {
+                drop(fs::remove_file(probe));
+            }
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Decides when to measure what a command has written, and whether that is too much.
+//!
+//! Measuring reads the status of every file. But a command has written no more than its disks have lost, which is one
+//! cheap question. So the files are measured only when that could be too much.
+
+use std::time::SystemTime;
+
+use longshore_supervisor::wire::{Hit, StartCommand};
+
+use super::written::Measuring;
+use crate::clock;
+
+/// A host's disk is nearly full with less than a fiftieth free, and of a large one this much. Worker and Engine need it.
+const RESERVE_BYTES_MAX: u64 = 1 << 30;
+
+/// A command that has written less is not why its host's disk is full.
+const FILLER_BYTES_MIN: u64 = 256 << 20;
+
+/// What others delete hides what the command writes. So with a limit the files are measured this often in any case.
+const MEASURE_EVERY_MS: u64 = 30_000;
+
+/// The supervisor does nothing else meanwhile.
+const LAST_MEASURING_MS_MAX: u64 = 5_000;
+
+pub(super) struct Disk {
+    limit: Option<u64>,
+    began: SystemTime,
+    /// The root, the caches and the volumes, each with the bytes that were free at the last look.
+    places: Vec<(String, Option<u64>)>,
+    is_nearly_full: bool,
+    /// The most that the command can have written.
+    bound: u64,
+    /// With the time of its start, and the bound then.
+    measuring: Option<(Measuring, u64, u64)>,
+    /// Measuring takes at most half of the time, and an unprompted one a fiftieth.
+    not_before_ms: u64,
+    not_after_ms: u64,
+}
+
+impl Disk {
+    pub(super) fn begin(start: &StartCommand) -> Self {
+        let mounts = start.caches.iter().map(|cache| &cache.path).chain(&start.volumes).cloned();
+        let places = ["/".to_owned()].into_iter().chain(mounts).map(|place| (place, None)).collect();
+        let (limit, not_after_ms) = (start.guards.disk_bytes, clock::boot_ms() + MEASURE_EVERY_MS);
+        let mut disk = Self {
+            limit,
+            began: SystemTime::now(),
+            places,
+            is_nearly_full: false,
+            bound: 0,
+            measuring: None,
+            not_before_ms: 0,
+            not_after_ms,
+        };
+        // Otherwise the first look is early enough, and a short command costs nothing.
+        if limit.is_some() {
+            disk.ask_disks();
+        }
+        disk
+    }
+
+    pub(super) fn is_measuring(&self) -> bool {
+        self.measuring.is_some()
+    }
+
+    /// Begins to measure if that is due.
+    pub(super) fn look(&mut self, now_ms: u64) {
+        self.ask_disks();
+        let may_be_over = self.is_over(self.bound) || self.fills_host(self.bound);
+        let is_due =
+            (may_be_over && now_ms >= self.not_before_ms) || (self.limit.is_some() && now_ms >= self.not_after_ms);
+        if is_due && !self.is_measuring() {
+            self.measuring = Some((Measuring::since(self.began), now_ms, self.bound));
+        }
+    }
+
+    pub(super) fn measure_some(&mut self, hit: &mut Hit) {
+        let Some((mut measuring, began_ms, bound_then)) = self.measuring.take() else { return };
+        let is_done = measuring.advance();
+        if measuring.is_partial && is_done {
+            measuring.bytes = measuring.bytes.max(bound_then);
+        }
+        hit.disk |= self.is_over(measuring.bytes);
+        hit.host_disk |= !hit.disk && self.fills_host(measuring.bytes);
+        if is_done {
+            let now_ms = clock::boot_ms();
+            self.bound = measuring.bytes + (self.bound - bound_then);
+            self.not_before_ms = now_ms + (now_ms - began_ms);
+            self.not_after_ms = now_ms + MEASURE_EVERY_MS.max(50 * (now_ms - began_ms));
+        } else if !hit.disk && !hit.host_disk {
+            self.measuring = Some((measuring, began_ms, bound_then));
+        }
+    }
+
+    /// For a command that was faster than the looks. It only adds a note, so it may give up.
+    pub(super) fn is_over_at_the_end(&mut self) -> bool {
+        self.measuring = None;
+        if self.limit.is_none() {
+            return false;
+        }
+        self.ask_disks();
+        self.is_over(self.bound) && {
+            let (mut measuring, until_ms) = (Measuring::since(self.began), clock::boot_ms() + LAST_MEASURING_MS_MAX);
+            while !measuring.advance() && !self.is_over(measuring.bytes) && clock::boot_ms() < until_ms {}
+            self.is_over(measuring.bytes)
+        }
+    }
+
+    fn is_over(&self, bytes: u64) -> bool {
+        self.limit.is_some_and(|limit| bytes > limit)
+    }
+
+    fn fills_host(&self, bytes: u64) -> bool {
+        self.is_nearly_full && bytes > FILLER_BYTES_MIN
+    }
+
+    fn ask_disks(&mut self) {
+        self.is_nearly_full = false;
+        for (place, before) in &mut self.places {
+            let Ok(disk) = rustix::fs::statvfs(place.as_str()) else { continue };
+            // Root may use the blocks that are kept from others.
+            let [all, free, available] =
+                [disk.f_blocks, disk.f_bfree, disk.f_bavail].map(|it| it.saturating_mul(disk.f_frsize));
+            self.bound = self.bound.saturating_add(before.replace(free).unwrap_or(free).saturating_sub(free));
+            self.is_nearly_full |= available < (all / 50).min(RESERVE_BYTES_MAX);
+        }
+    }
+}

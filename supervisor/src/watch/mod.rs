@@ -1,0 +1,67 @@
+//! Watches a command's limits. The kernel enforces most, and [counts](crate::cgroup) when it does. Those that it does not
+//! know are polled: what the command has written to the [`disk`], and under another runtime its processes.
+
+mod disk;
+mod written;
+
+use longshore_supervisor::wire::{Hit, StartCommand};
+
+use self::disk::Disk;
+use crate::cgroup::{Counts, Groups};
+
+/// The time between two looks. Each costs a `statfs`.
+const LOOK_MS: u64 = 100;
+
+/// Periods of 100 ms. Any command with a limit on its processors is held back now and then.
+const THROTTLED_MIN: u64 = 10;
+
+pub(crate) struct Watch {
+    before: Counts,
+    disk: Disk,
+    processes_max: Option<u32>,
+    look_at_ms: u64,
+    hit: Hit,
+}
+
+impl Watch {
+    /// Call before the command starts.
+    pub(crate) fn begin(start: &StartCommand, groups: &Groups, now_ms: u64) -> Self {
+        let (before, disk, processes_max) = (groups.counts(), Disk::begin(start), start.guards.processes);
+        Self { before, disk, processes_max, look_at_ms: now_ms + LOOK_MS, hit: Hit::default() }
+    }
+
+    /// When [`must_kill`](Self::must_kill) has work.
+    pub(crate) fn deadline_ms(&self) -> u64 {
+        if self.disk.is_measuring() { 0 } else { self.look_at_ms }
+    }
+
+    /// Takes some milliseconds at most. After `true` the caller kills the command.
+    pub(crate) fn must_kill(&mut self, now_ms: u64) -> bool {
+        if now_ms >= self.look_at_ms {
+            self.look_at_ms = now_ms + LOOK_MS;
+            self.disk.look(now_ms);
+            self.hit.pids |= self.processes_max.is_some_and(|max| processes() > max as usize);
+        }
+        self.disk.measure_some(&mut self.hit);
+        self.hit.killed = self.hit.pids || self.hit.disk || self.hit.host_disk;
+        self.hit.killed
+    }
+
+    /// Nothing of the command runs any more.
+    pub(crate) fn end(&mut self, groups: &Groups) -> Hit {
+        let (before, now) = (self.before, groups.counts());
+        let grew = |count: fn(Counts) -> u64| count(now).saturating_sub(count(before));
+        Hit {
+            memory: grew(|counts| counts.oom_kills) > 0,
+            cpus: grew(|counts| counts.throttled) >= THROTTLED_MIN,
+            pids: self.hit.pids || grew(|counts| counts.failed_forks) > 0,
+            disk: self.hit.disk || self.disk.is_over_at_the_end(),
+            ..self.hit
+        }
+    }
+}
+
+/// Without the supervisor.
+fn processes() -> usize {
+    written::process_dirs().count().saturating_sub(1)
+}

@@ -1,0 +1,113 @@
+//! Adds up the files that were made or changed since a moment, a few at a time. A changed file counts whole: the
+//! container's layer has a copy of it.
+
+use std::collections::BTreeSet;
+use std::ffi::CString;
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, openat, statat};
+use rustix::io::Errno;
+
+use crate::sys;
+
+/// About 2 ms of work.
+const FILES_AT_ONCE: usize = 1000;
+
+/// An empty file takes an inode.
+const FILE_BYTES_MIN: u64 = 256;
+
+/// What is in memory counts as memory: tmpfs, proc, sysfs, devpts, mqueue, cgroup and cgroup2.
+const NO_DISK: [u64; 7] = [0x0102_1994, 0x9fa0, 0x6265_6572, 0x1cd1, 0x1980_0202, 0x0027_e0eb, 0x6367_7270];
+
+pub(super) struct Measuring {
+    /// The time since the Unix epoch. No process here can set a file's change time, or the clock.
+    since: Duration,
+    /// The directories that are being read, by descriptor, because a path has a limit.
+    open: Vec<Dir>,
+    /// So far.
+    pub(super) bytes: u64,
+    /// Whether a directory was left out: a tree can be deeper than this process may have descriptors.
+    pub(super) is_partial: bool,
+}
+
+impl Measuring {
+    pub(super) fn since(moment: SystemTime) -> Self {
+        let (since, bytes) = (moment.duration_since(UNIX_EPOCH).unwrap_or_default(), deleted_but_open());
+        let root = enter(rustix::fs::CWD, &c"/".into());
+        Self { since, is_partial: root.is_err(), open: root.into_iter().flatten().collect(), bytes }
+    }
+
+    /// Returns whether all files are counted.
+    pub(super) fn advance(&mut self) -> bool {
+        for _ in 0..FILES_AT_ONCE {
+            let Some(dir) = self.open.last_mut() else { break };
+            let Some(Ok(entry)) = dir.read() else {
+                self.open.pop();
+                continue;
+            };
+            let name = entry.file_name().to_owned();
+            let Some(parent) = dir.fd().ok().filter(|_| !matches!(name.to_bytes(), b"." | b"..")) else { continue };
+            let Ok(stat) = statat(parent, &name, AtFlags::SYMLINK_NOFOLLOW) else { continue };
+            let is_dir = FileType::from_raw_mode(stat.st_mode) == FileType::Directory;
+            let changed = Duration::new(whole(stat.st_ctime), u32::try_from(stat.st_ctime_nsec).unwrap_or(0));
+            if changed > self.since {
+                let names = if is_dir { 1 } else { whole(stat.st_nlink).max(1) };
+                self.bytes += (whole(stat.st_blocks) * 512).div_ceil(names).max(FILE_BYTES_MIN);
+            }
+            match is_dir.then(|| enter(parent, &name)) {
+                Some(Ok(below)) => self.open.extend(below),
+                Some(Err(Errno::MFILE | Errno::NFILE | Errno::NOMEM)) => self.is_partial = true,
+                Some(Err(_)) | None => {}
+            }
+        }
+        self.open.is_empty()
+    }
+}
+
+/// The fields of a status have other types on each architecture.
+fn whole(number: impl TryInto<u64>) -> u64 {
+    number.try_into().unwrap_or(0)
+}
+
+fn is_on_disk(about: rustix::io::Result<rustix::fs::StatFs>) -> bool {
+    about.is_ok_and(|about| !NO_DISK.contains(&whole(about.f_type)))
+}
+
+/// `None` if it is not on a disk.
+fn enter(parent: impl std::os::fd::AsFd, name: &CString) -> Result<Option<Dir>, Errno> {
+    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let dir = openat(parent, name, flags, Mode::empty())?;
+    is_on_disk(rustix::fs::fstatfs(&dir)).then(|| Dir::new(dir)).transpose()
+}
+
+/// Files without a name take room too: `tmpfile(3)` makes them.
+fn deleted_but_open() -> u64 {
+    let (mut seen, mut bytes) = (BTreeSet::new(), 0);
+    for process in process_dirs() {
+        let Ok(owner) = fs::metadata(&process) else { continue };
+        // Root may not look at the descriptors of others here: it lacks `CAP_SYS_PTRACE`.
+        sys::acting_as(owner.uid(), owner.gid(), || {
+            for path in fs::read_dir(process.join("fd")).into_iter().flatten().flatten().map(|entry| entry.path()) {
+                if let Some(file) = fs::metadata(&path).ok().filter(fs::Metadata::is_file)
+                    // Not by its number of links: gVisor leaves that at 1.
+                    && fs::read_link(&path).is_ok_and(|name| name.as_os_str().as_encoded_bytes().ends_with(b" (deleted)"))
+                    && is_on_disk(rustix::fs::statfs(&path))
+                    && seen.insert((file.dev(), file.ino()))
+                {
+                    bytes += file.blocks() * 512;
+                }
+            }
+        });
+    }
+    bytes
+}
+
+pub(super) fn process_dirs() -> impl Iterator<Item = PathBuf> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    entries
+        .filter(|entry| entry.file_name().as_encoded_bytes().iter().all(u8::is_ascii_digit))
+        .map(|entry| entry.path())
+}

@@ -1,0 +1,2 @@
+pools:
+  "*": {tenants: [red], networks: [allow], images: ["python:*"], sudo: true}

@@ -1,0 +1,68 @@
+//! Data files and archives.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader};
+use std::path::Component;
+use std::sync::LazyLock;
+
+use longshore_coordinator::sources::{Archive, Directory, Sources};
+use longshore_pipeline::{Pipeline, RowLine, parse};
+use longshore_protocol::dockerfile::Dockerfile;
+use longshore_supervisor::injection::each_entry;
+
+const NAMES: [&str; 5] = ["rows.csv", "rows.tsv", "rows.jsonl", "rows.json", "rows"];
+
+/// Unpacking more would only be slow.
+const ARCHIVE_BYTES_MAX: u64 = 1 << 20;
+
+/// One for each name, without and with a key.
+static PIPELINES: LazyLock<Vec<(&str, Pipeline)>> = LazyLock::new(|| {
+    let of = |name, key| {
+        let text = format!("{{name: p, steps: [{{name: a, image: i, run: x, for_each: {{file: {name}{key}}}}}]}}");
+        (name, parse("p.yaml", &text).unwrap())
+    };
+    NAMES.into_iter().flat_map(|name| [of(name, ""), of(name, ", key: id")]).collect()
+});
+
+/// The first byte chooses the file's name. It is refused, or gives as many rows as it says, each of them JSON.
+pub(crate) fn rows(bytes: &[u8]) {
+    let Some((choice, file)) = bytes.split_first() else { return };
+    let (name, mut pipeline) = PIPELINES[usize::from(*choice) % PIPELINES.len()].clone();
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join(name), file).unwrap();
+    let packed = Sources::pack(&mut pipeline, &Directory::own(dir.path().to_owned()));
+    let Ok(sources) = packed.map_err(|error| error.to_string()) else { return };
+    let count = pipeline.steps[0].for_each.as_ref().unwrap().data.as_ref().unwrap().count;
+    for packed in sources.into_packs() {
+        let lines =
+            BufReader::new(packed.file).lines().map(|line| serde_json::from_str::<RowLine>(&line.unwrap()).unwrap());
+        assert_eq!(lines.count() as u64, count);
+    }
+}
+
+/// A tar as the coordinator unpacks it, as a supervisor reads it, and as the context of a build.
+pub(crate) fn archive(bytes: &[u8]) {
+    let bytes = &with_checksums(bytes.to_vec())[..];
+    let scratch = tempfile::tempdir().unwrap();
+    if let Ok(_unpacked) = Archive::unpack(bytes, "", scratch.path(), ARCHIVE_BYTES_MAX) {
+        let own = fs::read_dir(scratch.path()).unwrap().map(|entry| entry.unwrap().path()).collect::<Vec<_>>();
+        assert_eq!((own.len(), fs::read_dir(&own[0]).unwrap().count()), (1, 1), "something is beside the tree");
+    }
+    drop(each_entry(bytes, |entry| {
+        assert!(entry.path.components().all(|part| matches!(part, Component::Normal(_))), "{}", entry.path.display());
+        Ok(())
+    }));
+    if let Ok(Some(file)) = Dockerfile::in_tar(std::io::Cursor::new(bytes), "Dockerfile") {
+        drop(file.images(&std::collections::BTreeMap::new()));
+    }
+}
+
+/// Mends the checksum of each header, or no changed one would be read.
+fn with_checksums(mut tar: Vec<u8>) -> Vec<u8> {
+    for header in tar.chunks_exact_mut(512).filter(|block| &block[257..262] == b"ustar") {
+        header[148..156].fill(b' ');
+        let sum = format!("{:06o}\0", header.iter().map(|byte| u32::from(*byte)).sum::<u32>());
+        header[148..155].copy_from_slice(sum.as_bytes());
+    }
+    tar
+}

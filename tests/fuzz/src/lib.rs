@@ -1,0 +1,43 @@
+//! Feeds any bytes to what Longshore parses. A target panics if the code does, or breaks a promise.
+//!
+//! `inputs/TARGET/` has the inputs that fuzzing starts from, and every one that it has found a bug with. `make test` runs
+//! them all.
+
+#![allow(clippy::unwrap_used, reason = "a panic is a finding")]
+
+mod files;
+mod language;
+mod streams;
+
+/// Takes one input.
+pub type Target = fn(&[u8]);
+
+/// By name.
+pub const TARGETS: [(&str, Target); 7] = [
+    ("pipeline", language::pipeline),
+    ("expression", language::expression),
+    ("rows", files::rows),
+    ("archive", files::archive),
+    ("frames", streams::frames),
+    ("mask", streams::mask),
+    ("proxy", streams::proxy),
+];
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::path::Path;
+
+    #[test]
+    fn every_kept_input_passes_its_target() {
+        for (name, target) in super::TARGETS {
+            let files = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("inputs").join(name)).unwrap();
+            let files: Vec<_> = files.map(|entry| entry.unwrap().path()).collect();
+            assert!(!files.is_empty(), "{name}");
+            for file in files {
+                println!("{}", file.display());
+                target(&fs::read(file).unwrap());
+            }
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! What arrives in pieces: the supervisor's frames, output with secrets, and a step's requests to its proxy.
+
+use std::fmt::Debug;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use longshore_protocol::features::normal_host;
+use longshore_supervisor::mask::Masker;
+use longshore_supervisor::wire::{Decoder, FromSupervisor, Message, ToSupervisor, encode};
+use longshore_worker::egress::requests::{NoConnection, Target, Upstream, Via, serve};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
+
+/// The first byte is the size of the pieces. The messages do not depend on it, and each survives being sent again.
+pub(crate) fn frames(bytes: &[u8]) {
+    let Some((size, bytes)) = bytes.split_first() else { return };
+    check_frames::<ToSupervisor>(bytes, usize::from(*size) + 1);
+    check_frames::<FromSupervisor>(bytes, usize::from(*size) + 1);
+}
+
+fn check_frames<M: Message + Debug + PartialEq>(bytes: &[u8], size: usize) {
+    let decode = |bytes: &[u8], size| {
+        let mut decoder = Decoder::<M>::new();
+        // An error is repeated for ever.
+        let of_piece = |piece| decoder.push(piece).map_while(Result::ok).collect::<Vec<_>>();
+        bytes.chunks(size).flat_map(of_piece).collect::<Vec<_>>()
+    };
+    let messages = decode(bytes, usize::MAX);
+    assert_eq!(decode(bytes, size), messages);
+    let mut again = Vec::new();
+    if messages.iter().all(|message| encode(message, &mut again).is_ok()) {
+        assert_eq!(decode(&again, usize::MAX), messages);
+    }
+}
+
+/// The size of the pieces, a secret up to a zero byte, and output, in which a byte 1 stands for the secret.
+pub(crate) fn mask(bytes: &[u8]) {
+    let Some((size, bytes)) = bytes.split_first() else { return };
+    let (secret, rest) = bytes.split_at(bytes.iter().position(|byte| *byte == 0).unwrap_or(bytes.len()));
+    let Some(secret) = str::from_utf8(secret).ok().filter(|secret| !secret.is_empty()) else { return };
+    let output = rest.splitn(16, |byte| *byte == 1).collect::<Vec<_>>().join(secret.as_bytes());
+    let fresh = Masker::new([secret]);
+    let masked = |size| {
+        let mut masker = fresh.clone();
+        let mut masked: Vec<u8> = output.chunks(size).flat_map(|piece| masker.push(piece)).collect();
+        masked.extend(masker.finish());
+        masked
+    };
+    let whole = masked(usize::MAX);
+    assert_eq!(masked(usize::from(*size) + 1), whole);
+    // The mask itself may spell a secret with a star.
+    assert!(secret.contains('*') || !whole.windows(secret.len()).any(|part| part == secret.as_bytes()));
+}
+
+/// The first byte says whether the operator has a proxy. Only `a.test` is allowed, and every request that arrives there, or
+/// at that proxy, names it.
+pub(crate) fn proxy(bytes: &[u8]) {
+    let Some((choice, request)) = bytes.split_first() else { return };
+    let (has_proxy, servers) = (choice % 2 == 1, Arc::new(Mutex::new(Vec::new())));
+    let connect = |target: Target| {
+        assert_eq!(normal_host(&target.host).as_ref(), Some(&target.host));
+        let servers = Arc::clone(&servers);
+        async move {
+            if target.host != "a.test" {
+                return Err(NoConnection { status: 403.try_into().unwrap(), reason: target.to_string() });
+            }
+            let (stream, far) = duplex(1024);
+            servers.lock().unwrap().push(tokio::spawn(server(far, has_proxy || !target.is_tunnel)));
+            Ok(Upstream { stream, via: has_proxy.then_some(Via { authorization: None }) })
+        }
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+    runtime.block_on(async {
+        let (step, worker) = duplex(1024);
+        let (mut answers, mut requests) = tokio::io::split(step);
+        let ask = async { drop((requests.write_all(request).await, requests.shutdown().await)) };
+        let hear = async { drop(answers.read_to_end(&mut Vec::new()).await) };
+        let all = async { tokio::join!(serve(worker, connect), ask, hear) };
+        tokio::time::timeout(Duration::from_mins(1), all)
+            .await
+            .expect("the connection ends when the step has closed it");
+        let servers = std::mem::take(&mut *servers.lock().unwrap());
+        for server in servers {
+            server.await.unwrap();
+        }
+    });
+}
+
+async fn server(mut stream: DuplexStream, is_http: bool) {
+    let mut head = Vec::new();
+    while is_http && !head.ends_with(b"\r\n\r\n") {
+        let Ok(byte) = stream.read_u8().await else { return };
+        head.push(byte.to_ascii_lowercase());
+    }
+    if is_http {
+        let head = String::from_utf8_lossy(&head);
+        let is_ours = |text: &str| {
+            text.strip_prefix("a.test").is_some_and(|rest| rest.is_empty() || rest.starts_with([':', '/']))
+        };
+        let hosts: Vec<_> = head.split("\r\n").filter_map(|line| line.strip_prefix("host: ")).collect();
+        let address = head.split(' ').nth(1).unwrap();
+        assert!(hosts.len() == 1 && is_ours(hosts[0]), "{head}");
+        assert!(address.starts_with('/') || is_ours(address.strip_prefix("http://").unwrap_or(address)), "{head}");
+        drop(stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").await);
+    }
+    drop(stream.read_to_end(&mut Vec::new()).await);
+}

@@ -1,0 +1,71 @@
+//! Containers under another runtime than the Engine's default, such as gVisor (`docs/internals/decisions/runtime.md`).
+
+use std::path::Path;
+
+use bollard::models::{HostConfig, Mount, MountType};
+use bollard::query_parameters::DownloadFromContainerOptionsBuilder;
+use futures_util::TryStreamExt as _;
+use longshore_engine::EngineError;
+use longshore_protocol::job::Resources;
+use longshore_supervisor::wire::PROBE_FILES;
+
+use super::errors::broken;
+use crate::api::{Api, QUESTION};
+
+/// gVisor covers an empty `/tmp` with a directory in memory, which no snapshot has. With a mount point in it, it is not empty.
+const IN_TMP: &str = "/tmp/.longshore";
+
+/// The threads of gVisor itself.
+const OWN_PIDS: u32 = 1024;
+
+/// Puts a container under the runtime. `empty` is an empty directory. Returns the probes that the Engine must find.
+pub(super) fn apply(host: &mut HostConfig, runtime: &str, empty: &Path, volumes: &[String]) -> &'static [&'static str] {
+    host.runtime = Some(runtime.to_owned());
+    // The score would be that of the whole sandbox.
+    host.oom_score_adj = Some(crate::containers::OOM_SCORE_OF_STEPS);
+    let mounts = host.mounts.get_or_insert_default();
+    let mut covered =
+        mounts.iter().flat_map(|mount| &mount.target).chain(host.tmpfs.iter().flat_map(|it| it.keys())).chain(volumes);
+    if covered.any(|path| Path::new(path) == Path::new("/tmp")) {
+        return &PROBE_FILES[..1];
+    }
+    mounts.push(Mount {
+        typ: Some(MountType::BIND),
+        source: Some(empty.display().to_string()),
+        target: Some(IN_TMP.to_owned()),
+        read_only: Some(true),
+        ..Default::default()
+    });
+    &PROBE_FILES
+}
+
+/// The container's limit for a step's `pids`. The runtime needs two tasks of the host for each process, and dies without a
+/// word when it gets none. So the supervisor keeps the step's own limit, and this one is behind it.
+pub(super) fn outer(resources: Resources) -> Resources {
+    Resources { pids: resources.pids.map(|pids| pids.saturating_mul(2).saturating_add(OWN_PIDS)), ..resources }
+}
+
+/// The reverse.
+pub(super) fn inner(resources: Resources) -> Resources {
+    Resources { pids: resources.pids.map(|pids| pids.saturating_sub(OWN_PIDS) / 2), ..resources }
+}
+
+/// Fails unless the Engine sees the files that a new supervisor has written. A snapshot would lack the step's too.
+pub(super) async fn check_writes(api: &Api, container: &str, probes: &[&str]) -> Result<(), EngineError> {
+    for probe in probes {
+        let options = DownloadFromContainerOptionsBuilder::new().path(probe).build();
+        let call = api.client().download_from_container(container, Some(options)).try_for_each(async |_| Ok(()));
+        match api.limited("archive", QUESTION, call).await {
+            Err(EngineError::Refused { status: 404, .. }) => {
+                let dir = Path::new(probe).parent().unwrap_or(Path::new("/")).display();
+                let why = format!(
+                    "the Engine does not see what is written to {dir} under its runtime, so snapshots would lack it; \
+                     give gVisor the argument `--overlay2=none`"
+                );
+                return Err(broken(container, &why));
+            }
+            found => found?,
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,205 @@
+//! Makes the connections of one step, and remembers where to.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use hyper::{StatusCode, Uri};
+use hyper_util::client::proxy::matcher::Matcher;
+use longshore_protocol::features::Egress;
+use longshore_protocol::observed::HOSTS_MAX;
+use parking_lot::Mutex;
+use tokio::net::{TcpStream, lookup_host};
+use tokio::sync::{OnceCell, Semaphore};
+use tokio::time::{sleep, timeout};
+
+use super::addresses::{EgressConfig, reached_by};
+use super::requests::{NoConnection, Target, Upstream, Via};
+
+/// As long as curl and pip wait.
+const CONNECT_MAX: Duration = Duration::from_secs(30);
+
+/// Where only the operator's proxy leads out, a lookup may get no answer at all.
+const LOOKUP_BESIDE_PROXY_MAX: Duration = Duration::from_secs(2);
+
+/// The next address of a name is tried beside the last after this (RFC 8305).
+const NEXT_ADDRESS: Duration = Duration::from_millis(250);
+
+/// Each lookup takes one of the worker's blocking threads, which its disk needs too.
+const LOOKUPS_MAX: usize = 4;
+
+pub(crate) struct Gate {
+    wanted: Egress,
+    config: EgressConfig,
+    proxies: Matcher,
+    /// Resolved for the first connection.
+    fleet: OnceCell<Vec<IpAddr>>,
+    lookups: Arc<Semaphore>,
+    seen: Mutex<Seen>,
+}
+
+/// By `name:port`.
+#[derive(Clone, Default)]
+pub(crate) struct Seen {
+    pub(crate) reached: Vec<String>,
+    /// With the reason, for the step's author.
+    pub(crate) refused: BTreeMap<String, String>,
+}
+
+impl Gate {
+    /// `of_engine` are the proxies that the Engine's operator has named for containers.
+    pub(crate) fn new(wanted: Egress, config: EgressConfig, of_engine: &[(String, String)]) -> Self {
+        let variables = if config.proxies.is_empty() { of_engine } else { &config.proxies };
+        let of = |wanted: &str| {
+            let found = variables.iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted));
+            found.map(|(_, value)| value.clone()).unwrap_or_default()
+        };
+        let proxies =
+            Matcher::builder().all(of("all_proxy")).http(of("http_proxy")).https(of("https_proxy")).no(of("no_proxy"));
+        let (proxies, lookups) = (proxies.build(), Arc::new(Semaphore::new(LOOKUPS_MAX)));
+        Self { wanted, config, proxies, fleet: OnceCell::new(), lookups, seen: Mutex::default() }
+    }
+
+    pub(crate) fn seen(&self) -> Seen {
+        self.seen.lock().clone()
+    }
+
+    pub(super) async fn connect(self: Arc<Self>, target: Target) -> Result<Upstream<TcpStream>, NoConnection> {
+        let late = |_| Err(unreachable(&target, "no answer in time"));
+        let connected = timeout(CONNECT_MAX, self.judge_and_connect(&target)).await.unwrap_or_else(late);
+        let (mut seen, name) = (self.seen.lock(), target.to_string());
+        match &connected {
+            Ok(_) if seen.reached.len() < HOSTS_MAX && !seen.reached.contains(&name) => seen.reached.push(name),
+            Err(NoConnection { status: StatusCode::FORBIDDEN, reason }) if seen.refused.len() < HOSTS_MAX => {
+                seen.refused.insert(name, reason.clone());
+            }
+            Ok(_) | Err(_) => {}
+        }
+        connected
+    }
+
+    async fn judge_and_connect(&self, target: &Target) -> Result<Upstream<TcpStream>, NoConnection> {
+        let Target { host, port, .. } = target;
+        let refused =
+            |why: String| NoConnection { status: StatusCode::FORBIDDEN, reason: format!("refused {target}: {why}") };
+        // Before the lookup: a name can carry data to its server.
+        if !self.wanted.allows(host, *port) {
+            return Err(refused(format!("to reach it, add `{host}` to the step's `network.allow`")));
+        }
+        if self.config.denies(host, *port) {
+            return Err(refused("the operator has excluded it".to_owned()));
+        }
+        let (mut addresses, mut refusal) = (Vec::new(), None);
+        let (proxy, lookup) = (self.proxy_for(target), self.resolve(host, *port));
+        let is_name =
+            !host.contains(':') && host.rsplit('.').next().is_some_and(|it| it.starts_with(char::is_alphabetic));
+        let patience = if proxy.is_some() && is_name { LOOKUP_BESIDE_PROXY_MAX } else { CONNECT_MAX };
+        let found = timeout(patience, lookup).await.unwrap_or_else(|late| Err(late.into()));
+        if !is_name && let Err(error) = &found {
+            return Err(unreachable(target, error));
+        }
+        for address in found.iter().flatten() {
+            match self.config.refusal(host, *port, address.ip(), self.is_ours(*address).await) {
+                Some(what) => refusal = refusal.or(Some(what)),
+                None => addresses.push(*address),
+            }
+        }
+        // The operator's proxy looks the name up again, and may take any of its addresses.
+        if let Some(what) = refusal.filter(|_| addresses.is_empty() || proxy.is_some()) {
+            return Err(refused(format!(
+                "it leads to {what}; an operator can list it with `--network-allow {target}`"
+            )));
+        }
+        let Some(proxy) = proxy else {
+            found.map_err(|error| unreachable(target, error))?;
+            return Ok(Upstream {
+                stream: first_of(addresses).await.map_err(|error| unreachable(target, error))?,
+                via: None,
+            });
+        };
+        let (uri, failed) =
+            (proxy.uri(), |why: &dyn std::fmt::Display| unreachable(target, format!("the operator's proxy: {why}")));
+        if uri.scheme_str() != Some("http") {
+            return Err(failed(&"only one at http:// can be used"));
+        }
+        let name = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        let addresses = self.resolve(name, uri.port_u16().unwrap_or(80)).await.map_err(|error| failed(&error))?;
+        let stream = first_of(addresses).await.map_err(|error| failed(&error))?;
+        Ok(Upstream { stream, via: Some(Via { authorization: proxy.basic_auth().cloned() }) })
+    }
+
+    fn proxy_for(&self, target: &Target) -> Option<hyper_util::client::proxy::matcher::Intercept> {
+        let scheme = if target.is_tunnel { "https" } else { "http" };
+        self.proxies.intercept(&format!("{scheme}://{target}").parse::<Uri>().ok()?)
+    }
+
+    async fn resolve(&self, host: &str, port: u16) -> std::io::Result<Vec<SocketAddr>> {
+        let turn = Arc::clone(&self.lookups).acquire_owned().await;
+        let name = (host.to_owned(), port);
+        // The turn lasts as long as the lookup, also if the step no longer waits for it.
+        longshore_protocol::process::blocking(move || {
+            let _turn = turn;
+            std::net::ToSocketAddrs::to_socket_addrs(&name).map(Iterator::collect)
+        })
+        .await
+    }
+
+    async fn is_ours(&self, address: SocketAddr) -> bool {
+        let fleet = self.fleet.get_or_init(async || {
+            let mut addresses = Vec::new();
+            for host in &self.config.fleet {
+                let found = lookup_host((host.as_str(), 0)).await.into_iter().flatten();
+                addresses.extend(found.map(|found| reached_by(found.ip())));
+            }
+            addresses
+        });
+        let ip = reached_by(address.ip());
+        fleet.await.contains(&ip) || is_of_this_host(ip)
+    }
+}
+
+/// Only an address of this host can be bound, and a packet to it would come from it. Nothing is sent.
+fn is_of_this_host(address: IpAddr) -> bool {
+    // With `ip_nonlocal_bind` any can be bound, but then it has no route.
+    UdpSocket::bind((address, 0)).is_ok_and(|socket| socket.connect((address, 9)).is_ok())
+}
+
+async fn first_of(addresses: Vec<SocketAddr>) -> std::io::Result<TcpStream> {
+    let try_one = async |(turn, address)| {
+        if turn > 0 {
+            sleep(NEXT_ADDRESS * turn).await;
+        }
+        let stream = TcpStream::connect::<SocketAddr>(address).await?;
+        stream.set_nodelay(true).map(|()| stream)
+    };
+    let mut tries: FuturesUnordered<_> = (0_u32..).zip(addresses).map(try_one).collect();
+    let mut last = std::io::Error::other("it has no address");
+    while let Some(tried) = tries.next().await {
+        match tried {
+            Ok(stream) => return Ok(stream),
+            Err(error) => last = error,
+        }
+    }
+    Err(last)
+}
+
+fn unreachable(target: &Target, why: impl std::fmt::Display) -> NoConnection {
+    NoConnection { status: StatusCode::BAD_GATEWAY, reason: format!("cannot reach {target}: {why}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_addresses_of_broker_and_coordinator_are_ours() {
+        let config = EgressConfig { fleet: vec!["192.0.2.7".to_owned()], ..EgressConfig::default() };
+        let gate = Gate::new(Egress::Internet, config, &[]);
+        for (address, is_ours) in [("192.0.2.7:5672", true), ("[::ffff:192.0.2.7]:80", true), ("192.0.2.8:80", false)] {
+            assert_eq!(gate.is_ours(address.parse().unwrap()).await, is_ours, "{address}");
+        }
+    }
+}

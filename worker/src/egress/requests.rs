@@ -1,0 +1,207 @@
+//! An HTTP proxy on one connection: `CONNECT`, and requests for `http://` addresses. Each request gets a connection of its
+//! own, so none reaches a host that was judged for another.
+
+use std::convert::Infallible;
+use std::fmt;
+
+use bytes::Bytes;
+use http_body_util::{Either, Empty, Full};
+use hyper::body::Incoming;
+use hyper::header::{CONNECTION, CONTENT_TYPE, HOST, HeaderMap, HeaderValue, PROXY_AUTHORIZATION};
+use hyper::service::service_fn;
+use hyper::upgrade::OnUpgrade;
+use hyper::{Method, Request, Response, StatusCode, Uri, client, server};
+use hyper_util::rt::TokioIo;
+use longshore_protocol::features::normal_host;
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite, copy_bidirectional_with_sizes};
+use tokio::task::JoinSet;
+
+/// For each direction of a connection, and the longest head of a request.
+const BUFFER_BYTES: usize = 64 * 1024;
+
+/// What is about one connection, and not about the request or its answer.
+const OF_ONE_HOP: [&str; 6] = ["connection", "keep-alive", "proxy-authorization", "proxy-connection", "te", "upgrade"];
+
+/// Bytes in both directions.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Stream for T {}
+
+/// Where a request wants to go.
+#[derive(Clone, Debug)]
+pub struct Target {
+    /// As [`normal_host`] gives it.
+    pub host: String,
+    /// Its TCP port.
+    pub port: u16,
+    /// Whether the request is a `CONNECT`.
+    pub is_tunnel: bool,
+}
+
+/// A connection for one request.
+#[derive(Debug)]
+pub struct Upstream<S> {
+    /// To the target, or to another proxy.
+    pub stream: S,
+    /// Set for a proxy.
+    pub via: Option<Via>,
+}
+
+/// Another proxy.
+#[derive(Debug)]
+pub struct Via {
+    /// What it wants to see.
+    pub authorization: Option<HeaderValue>,
+}
+
+/// The answer to a request that goes nowhere.
+#[derive(Debug)]
+pub struct NoConnection {
+    /// Its status.
+    pub status: StatusCode,
+    /// For the step's author.
+    pub reason: String,
+}
+
+type Answer = Response<Either<Incoming, Full<Bytes>>>;
+
+/// What goes on after a request was answered.
+#[derive(Default)]
+struct Open {
+    /// Each brings the body of an answer.
+    connections: JoinSet<()>,
+    tunnel: Option<(OnUpgrade, Box<dyn Stream>)>,
+}
+
+/// Serves one connection of a step until it ends. `connect` decides where requests may go.
+pub async fn serve<S: Stream, F>(step: impl Stream, connect: impl Fn(Target) -> F + Send + Sync)
+where
+    F: Future<Output = Result<Upstream<S>, NoConnection>> + Send,
+{
+    let open = Mutex::new(Open::default());
+    let (connect, shared) = (&connect, &open);
+    let service = service_fn(|request| async move {
+        Ok::<_, Infallible>(answer(request, connect, shared).await.unwrap_or_else(NoConnection::into_answer))
+    });
+    let mut builder = server::conn::http1::Builder::new();
+    // BusyBox's wget closes its side after the request.
+    builder.half_close(true).preserve_header_case(true).auto_date_header(false).max_buf_size(BUFFER_BYTES);
+    // The step has seen what went wrong, or is gone.
+    let _ = builder.serve_connection(TokioIo::new(step), service).with_upgrades().await;
+    let tunnel = open.lock().tunnel.take();
+    if let Some((upgrade, mut upstream)) = tunnel
+        && let Ok(step) = upgrade.await
+    {
+        let _ = copy_bidirectional_with_sizes(&mut TokioIo::new(step), &mut upstream, BUFFER_BYTES, BUFFER_BYTES).await;
+    }
+}
+
+async fn answer<S: Stream, F>(
+    mut request: Request<Incoming>,
+    connect: &impl Fn(Target) -> F,
+    open: &Mutex<Open>,
+) -> Result<Answer, NoConnection>
+where
+    F: Future<Output = Result<Upstream<S>, NoConnection>>,
+{
+    let target = Target::of(&request)?;
+    let Upstream { stream, via } = connect(target.clone()).await?;
+    let failed =
+        |error: hyper::Error| NoConnection { status: StatusCode::BAD_GATEWAY, reason: format!("{target}: {error}") };
+    if target.is_tunnel {
+        let upstream: Box<dyn Stream> = match via {
+            None => Box::new(stream),
+            Some(via) => {
+                let mut onward = Request::new(Empty::<Bytes>::new());
+                *onward.method_mut() = Method::CONNECT;
+                let answer = send(stream, target.address(onward, Some(via))?, open).await.map_err(failed)?;
+                if !answer.status().is_success() {
+                    let reason = format!("the operator's proxy answers {} for {target}", answer.status());
+                    return Err(NoConnection { status: StatusCode::BAD_GATEWAY, reason });
+                }
+                Box::new(TokioIo::new(hyper::upgrade::on(answer).await.map_err(failed)?))
+            }
+        };
+        open.lock().tunnel = Some((hyper::upgrade::on(&mut request), upstream));
+        return Ok(Response::new(Either::Right(Full::default())));
+    }
+    let mut answer = send(stream, target.address(request, via)?, open).await.map_err(failed)?;
+    remove_hop(answer.headers_mut());
+    Ok(answer.map(Either::Left))
+}
+
+async fn send<B>(stream: impl Stream, request: Request<B>, open: &Mutex<Open>) -> hyper::Result<Response<Incoming>>
+where
+    B: hyper::body::Body<Data = Bytes, Error: std::error::Error + Send + Sync> + Send + 'static,
+{
+    let mut builder = client::conn::http1::Builder::new();
+    let (mut sender, connection) = builder.preserve_header_case(true).handshake(TokioIo::new(stream)).await?;
+    {
+        let connections = &mut open.lock().connections;
+        while connections.try_join_next().is_some() {}
+        // Its errors reach the answer.
+        connections.spawn(async { drop(connection.with_upgrades().await) });
+    }
+    sender.send_request(request).await
+}
+
+fn remove_hop(headers: &mut HeaderMap) {
+    for name in OF_ONE_HOP {
+        headers.remove(name);
+    }
+}
+
+impl Target {
+    fn of<B>(request: &Request<B>) -> Result<Self, NoConnection> {
+        let (uri, is_tunnel) = (request.uri(), request.method() == Method::CONNECT);
+        let port = match (is_tunnel, uri.scheme_str()) {
+            (true, None) => uri.port_u16(),
+            (false, Some("http")) => uri.port_u16().or(Some(80)),
+            _ => None,
+        };
+        let (host, port) = uri.host().and_then(normal_host).zip(port).ok_or_else(unreadable)?;
+        Ok(Self { host, port, is_tunnel })
+    }
+
+    /// Makes a request name this target and no other: a server for many names would otherwise serve one that is not allowed.
+    fn address<B>(&self, mut request: Request<B>, via: Option<Via>) -> Result<Request<B>, NoConnection> {
+        let whole = self.to_string();
+        let host = if self.is_tunnel { &whole } else { whole.strip_suffix(":80").unwrap_or(&whole) };
+        let (path, query) = (request.uri().path(), request.uri().query().map(|query| format!("?{query}")));
+        let uri = match (self.is_tunnel, &via) {
+            (true, _) => host.to_owned(),
+            (false, Some(_)) => format!("http://{host}{path}{}", query.unwrap_or_default()),
+            (false, None) => format!("{path}{}", query.unwrap_or_default()),
+        };
+        *request.uri_mut() = uri.parse::<Uri>().map_err(|_| unreadable())?;
+        let headers = request.headers_mut();
+        remove_hop(headers);
+        headers.insert(HOST, host.parse().map_err(|_| unreadable())?);
+        headers.extend(via.and_then(|via| via.authorization).map(|value| (PROXY_AUTHORIZATION, value)));
+        if !self.is_tunnel {
+            headers.insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        Ok(request)
+    }
+}
+
+fn unreadable() -> NoConnection {
+    let reason = "this proxy takes `CONNECT HOST:PORT`, and requests for `http://HOST/…`".to_owned();
+    NoConnection { status: StatusCode::BAD_REQUEST, reason }
+}
+
+impl NoConnection {
+    fn into_answer(self) -> Answer {
+        let mut answer = Response::new(Either::Right(format!("longshore: {}\n", self.reason).into()));
+        *answer.status_mut() = self.status;
+        answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+        answer
+    }
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { host, port, .. } = self;
+        if host.contains(':') { write!(f, "[{host}]:{port}") } else { write!(f, "{host}:{port}") }
+    }
+}

@@ -1,0 +1,68 @@
+//! Proves to the coordinator who this worker is, and learns what its pool allows (P33).
+
+use longshore_protocol::pass::{PassAnswer, PassRequest};
+use longshore_protocol::policy::PoolRules;
+use longshore_protocol::secret::{PrivateKey, SecretValue};
+use longshore_protocol::{PoolName, WorkerId};
+use parking_lot::Mutex;
+use reqwest::StatusCode;
+
+use super::{RemoteError, collect, http};
+use crate::config::Relay;
+
+/// What the coordinator has said last.
+pub(crate) struct Pass {
+    client: reqwest::Client,
+    coordinator: Relay,
+    answer: Mutex<Option<Answer>>,
+}
+
+#[derive(Default)]
+struct Answer {
+    pass: Option<SecretValue>,
+    rules: Option<PoolRules>,
+}
+
+impl Pass {
+    pub(super) fn new(client: reqwest::Client, coordinator: Relay) -> Self {
+        Self { client, coordinator, answer: Mutex::default() }
+    }
+
+    /// If no coordinator answers, all stays as it is.
+    pub(crate) async fn renew(&self, worker: &WorkerId, pool: &PoolName, key: &PrivateKey) {
+        match self.ask(worker, pool, key).await {
+            Ok(answer) => *self.answer.lock() = Some(answer),
+            Err(error) => tracing::debug!(%error, "cannot renew this worker's pass"),
+        }
+    }
+
+    async fn ask(&self, worker: &WorkerId, pool: &PoolName, key: &PrivateKey) -> Result<Answer, RemoteError> {
+        let Relay { url, token } = &self.coordinator;
+        let mut request = self.client.post(format!("{}/v1/workers/{worker}/pass", url.trim_end_matches('/')));
+        if let Some(SecretValue(token)) = token {
+            request = request.bearer_auth(token);
+        }
+        let answer = http::send(request.json(&PassRequest { key: key.public(), pool: pool.clone() }), None).await?;
+        // A coordinator before 0.3.0; or a worker without a token, for steps that need no blobs.
+        if answer.status() == StatusCode::NOT_FOUND || (token.is_none() && answer.status() == StatusCode::UNAUTHORIZED)
+        {
+            return Ok(Answer::default());
+        }
+        let answer = serde_json::from_slice(&collect(http::download(answer)?).await?);
+        let PassAnswer { pass, rules } = answer.map_err(|error| RemoteError::Refused(error.to_string()))?;
+        Ok(Answer { pass: pass.and_then(|sealed| key.open(&sealed)), rules })
+    }
+
+    pub(crate) fn was_answered(&self) -> bool {
+        self.answer.lock().is_some()
+    }
+
+    pub(super) fn text(&self) -> Option<SecretValue> {
+        self.answer.lock().as_ref()?.pass.clone()
+    }
+
+    /// `None`: there are none, or none are known yet. The coordinator has checked each run in any case.
+    pub(crate) fn rules(&self) -> Option<PoolRules> {
+        self.answer.lock().as_ref()?.rules.clone()
+    }
+}

@@ -1,0 +1,48 @@
+//! Names the limits that a command has hit, in its log and in its result.
+
+use longshore_engine::Hit;
+use longshore_protocol::observed::{LimitHit, LimitKind};
+use longshore_protocol::{InfraStage, Outcome};
+
+use crate::limits::Limits;
+use crate::step::task::{End, Task};
+
+/// Only a command that its supervisor has killed for a limit gets another outcome.
+pub(in crate::step) async fn report(task: &mut Task, hit: Hit, end: End) -> End {
+    let all = [
+        (hit.memory, LimitKind::Memory, "a process was killed for lack of memory"),
+        (hit.cpus, LimitKind::Cpus, "the command was slowed down"),
+        (hit.pids, LimitKind::Pids, "the command wanted more processes and threads"),
+        (hit.disk, LimitKind::Disk, "the command wrote too much"),
+    ];
+    let (limits, mut last) = (Limits::of(&task.job.spec), None);
+    for (_, kind, what) in all.into_iter().filter(|(is_hit, ..)| *is_hit) {
+        let text = match limits.get(kind) {
+            Some(limit) => {
+                task.observed.limits.push(limit);
+                format!("{what}: it hit its limit `{limit}`")
+            }
+            None => format!("{what}: it hit the limit of its host"),
+        };
+        task.note(last.insert(text)).await;
+    }
+    // It may have ended by itself, or been stopped, just before.
+    if !hit.killed || !matches!(end.outcome, Outcome::Signaled { .. }) {
+        return end;
+    }
+    match last.filter(|_| !hit.host_disk) {
+        Some(reason) => End { outcome: Outcome::Error { reason }, ..end },
+        None => {
+            End { outcome: Outcome::infra(InfraStage::Exec, "the command had nearly filled its host's disk"), ..end }
+        }
+    }
+}
+
+/// The log says by itself how much is missing.
+pub(in crate::step) async fn report_output(task: &mut Task) {
+    if let Some(value) = task.spool.exceeded_limit() {
+        let limit = LimitHit { limit: LimitKind::OutputMax, value };
+        task.observed.limits.push(limit);
+        task.note(&format!("the command printed too much: it hit its limit `{limit}`")).await;
+    }
+}
