@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::harness::{Sandbox, exit_code, finish, stderr, stdout};
+use crate::harness::{Daemon, Sandbox, exit_code, finish, stderr, stdout};
 
 /// A sandbox with a copy of this fixture as its state directory.
 fn opened(fixture: &str) -> Sandbox {
@@ -113,6 +113,17 @@ fn a_run_with_rows_has_its_results_and_the_journal_log_and_outputs_of_each_row()
     printed(&sandbox, &["get", "last", "answer", "--row", "b"]);
     assert_eq!(std::fs::read_to_string(sandbox.path("answer")).unwrap(), "2\n");
     assert!(printed(&sandbox, &["replay", "last"]).contains("rows  same"));
+}
+
+#[test]
+fn format_8_has_what_was_observed_its_policy_and_its_audit_log() {
+    let sandbox = opened("format-8");
+    let shown = printed(&sandbox, &["show"]);
+    assert!(shown.contains("pids: 8") && shown.contains("other.test:80"), "{shown}");
+    assert!(printed(&sandbox, &["replay", "last"]).contains("guards  same"));
+    let _up = Daemon::start(sandbox.with_docker(&["up", "--listen", "127.0.0.1:0", "--token", "token"]));
+    assert!(printed(&sandbox, &["policy", "show", "--token", "token"]).contains("allow"));
+    assert!(printed(&sandbox, &["audit", "--token", "token"]).contains("set_policy"));
 }
 
 #[test]
