@@ -1,7 +1,7 @@
 # The commands for developers. Each says what it installs first, can be repeated, and leaves nothing running.
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all test-chaos test-fleet test-web test-charts test-cluster test-dashboards test-platforms test-kernel test-compose test-packages package test-sim test-released bench lint fmt clean-services
+.PHONY: help build demo test test-all test-chaos test-fleet test-web test-security fuzz test-charts test-cluster test-dashboards test-platforms test-kernel test-compose test-packages package test-sim test-released bench lint fmt clean-services
 
 help: ## this list
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -27,6 +27,12 @@ test-fleet: ## snapshots, cache, cleanup, secrets and examples/ci.yaml on three 
 
 test-web: ## the page in headless Chromium, `longshore up`, and the API; SCREENSHOTS=docs/screenshots renews the pictures
 	@scripts/test-web.sh
+
+test-security: ## tries each promise of docs/security.md, and prints a table of claim, try and result
+	@scripts/test-security.sh
+
+fuzz: ## ten minutes of libFuzzer for each of our parsers; FOR=60 TARGETS=proxy,rows runs less
+	@scripts/fuzz.sh $(or $(FOR),600) $(TARGETS)
 
 test-charts: ## renders and checks the Helm chart, and starts its pods; RENEW=1 renews its README and the golden files
 	@scripts/test-charts.sh

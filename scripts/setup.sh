@@ -10,6 +10,9 @@
 #                    the PyPI package of that name and pandas, for the fleet's rows that run examples/batch
 #   setup.sh bench   what web needs, an image registry, and perf
 #   setup.sh web     what demo needs, Chromium, nginx, and the Python packages of tests/web
+#   setup.sh security
+#                    what demo needs, gVisor, the tools that fetch packages, and the Python packages of tests/security
+#   setup.sh fuzz    a C++ compiler for libFuzzer
 #   setup.sh charts, setup.sh dashboards
 #                    what demo needs, postgres, prometheus, the Python packages of that suite, and helm and moto for charts
 #   setup.sh cluster helm, the Python packages of tests/charts, openssl, etcd, kubectl, and Kubernetes' control plane
@@ -65,16 +68,21 @@ have curl           | curl
 END
     if [[ $1 =~ ^(test|chaos|fleet|charts|dashboards|compose)$ ]]; then echo 'have_postgres       | postgresql'; fi
     if [[ $1 =~ ^(test|fleet|bench|compose)$ ]]; then echo 'have docker-registry| docker-registry'; fi
-    if [[ $1 =~ ^(test|fleet|bench|web|charts|dashboards)$ ]]; then echo 'python_venv         | python3-venv'; fi
+    if [[ $1 =~ ^(test|fleet|bench|web|security|charts|dashboards)$ ]]; then echo 'python_venv         | python3-venv'; fi
     if [[ $1 =~ ^(bench|web)$ ]]; then echo 'have chromium       | chromium fonts-dejavu-core'; fi
-    if [ "$1" = web ]; then printf '%s\n' 'have nginx          | nginx' 'have openssl        | openssl' 'have git            | git'; fi
+    if [[ $1 =~ ^(bench|web)$ ]]; then echo 'have nginx          | nginx'; fi
+    if [[ $1 =~ ^(test|bench|web|security|charts)$ ]]; then echo 'have openssl        | openssl'; fi
+    if [[ $1 =~ ^(test|bench|web|security)$ ]]; then echo 'have git            | git'; fi
     if [[ $1 =~ ^(charts|dashboards|compose)$ ]]; then echo 'have prometheus     | prometheus'; fi
     if [ "$1" = packages ]; then echo 'have systemd-analyze| systemd'; fi
     if [ "$1" = kernel ]; then printf '%s\n' 'have qemu-system-x86_64 | qemu-system-x86' 'have mke2fs | e2fsprogs'; fi
-    if [ "$1" = test ]; then cat <<'END'
-have pgbouncer      | pgbouncer
-have git            | git
-have openssl        | openssl
+    if [ "$1" = test ]; then echo 'have pgbouncer      | pgbouncer'; fi
+    if [ "$1" = security ]; then echo 'have mke2fs         | e2fsprogs'; fi
+    if [[ $1 =~ ^(test|security)$ ]]; then echo 'have runsc          | runsc'; fi
+    if [[ $1 =~ ^(bench|security)$ ]]; then cat <<'END'
+have npm            | npm
+have sudo           | sudo
+ls /usr/share/python-wheels/pip-* | python3-venv
 END
     fi
     if [ "$1" = bench ]; then cat <<'END'
@@ -335,14 +343,15 @@ take_turn "setup-${1:-}"
 # A daemon that a package starts may have inherited the lock.
 trap end_turn EXIT
 case ${1:-} in
-    demo | test | bench | chaos | fleet | web | charts | dashboards | compose | packages | kernel)
+    demo | test | bench | chaos | fleet | web | security | charts | dashboards | compose | packages | kernel)
         # shellcheck disable=SC2046  # a list of package names
         install_packages $(needs "$1" | missing_packages)
         if [ "$1" = test ]; then install_nextest; install_human_eval; fi
         if [ "$1" = charts ]; then install_helm; install_moto; fi
         if [ "$1" = fleet ]; then install_moto; install_crane; download_ci_packages; fi
         if [[ $1 =~ ^(bench|web)$ ]]; then install_python_packages web; fi
-        if [[ $1 =~ ^(charts|dashboards)$ ]]; then install_python_packages "$1"; fi
+        if [[ $1 =~ ^(security|charts|dashboards)$ ]]; then install_python_packages "$1"; fi
+        if [ "$1" = security ]; then install_human_eval; fi
         if [ "$1" = compose ]; then install_docker_plugins; fi
         if [ "$1" = packages ]; then install_cargo_deb; fi
         ;;
@@ -352,6 +361,10 @@ case ${1:-} in
         install_packages $(printf '%s\n' 'python_venv | python3-venv' 'have openssl | openssl' | missing_packages)
         install_helm
         install_python_packages charts
+        ;;
+    fuzz)
+        # shellcheck disable=SC2046
+        install_packages $(echo 'have g++ | g++' | missing_packages)
         ;;
     human-eval) install_human_eval all ;;
     package) install_cargo_deb ;;

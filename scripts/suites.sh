@@ -20,6 +20,7 @@ short() {
 1 web              test-web
 2 platforms-short  test-platforms ROWS=short
 2 fleet-short      test-fleet ROWS=short
+2 security         test-security
 3 sim-short        test-sim ROWS=short
 END
 }
@@ -29,6 +30,7 @@ all() {
 - lint        lint
 - test        test
 - web         test-web
+- security    test-security
 - dashboards  test-dashboards
 - released    test-released
 - cluster     test-cluster

@@ -146,3 +146,24 @@ rust_files() {
     printf '%s\n' 'source.crates-io.replace-with = "vendor"' 'source.vendor.directory = "/usr/local/cargo/vendor"' \
         >"$to/cargo/config.toml"
 }
+
+# What fetches packages, and sudo for the user `dev`.
+tools_rootfs() {
+    local to=$1 npm
+    python_rootfs "$to"
+    npm=$(dirname "$(dirname "$(realpath "$(command -v npm)")")")
+    copy "$to" /usr/bin/{curl,git,apt-get,dpkg,sudo} /usr/lib/git-core/git-remote-http{,s} /usr/lib/apt/methods \
+        /usr/share/dpkg /usr/libexec/sudo /usr/lib/*/security/pam_permit.so
+    install -D "$(realpath "$(command -v node)")" "$to/usr/bin/node"
+    install -D "$(rustup which cargo 2>/dev/null || command -v cargo)" "$to/usr/bin/cargo"
+    # Debian's has its modules elsewhere, behind links.
+    if [ -d /usr/share/nodejs/npm ]; then mkdir -p "$to/usr/share" && cp -rL /usr/share/nodejs "$to/usr/share/"; fi
+    [ -e "$to$npm" ] || copy "$to" "$npm"
+    script "$to" npm <<<"exec node $npm/bin/npm-cli.js \"\$@\""
+    mkdir -p "$to"/etc/{apt/{apt.conf.d,preferences.d},pam.d} "$to"/var/{lib/{apt/lists/partial,dpkg},cache/apt/archives/partial}
+    touch "$to/var/lib/dpkg/status"
+    echo dev:x:1500:1500::/tmp:/bin/sh >>"$to/etc/passwd"
+    echo dev:x:1500: >>"$to/etc/group"
+    printf '%s required pam_permit.so\n' auth account session >"$to/etc/pam.d/sudo"
+    install -m 440 /dev/stdin "$to/etc/sudoers" <<<'dev ALL=(ALL) NOPASSWD: ALL'
+}

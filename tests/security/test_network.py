@@ -1,0 +1,193 @@
+"""`network: internet` and `allow`. Longshore runs in a network namespace whose only link leads to that of `world.py`.
+Neither has a default route, so their addresses mean nothing outside."""
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import packages
+import pytest
+from conftest import AS_ROOT, certificate
+
+HOST, PUBLIC, PRIVATE = "11.0.0.1", "11.0.0.2", "10.9.0.2"
+NAMES = f"""
+127.0.0.1 localhost loop.test
+{HOST} host.test
+{PUBLIC} packages.test other.test a.cdn.test
+{PRIVATE} mirror.test
+"""
+GET = "curl -sSL --cacert /ca/ca.pem "
+FETCHES = {
+    "pip": "pip install -q --cert /ca/ca.pem -i https://packages.test/simple tiny && python -m tiny",
+    "npm": "cd /tmp; npm i --no-audit --no-update-notifier --cafile /ca/ca.pem"
+    " --registry https://packages.test/npm/ tiny && node node_modules/tiny",
+    "cargo": "CARGO_HTTP_CAINFO=/ca/ca.pem cargo search --index sparse+https://packages.test/cargo/ tiny",
+    "apt": "echo 'deb [trusted=yes] http://packages.test/apt ./' >/etc/apt/sources.list"
+    " && apt-get -qq update && apt-get -qq download tiny && cat tiny*.deb",
+    "git": "git -c http.sslCAInfo=/ca/ca.pem clone -q https://packages.test/git/.git r && cat r/file",
+    "curl": GET + "https://a.cdn.test/hello | sed 's/hello.*/curl has fetched/'",
+}
+
+
+class World:
+    def __init__(self, folder):
+        self.folder = folder
+        packages.publish(folder / "files")
+        certificate(folder, "world", "DNS:packages.test,DNS:other.test,DNS:a.cdn.test,DNS:behind.test")
+        (folder / "hosts").write_text(NAMES)
+        # Each namespace lasts as long as the input of its process.
+        world = f"ip link set lo up; echo $$; exec {sys.executable} {Path(__file__).with_name('world.py')} {folder}"
+        self.processes = [self.start(world), self.start("ip link set lo up; echo $$; exec cat")]
+        far, near = (process.stdout.readline().strip() for process in self.processes)
+        assert self.processes[0].stdout.readline() == "ready\n"
+        link = f"ip link add near netns {near} type veth peer name far netns {far}"
+        for pid, end, addresses in [(near, "near", [HOST, "10.9.0.1"]), (far, "far", [PUBLIC, PRIVATE])]:
+            for words in [f"link set {end} up", *(f"address add {address}/24 dev {end}" for address in addresses)]:
+                link += f"; nsenter -t {pid} -n ip {words}"
+        subprocess.run([*AS_ROOT, "sh", "-ec", link], check=True)
+        names = f'mount --bind {folder}/hosts /etc/hosts; exec "$@"'
+        self.enter = [*AS_ROOT, "nsenter", "-t", near, "-n", "unshare", "--mount", "sh", "-ec", names, "-"]
+
+    @staticmethod
+    def start(script):
+        command = [*AS_ROOT, "unshare", "--net", "sh", "-ec", script]
+        return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+
+    def requests(self):
+        return (self.folder / "requests").read_text()
+
+
+@pytest.fixture(scope="module")
+def world(tmp_path_factory):
+    own = World(tmp_path_factory.mktemp("world"))
+    yield own
+    for process in own.processes:
+        process.communicate()
+
+
+@pytest.fixture
+def run(longshore, world, tools):
+    longshore.prefix = world.enter
+    (world.folder / "requests").write_text("")
+    packages.put(longshore.home / "ca/ca.pem", (world.folder / "ca.pem").read_text())
+    sources = [{"path": "ca", "target": "/ca"}]
+
+    def run(script, network, *flags, more=(), **keys):
+        step = {"image": tools, "run": script, "network": network, "sources": sources} | keys
+        return longshore.run(step, *more, flags=flags)
+
+    return run
+
+
+@pytest.mark.parametrize("tool", FETCHES)
+def test_tools_work_unchanged(run, tool):
+    """Tools work through an allow list | a package from a server on the list, with"""
+    ended = run(FETCHES[tool], {"allow": ["packages.test", "*.cdn.test:443"]})
+    assert ended.outcome() == "passed" and f"{tool} has fetched" in ended.text
+    assert len(ended.observed()["reached"]) == 1 and "refused" not in ended.observed()
+
+
+@pytest.mark.parametrize(
+    "script",
+    [GET + "https://other.test/hello", GET + "http://packages.test/to/other.test"],
+    ids=["asked for", "by a redirect"],
+)
+def test_another_name_is_refused_and_named(run, longshore, world, script):
+    """An allow list reaches no other name | another name"""
+    ended = run(script + " --fail", {"allow": ["packages.test"]})
+    assert ended.outcome() == "failed" and "add `other.test` to the step's `network.allow`" in ended.text
+    assert " other.test" not in world.requests()
+    assert "other.test:" in longshore.call("show", "last")[1]
+
+
+def test_batch_has_an_allow_list_and_a_disk(run, longshore, tools):
+    """An allow list reaches no other name | `longshore batch`, with a host in each row"""
+    (longshore.home / "hosts.csv").write_text("host,path\npackages.test,hello\nother.test,hello\n")
+    flags = ["--image", tools, "--allow-host", "packages.test", "--disk", "1GiB"]
+    longshore.ok("batch", "hosts.csv", *flags, "--", "curl", "-f", "http://${{ row.host }}/hello")
+    assert [record["outcome"] for record in longshore.results("batch")] == ["passed", "failed"]
+
+
+def test_each_request_of_a_connection_is_judged(run, world):
+    """An allow list reaches no other name | on a kept connection, and by the header Host"""
+    script = (
+        "curl -s -H 'Host: other.test' http://packages.test/hello http://other.test/hello http://packages.test/hello"
+    )
+    ended = run(script, {"allow": ["packages.test"]})
+    assert ended.observed() == {"reached": ["packages.test:80"], "refused": ["other.test:80"]}
+    assert [line.split()[1] for line in world.requests().splitlines()] == ["packages.test"] * 2
+
+
+@pytest.mark.parametrize(
+    "network", ["internet", {"allow": ["*.test", PRIVATE, "168361986"]}], ids=["internet", "allow"]
+)
+def test_only_public_addresses_are_reached(run, world, network):
+    """No private address, and not the host | names of a private, a loopback and the host's public address; numbers"""
+    hosts = ["mirror.test", "loop.test", "host.test", PRIVATE]
+    script = "".join(f"curl -s http://{host}/hello; " for host in [*hosts, "packages.test"])
+    # curl would make the number an address itself.
+    script += "printf 'CONNECT 168361986:80 HTTP/1.1\\r\\n\\r\\n' | nc 127.0.0.1 ${HTTP_PROXY##*:}"
+    ended = run(script, network)
+    refused = sorted(f"{host}:80" for host in [*hosts, "168361986"])
+    assert ended.observed() == {"reached": ["packages.test:80"], "refused": refused}
+    assert "refused mirror.test:80: it leads to a private address" in ended.text
+    assert len(world.requests().splitlines()) == 1
+
+
+def test_the_operator_lists_a_mirror_and_excludes_a_range(run):
+    """The operator decides beyond that | a private mirror on its list, at its port and another; an excluded range"""
+    script = "for host in mirror.test mirror.test:443 packages.test; do curl -s http://$host/hello; done"
+    ended = run(script, "internet", "--network-allow", "mirror.test:80", "--network-deny", "11.0.0.0/8")
+    assert ended.observed() == {"reached": ["mirror.test:80"], "refused": ["mirror.test:443", "packages.test:80"]}
+
+
+def test_there_is_no_way_beside_the_proxy(run, world):
+    """The proxy is the only way out | without it; and its port and socket in the next step of the same container"""
+    unix = "curl -s --unix-socket /dev/longshore/net --request-target http://packages.test/hello http://a/"
+    child = {"name": "next", "from": "s", "run": f"! curl -s -x 127.0.0.1:31280 http://packages.test/hello && ! {unix}"}
+    script = f"{unix}; ! curl -s --noproxy '*' http://{PUBLIC}/hello"
+    ended = run(script, {"allow": ["packages.test"]}, more=[child])
+    assert (ended.outcome(), ended.outcome("next")) == ("passed", "passed")
+    assert len({step["attempts"][0]["container"] for step in ended.steps.values()}) == 1
+    assert len(world.requests().splitlines()) == 1
+
+
+@pytest.mark.parametrize("named_in", ["the environment", "Docker's configuration"])
+def test_the_operators_proxy_is_used_and_its_password_stays_outside(run, longshore, world, named_in):
+    """The operator's proxy is honoured | a name that only it knows, and a private one; it is named in"""
+    proxy = f"http://me:hunter2@{PRIVATE}:3128"
+    if "environment" in named_in:
+        longshore.env |= {"HTTPS_PROXY": proxy, "http_proxy": proxy}
+    else:
+        settings = {"proxies": {"default": {"httpProxy": proxy, "httpsProxy": proxy}}}
+        (longshore.home / "config.json").write_text(json.dumps(settings))
+    ended = run(GET + "https://behind.test/hello http://behind.test/hello http://mirror.test/hello; env", "internet")
+    assert ended.observed() == {"reached": ["behind.test:443", "behind.test:80"], "refused": ["mirror.test:80"]}
+    assert ended.text.count("hello from the world") == 2 and "hunter2" not in ended.text
+    assert world.requests().count("Basic bWU6aHVudGVyMg==") == 2
+
+
+def test_many_connections_and_a_large_file_arrive_whole(run, world):
+    """The proxy loses nothing | 300 downloads at once, and 50 MB to a slow reader"""
+    (world.folder / "files/large").write_bytes(bytes(range(250)) * 200_000)
+    expected = subprocess.check_output(["sha256sum", world.folder / "files/large"], text=True).split()[0]
+    many = "curl -s -Z --parallel-max 300 --parallel-immediate 'http://packages.test/hello?[1-300]' | grep -c hello"
+    ended = run(f"echo got $({many}); {GET} https://packages.test/large | (sleep 1; sha256sum)", "internet")
+    assert "got 300" in ended.text and expected in ended.text
+
+
+def test_a_secret_in_a_name_is_masked(run, longshore):
+    """Secrets stay out of results | a secret as a host's name"""
+    longshore.env["TOKEN"] = "Sesame-Open"
+    ended = run("curl -s http://$TOKEN.other.test/ >/dev/null", {"allow": ["a.test"]}, secrets=["TOKEN"])
+    assert "sesame-open" not in (ended.text + json.dumps(ended.steps)).lower()
+    assert ended.observed() == {"refused": ["***.other.test:80"]}
+
+
+def test_the_proxy_works_under_gvisor(run):
+    """gVisor has the same network | an allowed and another name"""
+    script = GET + "https://packages.test/hello http://other.test/"
+    ended = run(script, {"allow": ["packages.test"]}, "--runtime", "runsc")
+    assert ended.observed() == {"reached": ["packages.test:443"], "refused": ["other.test:80"]}
+    assert "hello from the world" in ended.text
