@@ -29,6 +29,11 @@ x-worker: &worker
     LONGSHORE_REGISTRY: http://registry:5000/longshore/snapshots
     LONGSHORE_SLOTS: ${LONGSHORE_SLOTS:-2}
     LONGSHORE_DRAIN: 60
+    # Without a value: only if .env has them.
+    LONGSHORE_DEFAULT_LIMITS:
+    LONGSHORE_MAX_LIMITS:
+    LONGSHORE_NETWORK_ALLOW:
+    LONGSHORE_NETWORK_DENY:
   # The drain, and 25 s to hand back steps and remove containers.
   stop_grace_period: 85s
   restart: unless-stopped
@@ -60,6 +65,8 @@ services:
       LONGSHORE_DATABASE: postgres://postgres:${LONGSHORE_PASSWORD:-longshore}@postgres:5432/postgres
       LONGSHORE_ADVERTISE: http://coordinator:7420
       LONGSHORE_SECRETS_KEY: /etc/longshore/secrets.key
+      # Its workers come from the same image.
+      LONGSHORE_STRICT_WORKERS: "true"
       LONGSHORE_KEEP: 30d
       LONGSHORE_KEEP_BYTES: 10GiB
     ports: ["127.0.0.1:7420:7420"]
@@ -164,6 +171,7 @@ services:
     ports: ["127.0.0.1:9090:9090"]
     configs:
       - {source: token, target: /etc/prometheus/token}
+      - {source: coordinator, target: /etc/prometheus/coordinator.json}
     volumes:
       - ./deploy/compose/prometheus.yaml:/etc/prometheus/prometheus.yml:ro
       - ./charts/longshore/files/alerts.yaml:/etc/prometheus/alerts.yaml:ro
@@ -198,6 +206,8 @@ configs:
   # Prometheus reads no token from its environment.
   token:
     content: *token
+  coordinator:
+    content: '[{"targets": ["coordinator:7420"]}]'
 
 volumes:
   coordinator:

@@ -137,6 +137,12 @@ fresh_fleet_without_settings() {
     docker compose down --volumes
 }
 
+prometheus_scrapes_with_tls() {
+    await 120 "four targets" answers 'sum(up)==4'
+    prints 'https://coordinator:7420/metrics' get http://127.0.0.1:9090/api/v1/targets
+    docker compose down --volumes
+}
+
 # ---- in order -------------------------------------------------------------------------
 
 mkdir "$DOCKER_CONFIG"
@@ -173,4 +179,6 @@ check "that step has passed; runs, workers, secret, image and metrics are still 
 check "page: Remove" page Remove
 check "no container and no volume is left" nothing_is_left
 check "a new fleet works there, without .env" fresh_fleet_without_settings
+check "page: With TLS" page 'With TLS'
+check "Prometheus scrapes the coordinator with TLS" prometheus_scrapes_with_tls
 check "all commands of the page have run" all_sections_ran docs/guides/compose.md

@@ -41,6 +41,16 @@ auth:
   existingSecret: ""
   # The token's key in that Secret.
   existingSecretKey: token
+  # Workers get secrets and blobs only for their own attempts, and an account on the broker alone gets none. Turn it on
+  # once no worker of 0.2.0 is left.
+  strictWorkers: false
+
+tls:
+  # An existing Secret with `tls.crt` and `tls.key`, as cert-manager makes it. The certificate must name the Service,
+  # `RELEASE-longshore-coordinator`. A renewed one needs no restart. Empty: the coordinator speaks plain HTTP.
+  existingSecret: ""
+  # The key of its authority's certificate in that Secret. Empty: the image already trusts that authority.
+  caKey: ca.crt
 
 secrets:
   # Encrypts the secrets of `longshore secret set`: at least 32 random characters. The chart stores it in a Secret.
@@ -114,6 +124,18 @@ pools:
     # Lets pipelines start privileged services, such as a Docker Engine. Whoever can submit a run is then root on these
     # nodes.
     allowPrivileged: false
+    # The limits of a step that names none, such as `{memory: 2GiB, cpus: 1, pids: 1024, disk: 10GiB}`. What is missing
+    # here comes from `maxLimits`.
+    defaultLimits: {}
+    # The most that a step may ask for, written likewise.
+    maxLimits: {}
+    # What steps with `network: internet` or `allow` may reach although it is not public, such as a package mirror: a
+    # list of `NAME[:PORT]`, `ADDRESS[:PORT]` or `ADDRESS/BITS`.
+    networkAllow: []
+    # What they never reach. If your nodes have public addresses, list them: a pod does not know them.
+    networkDeny: []
+    # Runs steps under this runtime of the Engine, such as `runsc`: see `docs/guides/untrusted.md`. Empty: the Engine's own.
+    runtime: ""
     # The pool's nodes. Each needs a Docker Engine.
     nodeSelector: {}
     # The taints that its workers tolerate.

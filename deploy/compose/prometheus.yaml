@@ -9,8 +9,9 @@ scrape_configs:
   # Only the coordinator asks for a token.
   - job_name: longshore-coordinator
     authorization: {credentials_file: token}
-    static_configs:
-      - targets: ["coordinator:7420"]
+    # From compose.yaml, since tls.yaml changes its scheme.
+    file_sd_configs:
+      - files: [coordinator.json]
   - job_name: longshore-worker
     static_configs:
       - targets: ["worker-1:7420", "worker-2:7420"]

@@ -145,3 +145,41 @@ def test_the_fleet_of_the_guide_survives_its_leader(database, bucket, install, s
     client.run("get", run, "step", "--dir", str(tmp_path / "got"))
     assert [path.read_text() for path in (tmp_path / "got").rglob("*") if path.is_file()] == ["a file\n"]
     assert node.helm_test().exit_code() == 0
+
+
+def test_a_fleet_with_tls_strict_workers_and_limits(database, install, site, tmp_path):
+    def openssl(name, *more):
+        new = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2"]
+        own = ["-subj", f"/CN={name}", "-keyout", f"{name}.key", "-out", f"{name}.crt", *more]
+        subprocess.run([*new, *own], cwd=tmp_path, check=True)
+
+    pool = value_set("untrusted")["pools"][0] | {"name": "default", "runtime": "", "maxLimits": {"pids": 32}}
+    values = {"auth": {"strictWorkers": True}, "tls": {"existingSecret": "tls"}, "pools": [pool]}
+    values |= {"database": {"url": database}, "coordinator": {"replicas": 2}}
+    rendering = render(MINIMAL, site, values)
+    service = rendering.one("StatefulSet")["metadata"]["name"]
+    openssl("ca")
+    names = ["-addext", f"subjectAltName=DNS:{service}", "-addext", "basicConstraints=CA:FALSE"]
+    openssl("tls", "-CA", "ca.crt", "-CAkey", "ca.key", *names)
+    files = {name: (tmp_path / name).read_text() for name in ["ca.crt", "tls.crt", "tls.key"]}
+    node = install(rendering=rendering, secrets={"tls": files})
+    coordinators = node.start_coordinators()
+    for pod in [*coordinators, node.start_worker()]:
+        pod.ready()
+    assert node.helm_test().exit_code() == 0
+    # The standby forwards it, to a name that the certificate lacks.
+    for pod in coordinators:
+        address, port = pod.url("http").removeprefix("http://").split(":")
+        put = [
+            "curl",
+            "-f",
+            "--noproxy",
+            "*",
+            "--cacert",
+            "ca.crt",
+            "--resolve",
+            f"{service}:{port}:{address}",
+            "-XPUT",
+        ]
+        put += ["--oauth2-bearer", TOKEN, "--data", "pools: {}", f"https://{service}:{port}/v1/policy"]
+        subprocess.run(put, cwd=tmp_path, check=True)

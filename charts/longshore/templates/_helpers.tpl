@@ -59,8 +59,46 @@ key: {{ if .Values.auth.existingSecret }}{{ quote .Values.auth.existingSecretKey
 {{- end }}
 {{- end }}
 
+{{- /* Empty without TLS. */ -}}
+{{- define "longshore.tlsSecret" -}}
+{{ dig "existingSecret" "" (.Values.tls | default dict) }}
+{{- end }}
+
+{{- /* The key of the authority in that Secret. Empty without TLS, or if clients trust that authority anyway. */ -}}
+{{- define "longshore.caKey" -}}
+{{- if include "longshore.tlsSecret" . }}{{ dig "caKey" "ca.crt" .Values.tls }}{{ end }}
+{{- end }}
+
+{{- /* The next three let a client trust that authority. It does not get the coordinator's key. */ -}}
+{{- define "longshore.ca.env" -}}
+- name: SSL_CERT_FILE
+  value: /etc/longshore-ca/ca.crt
+# With the file alone, the image's own authorities would not count.
+- name: SSL_CERT_DIR
+  value: /etc/ssl/certs
+{{- end }}
+
+{{- define "longshore.ca.mount" -}}
+- name: ca
+  mountPath: /etc/longshore-ca
+  readOnly: true
+{{- end }}
+
+{{- define "longshore.ca.volume" -}}
+- name: ca
+  secret:
+    secretName: {{ include "longshore.tlsSecret" . | quote }}
+    items:
+      - key: {{ include "longshore.caKey" . | quote }}
+        path: ca.crt
+{{- end }}
+
+{{- define "longshore.scheme" -}}
+http{{ if include "longshore.tlsSecret" . }}s{{ end }}
+{{- end }}
+
 {{- define "longshore.coordinatorUrl" -}}
-http://{{ include "longshore.fullname" . }}-coordinator:{{ .Values.coordinator.port }}
+{{ include "longshore.scheme" . }}://{{ include "longshore.fullname" . }}-coordinator:{{ .Values.coordinator.port }}
 {{- end }}
 
 {{- /* Settings of both processes. They are variables, since arguments would show the secrets to other users. */ -}}

@@ -21,12 +21,20 @@ longshore/pool: {{ quote .pool.name }}
 {{- if dig "autoscaling" "enabled" false .pool }}true{{ end }}
 {{- end }}
 
+{{- /* Takes limits alone, and writes them as a flag's value. As JSON, a large number has no exponent. */ -}}
+{{- define "longshore.limits" -}}
+{{- $pairs := list }}
+{{- range $name, $value := . }}{{ $pairs = append $pairs (printf "%s=%s" $name (toJson $value | trimAll "\"")) }}{{ end }}
+{{- join "," $pairs }}
+{{- end }}
+
 {{- define "longshore.pool.pod" -}}
 {{- $root := .root }}
 {{- $pool := .pool }}
 {{- $worker := $root.Values.worker }}
 {{- $containerdRoot := dig "containerdRoot" "/var/lib/containerd" $worker.docker }}
 {{- if or (not $worker.docker.dataRoot) (eq $containerdRoot (toString $worker.docker.dataRoot)) }}{{ $containerdRoot = "" }}{{ end }}
+{{- $ca := include "longshore.caKey" $root }}
 {{- $logins := include "longshore.registrySecret" $root -}}
 metadata:
   labels: {{- include "longshore.pool.labels" . | nindent 4 }}
@@ -67,6 +75,21 @@ spec:
         {{- if $pool.allowPrivileged }}
         - --allow-privileged
         {{- end }}
+        {{- with $pool.defaultLimits }}
+        - --default-limits={{ include "longshore.limits" . }}
+        {{- end }}
+        {{- with $pool.maxLimits }}
+        - --max-limits={{ include "longshore.limits" . }}
+        {{- end }}
+        {{- with $pool.networkAllow }}
+        - {{ join "," . | printf "--network-allow=%s" | quote }}
+        {{- end }}
+        {{- with $pool.networkDeny }}
+        - {{ join "," . | printf "--network-deny=%s" | quote }}
+        {{- end }}
+        {{- with $pool.runtime }}
+        - --runtime={{ . }}
+        {{- end }}
         {{- with $worker.registry.repository }}
         - --registry={{ . }}
         {{- end }}
@@ -78,6 +101,7 @@ spec:
         - name: DOCKER_CONFIG
           value: /etc/longshore/docker
         {{- end }}
+        {{- if $ca }}{{ include "longshore.ca.env" $root | nindent 8 }}{{ end }}
         {{- with $worker.extraEnv }}{{ toYaml . | nindent 8 }}{{ end }}
       ports:
         - name: metrics
@@ -124,7 +148,9 @@ spec:
           mountPath: /etc/longshore/docker
           readOnly: true
         {{- end }}
+        {{- if $ca }}{{ include "longshore.ca.mount" $root | nindent 8 }}{{ end }}
   volumes:
+    {{- if $ca }}{{ include "longshore.ca.volume" $root | nindent 4 }}{{ end }}
     - name: docker
       hostPath: {path: {{ dir $worker.docker.socket }}, type: Directory}
     - name: state

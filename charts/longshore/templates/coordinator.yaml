@@ -1,5 +1,7 @@
 {{- $database := include "longshore.databaseSecret" . }}
 {{- $key := include "longshore.keySecret" . }}
+{{- $tls := include "longshore.tlsSecret" . }}
+{{- $ca := and $database (include "longshore.caKey" .) }}
 {{- $state := include "longshore.stateVolume" . }}
 apiVersion: v1
 kind: Service
@@ -85,6 +87,13 @@ spec:
             {{- if $key }}
             - --secrets-key=/etc/longshore/secrets-key
             {{- end }}
+            {{- if $tls }}
+            - --tls-cert=/etc/longshore-tls/tls.crt
+            - --tls-key=/etc/longshore-tls/tls.key
+            {{- end }}
+            {{- if .Values.auth.strictWorkers }}
+            - --strict-workers
+            {{- end }}
           env: {{- include "longshore.env" . | nindent 12 }}
             {{- with .Values.coordinator.keep }}
             - name: LONGSHORE_KEEP
@@ -110,8 +119,9 @@ spec:
             # The Service sends requests to any coordinator, and a standby forwards some of them to the leader at this URL.
             # It has a DNS name, since an IPv6 address would need brackets.
             - name: LONGSHORE_ADVERTISE
-              value: http://$(POD_NAME).{{ include "longshore.fullname" . }}-coordinators.{{ .Release.Namespace }}.svc:{{ .Values.coordinator.port }}
+              value: {{ include "longshore.scheme" . }}://$(POD_NAME).{{ include "longshore.fullname" . }}-coordinators.{{ .Release.Namespace }}.svc:{{ .Values.coordinator.port }}
             {{- end }}
+            {{- if $ca }}{{ include "longshore.ca.env" . | nindent 12 }}{{ end }}
             {{- with .Values.coordinator.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             - name: http
@@ -132,7 +142,22 @@ spec:
               mountPath: /etc/longshore
               readOnly: true
             {{- end }}
+            {{- if $tls }}
+            # Without subPath, so that a renewed certificate reaches the running coordinator.
+            - name: tls
+              mountPath: /etc/longshore-tls
+              readOnly: true
+            {{- end }}
+            {{- if $ca }}{{ include "longshore.ca.mount" . | nindent 12 }}{{ end }}
       volumes:
+        {{- if $ca }}{{ include "longshore.ca.volume" . | nindent 8 }}{{ end }}
+        {{- if $tls }}
+        - name: tls
+          secret:
+            secretName: {{ quote $tls }}
+            defaultMode: 0440
+            items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]
+        {{- end }}
         {{- if $key }}
         - name: secrets-key
           secret:

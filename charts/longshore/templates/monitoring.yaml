@@ -15,6 +15,16 @@ spec:
       # The coordinator serves its metrics only with a token.
       authorization:
         credentials: {{- include "longshore.tokenKey" . | nindent 10 }}
+      {{- with include "longshore.tlsSecret" . }}
+      scheme: https
+      tlsConfig:
+        # Prometheus connects to a pod's address, which no certificate names.
+        serverName: {{ include "longshore.fullname" $ }}-coordinator
+        {{- if include "longshore.caKey" $ }}
+        ca:
+          secret: {name: {{ quote . }}, key: {{ include "longshore.caKey" $ | quote }}}
+        {{- end }}
+      {{- end }}
     - port: metrics
       interval: {{ .Values.metrics.podMonitor.interval }}
 {{- end }}

@@ -1,4 +1,5 @@
 {{- if .Values.tests.enabled }}
+{{- $ca := include "longshore.caKey" . }}
 # Passes only if the Service, the token, the broker, and a worker and an Engine of each pool work.
 apiVersion: v1
 kind: Pod
@@ -46,6 +47,7 @@ spec:
         - name: LONGSHORE_TOKEN
           valueFrom:
             secretKeyRef: {{- include "longshore.tokenKey" . | nindent 14 }}
+        {{- if $ca }}{{ include "longshore.ca.env" . | nindent 8 }}{{ end }}
       resources:
         requests: {cpu: 10m, memory: 32Mi}
         limits: {memory: 128Mi}
@@ -57,7 +59,9 @@ spec:
         - name: pipeline
           mountPath: /etc/longshore
           readOnly: true
+        {{- if $ca }}{{ include "longshore.ca.mount" . | nindent 8 }}{{ end }}
   volumes:
+    {{- if $ca }}{{ include "longshore.ca.volume" . | nindent 4 }}{{ end }}
     - name: pipeline
       downwardAPI:
         items:
