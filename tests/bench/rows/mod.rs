@@ -5,6 +5,7 @@ mod chain;
 mod commit;
 mod commits;
 pub(crate) mod core_scale;
+mod download;
 mod fan;
 mod followers;
 mod handover;
@@ -60,6 +61,7 @@ pub(crate) enum Name {
     Followers,
     Submits,
     Batch,
+    Download,
 }
 
 impl Name {
@@ -104,6 +106,7 @@ impl Name {
             Self::Followers => followers::Followers::FIGURES,
             Self::Submits => submits::Submits::FIGURES,
             Self::Batch => batch::Batch::FIGURES,
+            Self::Download => download::Download::FIGURES,
         }
     }
 
@@ -136,6 +139,7 @@ impl Name {
             Self::Followers => measure::<followers::Followers>(testbed, runs).await,
             Self::Submits => measure::<submits::Submits>(testbed, runs).await,
             Self::Batch => measure::<batch::Batch>(testbed, runs).await,
+            Self::Download => measure::<download::Download>(testbed, runs).await,
         }
     }
 }

@@ -1,0 +1,138 @@
+//! Downloads through an allow list, and the same step with `network: bridge`.
+//!
+//! nginx and `longshore run` are in the Engine's network namespace. Both sides reach nginx at the bridge's address.
+
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use tokio::process::{Child, Command};
+
+use crate::client;
+use crate::failure::{Failure, Result};
+use crate::figure::{Figure, Goal};
+use crate::measure::Row;
+use crate::testbed::{self, Testbed};
+
+/// Has curl.
+const TOOLS: &str = "longshore-test/tools:latest";
+
+/// A large wheel or a small model.
+const LARGE_MB: u32 = 500;
+
+/// About as many and as large as the packages of a project for npm.
+const SMALL_FILES: u32 = 1000;
+const SMALL_BYTES: u32 = 100_000;
+
+pub(crate) struct Download {
+    testbed: Testbed,
+    dir: PathBuf,
+    address: String,
+    _nginx: Child,
+}
+
+const fn figure(name: &'static str, title: &'static str) -> Figure {
+    Figure { name, title, unit: "MB/s", baseline: "`network: bridge`", goal: Goal::RatioAtLeast(0.5), limit: None }
+}
+
+impl Row for Download {
+    const FIGURES: &'static [Figure] = &[
+        figure("download-https", "download of 500 MB through an allow list, with TLS"),
+        figure("download-small", "the same for 1,000 files of 100 kB, 8 at once"),
+        figure("download-http", "download of 500 MB through an allow list, without TLS"),
+    ];
+
+    async fn set_up(testbed: &Testbed) -> Result<Self> {
+        let mut image = Command::new(longshore_tests::services::root().join("scripts/base-image.sh"));
+        testbed::output_of(image.args(["tools", TOOLS]).env("DOCKER_HOST", &testbed.engine)).await?;
+        let subnet = ["network", "inspect", "bridge", "--format", "{{(index .IPAM.Config 0).Subnet}}"];
+        let address = first_address(&testbed.docker_output(&subnet).await?)?;
+        let dir = testbed.work_dir("download")?;
+        let files = format!(
+            "head -c {LARGE_MB}000000 /dev/urandom >large; head -c {SMALL_BYTES} large >small; \
+             openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=bench -keyout key -out certificate"
+        );
+        testbed::output_of(Command::new("sh").args(["-ec", &files]).current_dir(&dir)).await?;
+        std::fs::write(dir.join("nginx.conf"), nginx_settings(&dir, &address))?;
+        let mut nginx = beside_engine(testbed, &dir);
+        nginx.args(["nginx", "-e", "nginx.log", "-c", "nginx.conf", "-p"]).arg(&dir);
+        let nginx = nginx.stdin(Stdio::null()).kill_on_drop(true).spawn()?;
+        let listens = async || Ok(dir.join("nginx.pid").exists().then_some(()));
+        client::until("nginx listens", Duration::from_millis(50), Duration::from_mins(1), listens).await?;
+        Ok(Self { testbed: testbed.clone(), dir, address, _nginx: nginx })
+    }
+
+    async fn ours(&mut self) -> Result<Vec<f64>> {
+        self.rates(&format!("{{allow: [{}]}}", self.address)).await
+    }
+
+    async fn baseline(&mut self) -> Result<Vec<f64>> {
+        self.rates("bridge").await
+    }
+
+    fn settings(&self) -> String {
+        "the same step, in which curl saves the files; from nginx on the same cores; by the step's own clock".to_owned()
+    }
+
+    async fn finish(self) -> Result<()> {
+        Ok(())
+    }
+}
+
+impl Download {
+    /// Runs the step, which prints the nanoseconds of each download.
+    async fn rates(&self, network: &str) -> Result<Vec<f64>> {
+        let Self { testbed, dir, address, .. } = self;
+        let file = format!(
+            "name: download
+steps:
+  - name: s
+    image: {TOOLS}
+    network: {network}
+    workdir: /tmp
+    run: |
+      get() {{ began=$(date +%s%N); curl -fksS \"$@\"; echo took $(($(date +%s%N) - began)); rm got*; }}
+      get -o got https://{address}/large
+      get -o 'got#1' --parallel --parallel-max 8 'https://{address}/small?[1-{SMALL_FILES}]'
+      get -o got http://{address}/large
+"
+        );
+        std::fs::write(dir.join("download.yaml"), file)?;
+        let mut run = beside_engine(testbed, dir);
+        run.arg(longshore_tests::binary::longshore()).env("LONGSHORE_STATE", dir.join("state"));
+        run.args(["run", "download.yaml", "--docker", &testbed.engine, "--network-allow", address]);
+        let printed = testbed::output_of(&mut run).await?;
+        let nanoseconds = printed.lines().filter_map(|line| line.split_once("took ")?.1.parse::<f64>().ok());
+        let megabytes = [LARGE_MB, SMALL_FILES * SMALL_BYTES / 1_000_000, LARGE_MB];
+        Ok(nanoseconds.zip(megabytes).map(|(nanoseconds, size)| f64::from(size) * 1e9 / nanoseconds).collect())
+    }
+}
+
+/// The bridge's own.
+fn first_address(subnet: &str) -> Result<String> {
+    let network =
+        subnet.split_once(".0/").ok_or_else(|| Failure::new(format!("the bridge has the subnet {subnet}")))?;
+    Ok(format!("{}.1", network.0))
+}
+
+/// Takes the program as its next argument.
+fn beside_engine(testbed: &Testbed, dir: &Path) -> Command {
+    let mut command = Command::new("nsenter");
+    command.args(["--net", "--target", &testbed.engine_pid.to_string()]).current_dir(dir);
+    for proxy in ["HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY"] {
+        command.env_remove(proxy).env_remove(proxy.to_lowercase());
+    }
+    command
+}
+
+/// One process, which ends when it is killed.
+fn nginx_settings(dir: &Path, address: &str) -> String {
+    format!(
+        "daemon off; master_process off; pid nginx.pid; events {{}}
+http {{
+  access_log off; sendfile on; ssl_certificate certificate; ssl_certificate_key key;
+  server {{ listen {address}:80; listen {address}:443 ssl; root \"{}\"; }}
+}}",
+        dir.display()
+    )
+}
