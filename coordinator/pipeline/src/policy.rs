@@ -40,6 +40,10 @@ pub fn parse_policy(file_name: &str, text: &str) -> Result<Policy, PipelineError
 }
 
 fn read(text: &str, diagnostics: &mut Diagnostics) -> Option<Policy> {
+    if text.trim().is_empty() {
+        diagnostics.add(Diagnostic::new("the file is empty").hint("`pools: {}` allows everything"));
+        return None;
+    }
     let root = tree::parse(text, diagnostics)?;
     let value = shape::node(&root, &keys::schema_of::<Policy>(), "the policy", diagnostics)?;
     let mut check = |checked: Result<(), String>, span| {

@@ -7,7 +7,8 @@ use longshore_core::view::RunSummary;
 use longshore_protocol::RunId;
 use longshore_protocol::transfer::Location;
 
-use super::kept::{Engines, KeptRun};
+use super::journal::Engines;
+use super::kept::KeptRun;
 use super::references::References;
 use crate::history::{History, Owner};
 use crate::store::runs::{Cursor, RunFilter};

@@ -12,7 +12,7 @@ use sqlx::query_builder::Separated;
 use sqlx::sqlite::{SqliteConnectOptions, SqliteJournalMode};
 use sqlx::{Connection as _, QueryBuilder, Sqlite, SqliteConnection};
 
-use super::kept::{KeptRun, KeptSnapshot, Named};
+use super::kept::{KeptRun, KeptSnapshot, Named, Reading};
 use super::own_runs::CleanupError;
 use crate::blobs::{Blobs, StoredBlob};
 use crate::store::{StoreError, count, from_json, from_text, sql, to_json};
@@ -36,10 +36,6 @@ macro_rules! naming {
          UNION ALL SELECT place, goes FROM layers n CROSS JOIN chosen USING (run) WHERE n.blob = l.blob)"
     };
 }
-
-/// One reading of a run's journal.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Reading(i64);
 
 /// The blobs that exist, and the blobs and snapshots that runs name.
 #[derive(Debug, Default)]
