@@ -76,9 +76,12 @@ limits() {
     [ "$(value more-pids limits)" = "5000 $((64 * mib)) 0 50000 100000" ]
     [ "$(value more-memory limits)" = "5000 $((128 * mib)) 0 50000 100000" ]
     [ "$(value more-cpus limits)" = "5000 $((128 * mib)) 0 75500 100000" ]
-    [ "$(value only-memory limits)" = "4194304 $((128 * mib)) 0 max 100000" ]
-    [ "$(value none-new limits)" = '4194304 max max max 100000' ]
-    [ "$(value none-reused limits)" = "4194304 $exbibyte $exbibyte max 100000" ]
+    local share
+    share=$(value none-new limits | cut -d' ' -f1)
+    ((512 <= share && share < 4194304))
+    [ "$(value only-memory limits)" = "$share $((128 * mib)) 0 max 100000" ]
+    [ "$(value none-new limits)" = "$share max max max 100000" ]
+    [ "$(value none-reused limits)" = "$share $exbibyte $exbibyte max 100000" ]
 }
 
 # uses STEP FIELD LEAST MOST: in MiB.

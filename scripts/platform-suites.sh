@@ -44,7 +44,8 @@ run_program() {
     local suite=${2##*/} began=$SECONDS failed=0 log
     local -a names
     suite=${3:-${suite%-*}}
-    mapfile -t names < <("$2" --list | sed -n "s/^\(${3:+$3::}.*\): test\$/\1/p")
+    # These Debians have no gVisor installed.
+    mapfile -t names < <("$2" --list | grep -v ::under_runsc:: | sed -n "s/^\(${3:+$3::}.*\): test\$/\1/p")
     [ ${#names[@]} -gt 0 ] || die "$2 has no tests in $suite"
     log=$logs/$suite.log
     say "$name: $suite"

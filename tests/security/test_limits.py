@@ -106,7 +106,7 @@ def test_without_a_setting_steps_go_before_worker_and_engine(longshore):
     longshore.run({"run": script}, flags=["--slots", 4])
     score, pids = map(int, longshore.ok("logs", "last", "s").split()[-2:])
     with open("/proc/sys/kernel/pid_max") as most:
-        assert score == 1000 and 512 <= pids < int(most.read()) / 4
+        assert score == 1000 and 4096 <= pids < int(most.read()) / 4
 
 
 def test_defaults_take_no_room(longshore):

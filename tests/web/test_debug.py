@@ -63,7 +63,7 @@ def test_a_terminal_has_its_size_its_signals_and_its_exit_code(up, failed):
     shell.expect_exact("these are the files that `test` failed with")
     shell.expect_exact("$ ")
     shell.sendline("echo $(cat fetched /built core) $MODE $TERM $(id -u) $(stty size) $(cat /proc/self/oom_score_adj)")
-    shell.expect_exact("fetched built core fast vt100 1000 31 97 0")
+    shell.expect_exact("fetched built core fast vt100 1000 31 97 1000")
     shell.setwinsize(40, 120)
     shell.sendline("until [ \"$(stty size)\" = '40 120' ]; do sleep 0.1; done; printf '\\0\\1re%s\\n' sized")
     shell.expect_exact("\0\1resized")

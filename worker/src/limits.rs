@@ -6,8 +6,8 @@ use longshore_protocol::capacity::{Size, millicpus};
 use longshore_protocol::job::{Resources, StepSpec};
 use longshore_protocol::observed::{LimitHit, LimitKind};
 
-/// A step's default `pids` is never lower: a parallel build with its linkers has some hundred threads.
-const PIDS_MIN: u32 = 512;
+/// A step's default `pids` is never lower: builds, browsers and JVMs have thousands of threads.
+const PIDS_MIN: u32 = 4096;
 
 /// The limits of one container. `None`: there is none.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -71,7 +71,7 @@ impl HostLimits {
     pub fn with_share_of_pids(mut self, slots: u32) -> Self {
         let read = |name| fs::read_to_string(format!("/proc/sys/kernel/{name}")).ok()?.trim().parse::<u32>().ok();
         let all = ["pid_max", "threads-max"].into_iter().filter_map(read).min();
-        let share = all.map(|all| (all / 4 * 3 / slots.max(1)).max(PIDS_MIN));
+        let share = all.map(|all| (all / 4 * 3 / slots.max(1)).max(PIDS_MIN.min(all / 2)));
         self.default.resources.pids = self.default.resources.pids.or(self.max.resources.pids).or(share);
         self
     }

@@ -82,7 +82,7 @@ impl Shells for DockerEngine {
 /// because an Engine before 23 can only change that after the start.
 fn wrapped(argv: &[String], terminal: Option<&Terminal>) -> Vec<String> {
     let size = terminal.map(|Terminal { size, .. }| format!("stty rows {} cols {};", size.rows, size.columns));
-    let prepare = format!("echo 0 > /proc/self/oom_score_adj; echo $$ > {PID_FILE}; {}", size.unwrap_or_default());
+    let prepare = format!("echo 1000 > /proc/self/oom_score_adj; echo $$ > {PID_FILE}; {}", size.unwrap_or_default());
     let script = format!("{{ {prepare} }} 2> /dev/null; exec \"$@\"");
     ["/bin/sh", "-c", &script, "sh"].map(str::to_owned).into_iter().chain(argv.iter().cloned()).collect()
 }

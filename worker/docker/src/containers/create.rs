@@ -1,5 +1,6 @@
 //! What a step's container is given, and what not. `docs/containers.md` describes this file, and gives the reasons.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bollard::models::{
@@ -48,13 +49,17 @@ const CAPABILITIES: [&str; 11] = [
     "SYS_CHROOT",       // chroot: package managers, sshd's tests
 ];
 
+/// Every container has a limit on its processes. That this host cannot keep one is said once.
+static LACKS_PIDS: AtomicBool = AtomicBool::new(false);
+
 /// Creates a container.
 pub(crate) async fn create(api: &Api, name: &str, body: ContainerCreateBody) -> Result<(), EngineError> {
     let options = CreateContainerOptionsBuilder::new().name(name).build();
-    let limits_pids = body.host_config.as_ref().is_some_and(|host| host.pids_limit != Some(NO_PIDS_LIMIT));
     let call = api.client().create_container(Some(options), body);
     let created = api.limited("create", CREATE, call).await?;
-    for warning in created.warnings.iter().filter(|text| limits_pids || !text.to_lowercase().contains("pids limit")) {
+    let is_news =
+        |text: &&String| !text.to_lowercase().contains("pids limit") || !LACKS_PIDS.swap(true, Ordering::Relaxed);
+    for warning in created.warnings.iter().filter(is_news) {
         tracing::warn!(container = name, warning, "the Engine ignores a part of the container's configuration");
     }
     Ok(())
