@@ -80,7 +80,7 @@ impl Row for Download {
 }
 
 impl Download {
-    /// Runs the step, which prints the nanoseconds of each download.
+    /// Runs the step, which prints how many hundredths of a second each download took.
     async fn rates(&self, network: &str) -> Result<Vec<f64>> {
         let Self { testbed, dir, address, .. } = self;
         let file = format!(
@@ -91,7 +91,8 @@ steps:
     network: {network}
     workdir: /tmp
     run: |
-      get() {{ began=$(date +%s%N); curl -fksS \"$@\"; echo took $(($(date +%s%N) - began)); rm got*; }}
+      now() {{ cut -d' ' -f1 /proc/uptime | tr -d .; }}
+      get() {{ began=$(now); curl -fksS \"$@\"; echo took $(($(now) - began)); rm got*; }}
       get -o got https://{address}/large
       get -o 'got#1' --parallel --parallel-max 8 'https://{address}/small?[1-{SMALL_FILES}]'
       get -o got http://{address}/large
@@ -102,9 +103,9 @@ steps:
         run.arg(longshore_tests::binary::longshore()).env("LONGSHORE_STATE", dir.join("state"));
         run.args(["run", "download.yaml", "--docker", &testbed.engine, "--network-allow", address]);
         let printed = testbed::output_of(&mut run).await?;
-        let nanoseconds = printed.lines().filter_map(|line| line.split_once("took ")?.1.parse::<f64>().ok());
+        let hundredths = printed.lines().filter_map(|line| line.split_once("took ")?.1.parse::<f64>().ok());
         let megabytes = [LARGE_MB, SMALL_FILES * SMALL_BYTES / 1_000_000, LARGE_MB];
-        Ok(nanoseconds.zip(megabytes).map(|(nanoseconds, size)| f64::from(size) * 1e9 / nanoseconds).collect())
+        Ok(hundredths.zip(megabytes).map(|(hundredths, size)| f64::from(size) * 100.0 / hundredths).collect())
     }
 }
 
