@@ -1,7 +1,6 @@
 //! Blobs: check, download, upload. A tenant has those whose content it has shown, or that its steps have made.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::body::{Body, HttpBody as _};
 use axum::extract::rejection::{PathRejection, QueryRejection};
@@ -14,20 +13,17 @@ use futures_util::StreamExt as _;
 use longshore_core::view::WorkerView;
 use longshore_protocol::BlobHash;
 use longshore_protocol::capabilities::Capability;
-use longshore_protocol::process::{spawn, wall_ms};
+use longshore_protocol::process::wall_ms;
 use schemars::JsonSchema;
 use serde::Deserialize;
-use tokio::time::timeout;
 
 use super::auth::Caller;
+use super::body_limit;
 use super::error::ApiError;
 use super::state::ApiState;
 use super::types::NewArchive;
 use crate::accounts::{Scope, Upload};
 use crate::blobs::BlobKind;
-
-/// How long a refused upload is still read. Closing the connection at once would lose the answer, which says why.
-const LINGER: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(super) struct Options {
@@ -201,7 +197,7 @@ impl ApiState {
                 Ok(hash)
             }
             Err(error) => {
-                spawn(timeout(LINGER, async move { while let Some(Ok(_)) = pieces.next().await {} }));
+                body_limit::discard(pieces);
                 Err(refusal.map_or(error, ApiError::TooLarge))
             }
         }
