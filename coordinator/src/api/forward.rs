@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::body::{Body, to_bytes};
+use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::Method;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, LOCATION, RETRY_AFTER, SET_COOKIE, WARNING};
@@ -10,6 +10,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 use super::auth::Caller;
+use super::body_limit;
 use super::error::ApiError;
 use super::forwarder::{ANSWER_MAX, FORWARDED, SendError};
 use super::state::ApiState;
@@ -38,8 +39,9 @@ pub(crate) async fn forward(State(state): State<Arc<ApiState>>, request: Request
     }
     let Some((forwarder, leader)) = state.other_leader().await else { return next.run(request).await };
     let (parts, body) = request.into_parts();
-    let Ok(body) = to_bytes(body, BODY_BYTES_MAX).await else {
-        return ApiError::TooLarge(format!("a request has at most {BODY_BYTES_MAX} bytes")).into_response();
+    let body = match body_limit::whole(body, BODY_BYTES_MAX).await {
+        Ok(body) => body,
+        Err(error) => return error.into_response(),
     };
     let sent = tokio::select! {
         biased;

@@ -128,7 +128,10 @@ impl Services for FakeEngine {
     }
 
     async fn service_log(&self, step: &ContainerName, service: &str, bytes_max: usize) -> Result<Vec<u8>, EngineError> {
-        let mut log = self.enter("service_log").await?.service(step, service)?.process.0.output();
+        let run = Arc::clone(&self.enter("service_log").await?.service(step, service)?.process.0);
+        run.kill.cancel();
+        run.over().await;
+        let mut log = run.output();
         Ok(log.split_off(log.len().saturating_sub(bytes_max)))
     }
 

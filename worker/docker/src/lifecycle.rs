@@ -90,7 +90,7 @@ async fn give_parents_of_mounts(parts: &Parts, spec: &ContainerSpec, user: &str)
 }
 
 pub(super) async fn retire(parts: &Parts, container: &ContainerName) -> Result<(), EngineError> {
-    shut_down(parts, container, containers::stop(&parts.api, container, Duration::ZERO)).await?;
+    shut_down(parts, container, containers::stop(&parts.api, container.as_str(), Duration::ZERO)).await?;
     parts.snapshots.hold(container, &parts.api.inspect(container.as_str()).await?.image.unwrap_or_default());
     Ok(())
 }

@@ -140,6 +140,8 @@ impl ServiceContainers {
         bytes_max: usize,
     ) -> Result<Vec<u8>, EngineError> {
         let name = step.service(service);
+        // The Engine copies output at its own pace. It has all of it only once it says that the container has ended.
+        containers::stop(&self.api, &name, Duration::ZERO).await?;
         let output = self.api.client().logs(&name, Some(LogsOptionsBuilder::new().stdout(true).stderr(true).build()));
         self.api.limited("logs", QUESTION, tail(output, bytes_max)).await.map_err(|error| errors::gone(error, &name))
     }

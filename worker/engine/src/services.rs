@@ -32,7 +32,8 @@ pub trait Services {
         service: &str,
     ) -> impl Future<Output = Result<Option<ServiceExit>, EngineError>> + Send;
 
-    /// The last `bytes_max` bytes of what a service has written to both streams. Nothing is masked.
+    /// Kills a service, and returns the last `bytes_max` bytes of all that it has written to both streams. Nothing is
+    /// masked.
     fn service_log(
         &self,
         step: &ContainerName,

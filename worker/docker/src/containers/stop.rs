@@ -23,7 +23,7 @@ const REMOVE: Duration = Duration::from_mins(2);
 const REMOVAL_PAUSE: Duration = Duration::from_millis(50);
 
 /// TERM, then KILL after `grace`. The API's own stop is not used: it sends the image's STOPSIGNAL.
-pub(crate) async fn stop(api: &Api, container: &ContainerName, grace: Duration) -> Result<(), EngineError> {
+pub(crate) async fn stop(api: &Api, container: &str, grace: Duration) -> Result<(), EngineError> {
     if !grace.is_zero() {
         if !signal(api, container, "SIGTERM").await? {
             return Ok(());
@@ -44,9 +44,9 @@ pub(crate) async fn stop(api: &Api, container: &ContainerName, grace: Duration) 
 }
 
 /// Returns whether the container was running.
-async fn signal(api: &Api, container: &ContainerName, signal: &str) -> Result<bool, EngineError> {
+async fn signal(api: &Api, container: &str, signal: &str) -> Result<bool, EngineError> {
     let options = KillContainerOptionsBuilder::new().signal(signal).build();
-    let call = api.client().kill_container(container.as_str(), Some(options));
+    let call = api.client().kill_container(container, Some(options));
     match api.limited("kill", QUESTION, call).await {
         Ok(()) => Ok(true),
         // 404: there is none. 409: it does not run.
@@ -56,10 +56,10 @@ async fn signal(api: &Api, container: &ContainerName, signal: &str) -> Result<bo
 }
 
 /// Waits until the container does not run any more. How it ended is for [`Running::exit`](longshore_engine::Running).
-async fn ended(api: &Api, container: &ContainerName) -> Result<(), EngineError> {
+async fn ended(api: &Api, container: &str) -> Result<(), EngineError> {
     use bollard::errors::Error as ClientError;
     let options = WaitContainerOptionsBuilder::new().condition("not-running").build();
-    match api.client().wait_container(container.as_str(), Some(options)).next().await {
+    match api.client().wait_container(container, Some(options)).next().await {
         Some(
             Ok(_)
             | Err(

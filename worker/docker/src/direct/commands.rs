@@ -42,7 +42,7 @@ impl Commands for Direct {
     }
 
     async fn stop(&self, container: &ContainerName, grace: Duration) -> Result<(), EngineError> {
-        containers::stop(&self.0, container, grace).await
+        containers::stop(&self.0, container.as_str(), grace).await
     }
 
     async fn extract(

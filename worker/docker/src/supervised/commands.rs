@@ -59,7 +59,7 @@ impl Commands for Supervisors {
     /// If the supervisor cannot do that, the Engine kills the container.
     async fn stop(&self, container: &ContainerName, grace: Duration) -> Result<(), EngineError> {
         let Some(supervised) = self.find(container.as_str()) else {
-            return containers::stop(&self.api, container, grace).await;
+            return containers::stop(&self.api, container.as_str(), grace).await;
         };
         let call = supervised.link.call(|answer| Request::Stop(grace, answer));
         match timeout(grace.saturating_add(KILLED), call).await {
@@ -67,7 +67,7 @@ impl Commands for Supervisors {
             Ok(Err(error)) => tracing::debug!(%container, %error, "the supervisor is lost: killing the container"),
             Err(_) => tracing::warn!(%container, "the supervisor does not end the command: killing the container"),
         }
-        containers::stop(&self.api, container, Duration::ZERO).await
+        containers::stop(&self.api, container.as_str(), Duration::ZERO).await
     }
 
     async fn extract(

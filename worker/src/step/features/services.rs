@@ -138,7 +138,7 @@ async fn wait_until_ready<E: Engine>(
     }
 }
 
-/// Reads the exits and logs of all services. Writes nothing, so it may be dropped half-way.
+/// Ends all services, and reads their exits and logs. Writes nothing, so it may be dropped half-way.
 pub(super) async fn read_all<E: Engine>(context: &Context<E>, task: &Task) -> Vec<Found> {
     let mut found = Vec::new();
     for Service { name, .. } in &task.job.spec.features.services {

@@ -49,6 +49,7 @@ pub async fn a_service_is_probed_read_and_removed<E: Engine>(bench: Bench<E>) {
     assert!(read(bench.start(&spec).await).await.text().contains("127.0.0.1\tdb\n"));
     assert_eq!(engine.service_exit(&spec.name, "db").await.unwrap(), None);
     assert_eq!(engine.service_log(&spec.name, "db", 100).await.unwrap(), b"up\n");
+    assert!(engine.service_exit(&spec.name, "db").await.unwrap().is_some(), "more output could follow");
     assert_eq!(bench.containers().await, std::slice::from_ref(&spec.name));
 
     engine.remove_services(&spec.name).await.unwrap();
