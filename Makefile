@@ -58,7 +58,7 @@ test-packages: ## installs by cargo, from the archive and from the Debian packag
 package: ## the release archive and the Debian package, in target/dist
 	@scripts/package.sh
 
-test-sim: ## 100,000 random schedules of faults in the simulator; SEED=n shows one, ROWS=short runs 4,000
+test-sim: ## 100,000 random schedules of faults in the simulator; SEED=n shows one, ROWS=short runs 1,500
 	@scripts/test-sim.sh $(or $(SEED),$(ROWS))
 
 test-released: ## the workers, clients and stored state of all releases with today's program

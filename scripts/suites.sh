@@ -20,7 +20,7 @@ short() {
 1 web              test-web
 2 platforms-short  test-platforms ROWS=short
 2 fleet-short      test-fleet ROWS=short
-2 security         test-security
+3 security         test-security
 3 sim-short        test-sim ROWS=short
 END
 }
@@ -106,6 +106,16 @@ install_ahead() {
     scripts/debian-root.sh trixie true
 }
 
+# Once more at the end, which is all that some CI systems keep of a long log.
+failures() {
+    local suite
+    for suite in $suites; do
+        [[ $(result_of "$suite") == FAILED* ]] || continue
+        say "why $suite failed:"
+        grep -E -A 12 'panicked at|^E  |^error' "$results/$suite.log" | cut -c1-300 | tail -n 60 || true
+    done
+}
+
 table() {
     local suite result seconds
     printf '\n%-16s %-8s %7s\n' suite result minutes
@@ -139,6 +149,7 @@ run_lane -
 wait
 for lane in $("$tier" | awk '$1 != "-" { print $1 }' | sort -u); do beside "lane-$lane" run_lane "$lane"; done
 wait
+failures
 report=$(table)
 echo "$report"
 [[ $report != *FAILED* ]] && [[ $part || $report != *'not run'* ]]

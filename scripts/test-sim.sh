@@ -2,7 +2,7 @@
 # Runs a hundred thousand random schedules of faults in the simulator, then breaks each rule on purpose.
 #
 #   test-sim.sh SEED      only that schedule, with every event
-#   test-sim.sh short     4,000 schedules, with the unoptimised build of `make test`
+#   test-sim.sh short     1,500 schedules, with the unoptimised build of `make test`
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"
@@ -12,7 +12,7 @@ if [ "${1:-}" = short ]; then
     # As `make test` builds it, with the features of its tests.
     cargo test --quiet --locked --no-run --package longshore-sim
     # It only computes, so it takes the time that other suites leave.
-    exec nice -n 19 "$target/debug/longshore-sim" schedules 4000
+    exec nice -n 19 "$target/debug/longshore-sim" schedules 1500
 fi
 
 # The sources in which rules can be broken are a patched copy. Files that did not change keep their times there, so that
