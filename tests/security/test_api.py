@@ -1,6 +1,7 @@
 """TLS, tokens, the audit log, and the limits on what is sent."""
 
 import gzip
+import json
 import os
 import shutil
 import socket
@@ -137,6 +138,24 @@ def step(keys):
     return "{name: p, steps: [{name: s, image: i, run: x, " + keys + "}]}"
 
 
+def listed(key, item, count):
+    return lambda: step(f"{key}: [{', '.join(item.replace('N', str(n)) for n in range(count))}]")
+
+
+def variables(count, size):
+    return "env: {" + ", ".join(f"V{n}: \"${{{{ 'x' * {size} }}}}\"" for n in range(count)) + "}"
+
+
+def all_wait_for_all():
+    first = {"name": "a", "image": "i", "run": "x", "matrix": {"a": list(range(5000))}}
+    second = first | {"name": "b", "needs": ["a"], "matrix": {"b": list(range(5000))}}
+    return json.dumps({"name": "p", "steps": [first, second]})
+
+
+def rows(keys=""):
+    return lambda: step(f"for_each: {{file: rows.gz{keys}}}")
+
+
 AXES = ", ".join(f"a{axis}: [0, 1, 2, 3, 4, 5, 6, 7, 8, 9]" for axis in range(9))
 # The file, the data file beside it, and the limit in the refusal.
 TOO_MUCH = {
@@ -144,13 +163,26 @@ TOO_MUCH = {
     "aliases": (laughs, None, "more than 16 MiB"),
     "nesting": (lambda: "[" * 500_000, None, "more than 32 levels"),
     "a matrix": (lambda: step(f"matrix: {{{AXES}}}"), None, "the limit is 10000"),
+    "edges": (all_wait_for_all, None, "200000"),
+    "all scripts": (lambda: step(f"matrix: {{a: {list(range(9000))}}}, {variables(8, 90_000)}"), None, "33554432"),
+    "a variable": (lambda: step(f"env: {{A: {'x' * 500_000}}}"), None, "131071"),
+    "an environment": (lambda: step(variables(20, 90_000)), None, "1048576"),
     "an expression's text": (lambda: step("env: {A: \"${{ 'x' * 9999999999 }}\"}"), None, "too large"),
-    "rows": (lambda: step("for_each: {range: 99999999999}"), None, "more than 10000000 rows"),
-    "a row": (
-        lambda: step("for_each: rows.gz"),
-        lambda: gzip.compress(b"x" * 10**8, 1) * 10,
-        "more than 1048576 bytes",
+    "sources": (listed("sources", "{path: ., target: /N}", 1000), None, "the limit is 100"),
+    "outputs": (listed("outputs", "fN", 1000), None, "the limit is 100"),
+    "secrets": (listed("secrets", "SN", 1000), None, "the limit is 100"),
+    "tmpfs": (
+        lambda: step(f"resources: {{tmpfs: { {f'/{n}': '1MiB' for n in range(1000)} }}}"),
+        None,
+        "the limit is 100",
     ),
+    "services": (listed("services", "{name: sN, image: i}", 1000), None, "the limit is 16"),
+    "caches": (listed("caches", "{key: kN, path: /N}", 1000), None, "the limit is 16"),
+    "rows": (lambda: step("for_each: {range: 99999999999}"), None, "more than 10000000 rows"),
+    "a row": (rows(), lambda: gzip.compress(b"x" * 10**8, 1) * 10, "more than 1048576 bytes"),
+    "a row's depth": (rows(), lambda: gzip.compress(b'{"a":' * 100_000), "more than 100 levels"),
+    "a row's key": (rows(", key: k"), lambda: gzip.compress(b'{"k": "' + b"x" * 1000 + b'"}'), "the limit is 256"),
+    "expansion": (rows(), lambda: gzip.compress((b'{"a": "' + b"x" * 999_990 + b'"}\n') * 30) * 100, "500 times"),
 }
 
 

@@ -91,6 +91,7 @@ pub(super) fn resolve(
         has_rows: false,
         head: None,
         heads: HashMap::new(),
+        text_bytes: 0,
     };
     // If there are cycles, the steps are still resolved to find their errors, in the order of the file.
     let order = order.unwrap_or_else(|| (0..raw.steps.len()).collect());
@@ -99,6 +100,7 @@ pub(super) fn resolve(
     for at in order {
         resolver.has_rows = with_rows[at];
         steps.extend(resolver.step(at, &nodes[at], &links[at], read.contains(&at)));
+        check_text_bytes(resolver.text_bytes, root, resolver.diagnostics)?;
     }
     // Without the steps that have errors, others would seem not to wait for what they do.
     if resolver.diagnostics.is_empty() {
@@ -160,7 +162,8 @@ fn check_text_bytes(bytes: usize, root: &Node, diagnostics: &mut Diagnostics) ->
     if bytes <= TEXT_BYTES_MAX {
         return Some(());
     }
-    let message = format!("scripts and environments have {bytes} bytes after expansion, the limit is {TEXT_BYTES_MAX}");
+    let message =
+        format!("scripts and environments have at least {bytes} bytes after expansion, the limit is {TEXT_BYTES_MAX}");
     let error = Diagnostic::new(message).at(root.place("steps"), "in these steps");
     diagnostics.add(error.hint("put long scripts into files of the `sources`"));
     None

@@ -38,6 +38,8 @@ pub(super) struct Resolver<'a> {
     pub(super) head: Option<StepName>,
     /// The head of each member so far.
     pub(super) heads: HashMap<StepName, StepName>,
+    /// Of the instances so far. A short template can give each of them a long text.
+    pub(super) text_bytes: usize,
 }
 
 impl<'a> Resolver<'a> {

@@ -30,7 +30,9 @@ impl Resolver<'_> {
         let names: Vec<String> = names.collect();
         let instance = |values: &Values| {
             self.computed = names.iter().filter(|name| !values.contains_key(*name)).cloned().collect();
-            self.instance(at, node, links, values)
+            let instance = self.instance(at, node, links, values)?;
+            self.text_bytes += instance.text_bytes();
+            (self.text_bytes <= limits::TEXT_BYTES_MAX).then_some(instance)
         };
         let mut instances: Vec<_> = expansion.instances.iter().map_while(instance).collect();
         self.computed.clear();
