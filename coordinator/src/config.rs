@@ -13,6 +13,7 @@ use crate::blobs::Bucket;
 use crate::error::CoordinatorError;
 use crate::history::History;
 use crate::retention::{Retention, SharedCleanup};
+use crate::sandboxes::SandboxConfig;
 use crate::secrets::SecretSource;
 use crate::shared_dir;
 use crate::store::Store;
@@ -63,6 +64,8 @@ pub struct Config {
     pub deliver_webhooks: bool,
     /// Where the secrets of steps are.
     pub secrets: SecretSource,
+    /// `None`: this coordinator serves no sandboxes.
+    pub sandboxes: Option<SandboxConfig>,
     /// Limits of the core.
     pub core: CoreConfig,
     /// How often the lease clock ticks (P8).
@@ -91,6 +94,7 @@ impl Config {
             limits: TenantLimits::default(),
             deliver_webhooks: false,
             secrets: SecretSource::None,
+            sandboxes: None,
             core: CoreConfig::default(),
             tick: TICK,
             metrics: None,

@@ -30,10 +30,11 @@ use crate::driver::request::{REQUESTS_MAX, Request};
 use crate::driver::{self, Shared, TermError};
 use crate::error::CoordinatorError;
 use crate::logs::chunks::ChunkFiles;
-use crate::page;
 use crate::retention::{Collector, OwnRuns};
+use crate::sandboxes::Sandboxes;
 use crate::store::epoch::RENEW;
 use crate::tls::Certificate;
+use crate::{e2b, page};
 
 /// How often a standby tries to take the epoch: six times while it lapses.
 const STANDBY_INTERVAL: Duration = Duration::from_millis(500);
@@ -49,6 +50,7 @@ pub struct Coordinator {
     driver: Shared,
     api: ApiState,
     collector: Option<Arc<Collector>>,
+    sandboxes: Option<Arc<Sandboxes>>,
     commands: mpsc::Receiver<Request>,
     leading: watch::Sender<bool>,
     listener: Option<TcpListener>,
@@ -127,14 +129,19 @@ impl Coordinator {
             .with_secrets(Arc::clone(&driver.secrets))
             .with_metrics(config.metrics);
         let holder = config.advertise.unwrap_or_else(|| format!("process {}", std::process::id()));
-        Ok(Self { driver, api, collector, commands, leading, listener, tls, holder, closing })
+        let sandboxes = config.sandboxes.map(|settings| Arc::new(Sandboxes::new(settings, api.clone())));
+        Ok(Self { driver, api, collector, sandboxes, commands, leading, listener, tls, holder, closing })
     }
 
     /// The HTTP API and the page, which can also be called in process. Requests that change something wait until this
     /// coordinator [runs](Self::run) and leads.
     pub fn router(&self) -> Router {
         let state = Arc::new(self.api.clone());
-        api::router(Arc::clone(&state)).merge(page::router(state))
+        let own = api::router(Arc::clone(&state)).merge(page::router(state));
+        match &self.sandboxes {
+            Some(sandboxes) => e2b::before(own, Arc::clone(sandboxes)),
+            None => own,
+        }
     }
 
     /// The address it listens on, if it has a port.
@@ -164,14 +171,16 @@ impl Coordinator {
         let cleanup = self.collector.take().map(|collector| {
             process::spawn(self.closing.clone().run_until_cancelled_owned(async move { collector.run().await }))
         });
+        let sandboxes =
+            self.sandboxes.take().map(|it| process::spawn(self.closing.clone().run_until_cancelled_owned(it.run())));
         let ended = self.lead_or_stand_by(&shutdown).await;
         self.closing.cancel();
         if let Some(server) = server {
             stop_server(server).await;
         }
         drop(upkeep.await);
-        if let Some(cleanup) = cleanup {
-            drop(cleanup.await);
+        for task in cleanup.into_iter().chain(sandboxes) {
+            drop(task.await);
         }
         self.driver.store.close().await;
         ended

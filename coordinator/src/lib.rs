@@ -12,7 +12,8 @@
 //!    [`history`].
 //!
 //! [`coordinator`] is the process that runs the API, the [`page`] and the driver. [`accounts`] says who may do what,
-//! and [`webhooks`] tell others what has settled. [`results`] exports and adds up those of rows.
+//! and [`webhooks`] tell others what has settled. [`results`] exports and adds up those of rows. [`sandboxes`] are runs
+//! that take calls, and [`e2b`] is the protocol of their clients.
 //! [`replay`] checks the read tables against the journal.
 //!
 //! Modules form layers, from `coordinator` down to `store`: lower ones do not import higher ones. Time is a value
@@ -27,6 +28,7 @@ pub mod blobs;
 mod config;
 mod coordinator;
 mod driver;
+mod e2b;
 mod error;
 pub mod format;
 pub mod history;
@@ -39,6 +41,7 @@ pub mod replay;
 pub mod results;
 pub mod retention;
 pub mod rows;
+pub mod sandboxes;
 mod secrets;
 mod shared_dir;
 pub mod sources;

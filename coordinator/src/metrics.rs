@@ -14,6 +14,17 @@ pub const METRICS: &[MetricDoc] = &[
         "Runs settled, by outcome.",
         &[("outcome", &["passed", "failed", "timed_out", "infra", "cancelled"])],
     ),
+    gauge("longshore_sandboxes", "Sandboxes, by state.", &[("state", &["running", "paused", "spare"])]),
+    counter(
+        "longshore_sandboxes_ended_total",
+        "Sandboxes that have ended, by cause. `lost` is the fleet's fault.",
+        &[("cause", &["killed", "timed_out", "failed", "lost"])],
+    ),
+    histogram(
+        "longshore_sandbox_start_seconds",
+        "From the request for a sandbox until it takes commands, by whether its container was started in advance.",
+        &[("container", &["spare", "new"])],
+    ),
     gauge("longshore_runs_open", "Runs that are not settled.", &[]),
     counter("longshore_steps_total", "Steps settled, by outcome.", &[("outcome", Outcome::WORDS)]),
     gauge("longshore_steps_open", "Steps that are not settled, by phase.", &[("phase", &PHASES)]),

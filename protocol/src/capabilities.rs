@@ -31,6 +31,8 @@ pub enum Capability {
     Gpus,
     /// It knows `sudo`, `resources.disk`, and the networks `internet` and `allow`. Since 0.3.0.
     Guards,
+    /// It serves sandboxes. Since 0.3.0.
+    Sandboxes,
     /// A name from a later version. No worker of this one has it.
     #[serde(other)]
     Unknown,
@@ -47,6 +49,7 @@ impl Capability {
             Self::Fresh => "`fresh`",
             Self::Gpus => "`resources.gpus`",
             Self::Guards => "`sudo`, `resources.disk`, or the network `internet` or `allow`",
+            Self::Sandboxes => "a sandbox",
             Self::Unknown => "something of a later version",
         }
     }

@@ -94,6 +94,9 @@ pub struct Hello {
     /// What it has for its steps. Workers before 0.3.0 send none.
     #[serde(default, skip_serializing_if = "Capacity::is_unknown")]
     pub capacity: Capacity,
+    /// How long its containers live without it, in seconds (P17). Workers before 0.3.0 do not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub orphan_secs: Option<u64>,
     /// The attempts that it adopted from its last incarnation, and those that had ended but were not settled.
     pub records: Vec<AttemptRecord>,
 }

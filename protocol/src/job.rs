@@ -220,8 +220,11 @@ pub enum Network {
 }
 
 impl Size {
-    /// The limits of a step and of its services.
+    /// The limits of a step and of its services. A sandbox mostly waits, so its processors do not count.
     pub fn of(step: &StepSpec) -> Self {
+        if let Some(sandbox) = &step.features.sandbox {
+            return Self { memory_bytes: sandbox.reserved_bytes, ..Self::NONE };
+        }
         let of = |resources: &Resources| Self {
             memory_bytes: resources.memory_bytes.unwrap_or(0),
             millicpus: resources.cpus.map_or(0, millicpus),

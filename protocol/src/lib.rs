@@ -42,6 +42,7 @@ pub mod http;
 pub mod ids;
 pub mod job;
 pub mod lease;
+pub mod link;
 pub mod metric;
 pub mod observed;
 pub mod outcome;

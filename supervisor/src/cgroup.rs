@@ -44,10 +44,15 @@ impl Groups {
     pub(crate) fn counts(&self) -> Counts {
         let read = |counter: &Counter, path: Option<&Path>| path.and_then(|path| counter.read(path)).unwrap_or(0);
         Counts {
-            oom_kills: read(&OOM_KILLS, self.memory.as_deref()),
+            oom_kills: self.oom_kills(),
             failed_forks: read(&FAILED_FORKS, self.pids.as_deref()),
             throttled: read(&THROTTLED, self.cpu.as_deref()),
         }
+    }
+
+    /// One of the [`counts`](Self::counts).
+    pub(crate) fn oom_kills(&self) -> u64 {
+        self.memory.as_deref().and_then(|path| OOM_KILLS.read(path)).unwrap_or(0)
     }
 
     pub(crate) fn knows_memory(&self) -> bool {

@@ -2,7 +2,6 @@
 
 use std::ops::RangeInclusive;
 use std::os::fd::{AsFd, OwnedFd};
-use std::path::Path;
 
 use longshore_supervisor::mask::Masker;
 use longshore_supervisor::wire::{
@@ -10,22 +9,26 @@ use longshore_supervisor::wire::{
     Status, Stop, Stream, Usage,
 };
 use rustix::io::Errno;
-use rustix::pipe::{PipeFlags, pipe_with};
-use rustix::process::Uid;
 
 use crate::cgroup::Groups;
 use crate::clock;
 use crate::directory::Owner;
+use crate::link::Link;
+use crate::pipes;
 use crate::prepare;
 use crate::provide::{self, Provided, SECRET_FAILED};
 use crate::proxy::Proxy;
 use crate::ring::Ring;
+use crate::sandbox::Sandbox;
 use crate::sys;
 use crate::watch::Watch;
 
 /// KILL is sent again after this. A process that survives it is inside a system call, and ends when that returns;
 /// another one may have been started through the Engine meanwhile.
 const KILL_AGAIN_MS: u64 = 100;
+
+/// The number of that signal.
+pub(crate) const KILL: u8 = 9;
 
 /// The memory in use is read this often: briefly at first, then after a tenth of the time so far.
 const SAMPLE_MS: RangeInclusive<u64> = 10..=100;
@@ -91,6 +94,8 @@ pub(crate) struct Command {
     watch: Watch,
     /// Until its processes are gone.
     pub(crate) proxy: Option<Proxy>,
+    /// In place of a first process, until its time is over or it is killed.
+    pub(crate) sandbox: Option<Box<Sandbox>>,
     /// Until its processes are gone.
     provided: Option<Provided>,
     /// Why its files are not as they should be, now that its secrets are gone.
@@ -104,7 +109,7 @@ pub(crate) struct Command {
 pub(crate) const STREAMS: [Stream; 2] = [Stream::Stdout, Stream::Stderr];
 
 impl Command {
-    pub(crate) fn start(start: &StartCommand, groups: &Groups, socket: &Path) -> Result<Self, CannotStart> {
+    pub(crate) fn start(start: &StartCommand, groups: &Groups, link: &Link) -> Result<Self, CannotStart> {
         let plan = prepare::prepare(start)?;
         let provided = Some(Provided::new(start, Owner { uid: plan.uid, gid: plan.gid })?);
         let io = |error: std::io::Error| CannotStart {
@@ -114,9 +119,9 @@ impl Command {
             fault: Fault::Container,
         };
         let null = prepare::dev_null().map_err(io)?;
-        let (out, out_end) = pipe(plan.uid).map_err(io)?;
-        let (err, err_end) = pipe(plan.uid).map_err(io)?;
-        let proxy = start.guards.proxy.then(|| Proxy::open(socket.with_file_name(PROXY_SOCKET))).transpose();
+        let (out, out_end) = pipes::for_output(plan.uid).map_err(io)?;
+        let (err, err_end) = pipes::for_output(plan.uid).map_err(io)?;
+        let proxy = start.guards.proxy.then(|| Proxy::open(link.path().with_file_name(PROXY_SOCKET))).transpose();
         let proxy = proxy.map_err(|error| CannotStart {
             id: start.id.clone(),
             exit: None,
@@ -127,10 +132,15 @@ impl Command {
         // Taken before the start, so that the reported time is never too short.
         let now = clock::boot_ms();
         let watch = Watch::begin(start, groups, now);
-        let pid = sys::spawn(&plan, stdio).map_err(|error| prepare::explain(start, &error))?;
+        let sandbox = start.guards.sandbox.then(|| Box::new(Sandbox::new(start, link, groups, now)));
+        let pid = match sandbox {
+            Some(_) => std::process::id(),
+            None => sys::spawn(&plan, stdio).map_err(|error| prepare::explain(start, &error))?,
+        };
         let secrets = start.secrets.iter().map(|secret| secret.value.as_str());
         let masker = (!start.secrets.is_empty()).then(|| Masker::new(secrets));
-        let source = |pipe| Source { pipe: Some(pipe), ring: Ring::default(), masker: masker.clone() };
+        let source =
+            |pipe| Source { pipe: sandbox.is_none().then_some(pipe), ring: Ring::default(), masker: masker.clone() };
         Ok(Self {
             id: start.id.clone(),
             pid,
@@ -146,9 +156,10 @@ impl Command {
             ran_ms: 0,
             processes_gone: false,
             usage: Usage::default(),
-            sample_at_ms: groups.knows_memory().then(|| now + SAMPLE_MS.start()),
+            sample_at_ms: (groups.knows_memory() && sandbox.is_none()).then(|| now + SAMPLE_MS.start()),
             watch,
             proxy,
+            sandbox,
             provided,
             damage: None,
             exit: None,
@@ -214,6 +225,8 @@ impl Command {
         if self.by == EndedBy::Itself {
             self.by = by;
         }
+        // Nothing reads what a sandbox's processes would do with their grace.
+        let (kill_at_ms, grace_ms) = if self.sandbox.is_some() { (0, 0) } else { (kill_at_ms, grace_ms) };
         if self.kill_at_ms.is_none() && grace_ms > 0 {
             sys::signal_all(libc::SIGTERM);
         }
@@ -228,7 +241,9 @@ impl Command {
         self.usage.user_ms += usage.user_ms;
         self.usage.system_ms += usage.system_ms;
         self.usage.max_rss_bytes = self.usage.max_rss_bytes.max(usage.max_rss_bytes);
-        if pid == self.pid {
+        if let Some(sandbox) = &mut self.sandbox {
+            sandbox.reaped(pid, status);
+        } else if pid == self.pid {
             self.main_status = Some(status);
             self.ran_ms = clock::boot_ms().saturating_sub(self.started_ms);
         }
@@ -249,7 +264,9 @@ impl Command {
         if self.main_status.is_some() {
             return None;
         }
-        let own = [Some(self.limit_at_ms), self.lease.map(|lease| lease.term_at_ms()), Some(self.watch.deadline_ms())];
+        let look_at_ms = self.watch.deadline_ms();
+        let look_at_ms = self.sandbox.as_ref().map_or(look_at_ms, |sandbox| sandbox.deadline_ms(look_at_ms));
+        let own = [Some(self.limit_at_ms), self.lease.map(|lease| lease.term_at_ms()), Some(look_at_ms)];
         let own = own.into_iter().flatten().filter(|_| !self.killed);
         own.chain(self.kill_at_ms).chain(self.sample_at_ms).min()
     }
@@ -291,7 +308,12 @@ impl Command {
                 self.terminate(EndedBy::Stopped, now_ms, 0);
             }
             self.enforce_deadlines(now_ms);
-            return;
+            let is_killed = self.killed;
+            if self.sandbox.take_if(|sandbox| is_killed || sandbox.is_over(now_ms)).is_none() {
+                return;
+            }
+            self.main_status = Some(if is_killed { Status::Signal(KILL) } else { Status::Code(0) });
+            self.ran_ms = now_ms.saturating_sub(self.started_ms);
         }
         if !self.processes_gone {
             self.processes_gone = !sys::signal_all(libc::SIGKILL);
@@ -348,16 +370,4 @@ impl Command {
             (None, None) => None,
         }
     }
-}
-
-/// The reading end does not block; the command's end does. That one belongs to the command's user, as a container
-/// runtime makes it: opening `/dev/stdout` opens the pipe again, which needs the permission.
-fn pipe(uid: u32) -> std::io::Result<(OwnedFd, OwnedFd)> {
-    let (mut reader, mut writer) = pipe_with(PipeFlags::CLOEXEC)?;
-    if uid != 0 && rustix::fs::fchown(&writer, Some(Uid::from_raw(uid)), None).is_err() {
-        // Under gVisor a pipe stays with whoever has made it.
-        (reader, writer) = sys::acting_as(uid, 0, || pipe_with(PipeFlags::CLOEXEC))?;
-    }
-    rustix::fs::fcntl_setfl(&reader, rustix::fs::OFlags::NONBLOCK)?;
-    Ok((reader, writer))
 }

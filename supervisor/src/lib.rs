@@ -1,6 +1,7 @@
 //! What the worker shares with the supervisor of its containers.
 //!
 //! - [`wire`]: the messages between them;
+//! - [`calls`]: what a coordinator asks of a sandbox;
 //! - [`injection`]: which files may be injected into a container;
 //! - [`extraction`]: which files a step hands out, and their tar;
 //! - [`mask`]: how secrets are hidden in output;
@@ -13,6 +14,7 @@
 #![forbid(unsafe_code)]
 
 pub mod attributes;
+pub mod calls;
 pub mod extraction;
 pub mod injection;
 pub mod mask;

@@ -3,7 +3,8 @@
 //! Read [`supervisor`], the loop, first. It talks to the worker through a [`link`], starts a [`command`] that was
 //! [`prepare`]d and [`provide`]d for, keeps its output in a [`ring`], [`unpack`]s tars, [`extract`]s files, and
 //! [`clean`]s the container for the next command. It keeps a [`watch`] on the command's limits, and may offer it a
-//! [`proxy`]. A second process of this program may [`probe`] a service.
+//! [`proxy`]. A command without a program of its own is a [`sandbox`]. A second process of this program may [`probe`] a
+//! service.
 //! There is one thread, for ever: when a step has filled the process table, nothing here needs a new entry to end it.
 
 mod cgroup;
@@ -18,12 +19,15 @@ mod incoming;
 mod key;
 mod link;
 mod mounts;
+mod pipes;
 mod prepare;
 mod probe;
 mod provide;
 mod proxy;
+mod relay;
 mod requests;
 mod ring;
+mod sandbox;
 mod supervisor;
 mod sys;
 mod unpack;

@@ -44,6 +44,8 @@ pub(crate) fn prepare(start: &StartCommand) -> Result<ExecPlan, CannotStart> {
         uid: identity.uid,
         gid: identity.gid,
         groups: identity.groups,
+        has_terminal: false,
+        keeps_orphans: false,
     })
 }
 

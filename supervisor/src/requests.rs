@@ -143,7 +143,7 @@ impl Supervisor {
         }
         self.baseline.note_scratch(&start.volumes);
         self.baseline.note_use();
-        match Command::start(start, &self.groups, self.link.path()) {
+        match Command::start(start, &self.groups, &self.link) {
             Ok(command) => {
                 let started = Started { id: start.id.clone(), pid: command.pid() };
                 self.link.send(&FromSupervisor::Started(started));

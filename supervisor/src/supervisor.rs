@@ -16,7 +16,7 @@ use crate::clock;
 use crate::command::{Command, STREAMS};
 use crate::link::Link;
 use crate::proxy::Proxy;
-use crate::sys::{self, Reaped, Signals};
+use crate::sys::{self, Ready, Reaped, Signals};
 
 /// Poll does not count the time that the host sleeps, and deadlines do. So the loop looks at the clock this often.
 const LOOK_MS_MAX: u64 = 60_000;
@@ -59,11 +59,11 @@ pub(crate) struct Supervisor {
 }
 
 /// What can be read without blocking.
-struct Ready {
+struct Readable {
     link: bool,
     streams: [bool; 2],
-    /// As the command's proxy numbers its sockets.
-    proxy: Vec<usize>,
+    /// Among the descriptors of the command's proxy and sandbox.
+    others: Ready,
 }
 
 impl Supervisor {
@@ -111,7 +111,10 @@ impl Supervisor {
             }
         }
         if let Some(proxy) = self.command.as_mut().and_then(|command| command.proxy.as_mut()) {
-            proxy.advance(&ready.proxy, &mut self.scratch);
+            proxy.advance(&ready.others, &mut self.scratch);
+        }
+        if let Some(sandbox) = self.command.as_mut().and_then(|command| command.sandbox.as_mut()) {
+            sandbox.advance(&ready.others, &self.groups, &mut self.scratch);
         }
         // One read a turn: a worker that sends without end must not keep the streams waiting.
         if ready.link && self.receive().is_err() {
@@ -133,7 +136,7 @@ impl Supervisor {
     }
 
     /// Polls until something can be read, or a deadline has come.
-    fn wait(&self) -> Ready {
+    fn wait(&self) -> Readable {
         let streams: [_; 2] = std::array::from_fn(|which| {
             // Not polled while its buffer is full: the end of a stream would wake the loop again and again.
             let command = self.command.as_ref()?;
@@ -157,13 +160,11 @@ impl Supervisor {
             fds.push(PollFd::new(pipe?, PollFlags::IN));
             Some(fds.len() - 1)
         });
-        let proxy = self.command.iter().flat_map(|command| &command.proxy).flat_map(Proxy::interest);
-        let proxy_at: Vec<_> = proxy
-            .map(|(number, socket, flags)| {
-                fds.push(PollFd::from_borrowed_fd(socket, flags));
-                (number, fds.len() - 1)
-            })
-            .collect();
+        let others_from = fds.len();
+        if let Some(Command { proxy, sandbox, .. }) = &self.command {
+            let others = proxy.iter().flat_map(Proxy::interest).chain(sandbox.iter().flat_map(|it| it.interest()));
+            fds.extend(others.map(|(descriptor, flags)| PollFd::from_borrowed_fd(descriptor, flags)));
+        }
         // An error is a signal that came between, or a lack of memory: either way there is another turn.
         let _ = poll(&mut fds, Some(&timespec(timeout_ms)));
         let is_ready = |at: usize| !fds[at].revents().is_empty();
@@ -171,10 +172,10 @@ impl Supervisor {
             self.signals.drain();
         }
         let readable = PollFlags::IN | PollFlags::HUP | PollFlags::ERR;
-        Ready {
+        Readable {
             link: link_at.is_some_and(|at| fds[at].revents().intersects(readable)),
             streams: streams_at.map(|at| at.is_some_and(|at| at_once || is_ready(at))),
-            proxy: proxy_at.into_iter().filter(|(_, at)| is_ready(*at)).map(|(number, _)| number).collect(),
+            others: Ready::of(&fds[others_from..]),
         }
     }
 

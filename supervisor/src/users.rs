@@ -26,6 +26,33 @@ pub(crate) fn find(user: &str) -> Result<Identity, String> {
     resolve(user, &read("/etc/passwd"), &read("/etc/group"))
 }
 
+/// The container's tables as they were when this was made.
+pub(crate) struct Names {
+    passwd: String,
+    group: String,
+}
+
+impl Names {
+    pub(crate) fn read() -> Self {
+        Self { passwd: read("/etc/passwd"), group: read("/etc/group") }
+    }
+
+    /// The number itself if it has no name.
+    pub(crate) fn of_user(&self, uid: u32) -> String {
+        name_in(&self.passwd, uid)
+    }
+
+    /// Likewise.
+    pub(crate) fn of_group(&self, gid: u32) -> String {
+        name_in(&self.group, gid)
+    }
+}
+
+fn name_in(text: &str, id: u32) -> String {
+    let id = id.to_string();
+    table(text).find(|fields| fields.get(2) == Some(&id.as_str())).map_or(id.clone(), |fields| fields[0].to_owned())
+}
+
 /// A missing file is an empty table. An earlier step may have put a pipe there: opening it must not block.
 fn read(path: &str) -> String {
     let mut bytes = Vec::new();

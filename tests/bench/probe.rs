@@ -68,6 +68,7 @@ impl Probe {
             slots: 1,
             version: "0".to_owned(),
             host: "probe".to_owned(),
+            orphan_secs: None,
             records: Vec::new(),
         };
         probe.report(Event::Hello(hello)).await?;

@@ -1,11 +1,13 @@
 //! A worker's configuration.
 
 use std::fmt;
+use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use longshore_engine::HostCache;
+use longshore_protocol::http::{for_address, is_loopback};
 use longshore_protocol::job::StepSpec;
 use longshore_protocol::secret::SecretValue;
 use longshore_protocol::{PoolName, WorkerId};
@@ -61,6 +63,7 @@ pub const SOURCES_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
 
 /// A worker's configuration.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent switches")]
 pub struct Config {
     /// The prefix of the fleet's queue names.
     pub prefix: String,
@@ -145,6 +148,8 @@ pub struct Config {
     pub drain: Duration,
     /// How long a stopping worker commits parked containers; zero if no worker will need them.
     pub leaving: Duration,
+    /// Whether sandboxes run on when the worker stops, for the next one to adopt (P34).
+    pub keeps_sandboxes: bool,
 }
 
 impl Config {
@@ -189,12 +194,15 @@ impl Config {
             orphan: ORPHAN,
             drain: DRAIN,
             leaving: LEAVING,
+            keeps_sandboxes: true,
         }
     }
 
     /// Makes a step what it is on this host.
     pub(crate) fn adapt(&self, step: &mut StepSpec) {
         self.limits.fill(step);
+        // A sandbox has it wherever it is allowed. Under another runtime it gains nothing.
+        step.features.shape.sudo &= step.features.sandbox.is_none() || self.runtime.is_none();
         if let Some(uid) = self.caches_of {
             for cache in &mut step.features.shape.caches {
                 cache.key = HostCache::key_of_user(&cache.key, uid);
@@ -215,6 +223,24 @@ pub struct Relay {
     pub url: String,
     /// Sent as a bearer token.
     pub token: Option<SecretValue>,
+}
+
+impl Relay {
+    /// A client for it. Following a redirect would send the token to another server.
+    pub(crate) fn client(&self) -> io::Result<reqwest::Client> {
+        let client = for_address(&self.url)?.redirect(reqwest::redirect::Policy::none());
+        let is_here = is_loopback(&reqwest::Url::parse(&self.url).map_err(io::Error::other)?);
+        if is_here { client.no_proxy() } else { client }.build().map_err(io::Error::other)
+    }
+
+    /// A request with its token.
+    pub(crate) fn post(&self, client: &reqwest::Client, path: &str) -> reqwest::RequestBuilder {
+        let request = client.post(format!("{}{path}", self.url.trim_end_matches('/')));
+        match &self.token {
+            Some(token) => request.bearer_auth(&token.0),
+            None => request,
+        }
+    }
 }
 
 /// How the worker reaches the coordinator's blob store.

@@ -15,7 +15,7 @@
 //! | module | what it does |
 //! |---|---|
 //! | [`process`] | starts and stops the worker, adopts, sweeps, obeys control messages |
-//! | `debug` | opens a shell among the files of a past step |
+//! | `debug`, `link` | open a shell among the files of a past step; carry the calls to sandboxes |
 //! | [`step`], `transfer` | run one attempt; move snapshots between hosts |
 //! | [`workspace`] | owns containers: acquires, commits, parks, resets and removes them |
 //! | [`output`], [`report`] | send output, events and heartbeats |
@@ -37,6 +37,7 @@ pub mod egress;
 pub mod error;
 mod files;
 mod limits;
+mod link;
 pub mod metrics;
 pub mod output;
 mod policy;

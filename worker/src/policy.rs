@@ -211,6 +211,8 @@ pub(crate) enum Cause {
     Shared,
     /// The worker stops.
     Leaving,
+    /// A sandbox is snapshotted, forked, or paused without its processes.
+    Sandbox,
 }
 
 impl Cause {

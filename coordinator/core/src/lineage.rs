@@ -1,7 +1,8 @@
-//! What a debug session needs of a run's journal (P31).
+//! What a debug session (P31) or a sandbox (P34) needs of a run's journal.
 
 use longshore_protocol::debug::{Lineage, PastStep};
 use longshore_protocol::event::AttemptId;
+use longshore_protocol::features::KeptFiles;
 use longshore_protocol::{ExecutionId, RunId};
 
 use super::decide::spec_of;
@@ -10,12 +11,8 @@ use super::state::{Run, State, StepFiles};
 
 /// A step and its ancestors, from the run's entries. The error is for people.
 pub fn lineage(id: RunId, step: ExecutionId, entries: &[(Millis, Entry)]) -> Result<Lineage, String> {
-    let mut state = State::default();
-    for (at, entry) in entries {
-        state.apply(entry, *at).map_err(|illegal| illegal.to_string())?;
-    }
-    let run = state.runs.get(&id).ok_or("the journal has no such run")?;
-    let index = run.find(&step).ok_or("the journal has no such step")?;
+    let state = replayed(entries)?;
+    let (run, index) = find(&state, id, step)?;
     let mut ancestors: Vec<usize> = std::iter::successors(run.parent(index), |step| run.parent(*step)).collect();
     ancestors.reverse();
     Ok(Lineage {
@@ -26,6 +23,35 @@ pub fn lineage(id: RunId, step: ExecutionId, entries: &[(Millis, Entry)]) -> Res
         ancestors: ancestors.into_iter().map(|step| past_step(run, step)).collect::<Result<_, _>>()?,
         step: past_step(run, index)?,
     })
+}
+
+/// The image that a step's files start from, and their snapshot if that outlives the run.
+pub fn kept_files(
+    id: RunId,
+    step: ExecutionId,
+    entries: &[(Millis, Entry)],
+) -> Result<(String, Option<KeptFiles>), String> {
+    let state = replayed(entries)?;
+    let (run, index) = find(&state, id, step)?;
+    let files = run.available_files(index).filter(|_| !run.has_ephemeral_files(index)).and_then(|files| {
+        let made_by = AttemptId { run: id, execution: files.execution, attempt: files.attempt };
+        let (snapshot, engine) = (files.snapshot.clone()?, files.engine.clone());
+        Some(KeptFiles { snapshot, made_by, engine, image: files.image, bytes: files.bytes })
+    });
+    Ok((run.image_name(index).reference, files))
+}
+
+fn replayed(entries: &[(Millis, Entry)]) -> Result<State, String> {
+    let mut state = State::default();
+    for (at, entry) in entries {
+        state.apply(entry, *at).map_err(|illegal| illegal.to_string())?;
+    }
+    Ok(state)
+}
+
+fn find(state: &State, id: RunId, step: ExecutionId) -> Result<(&Run, usize), &'static str> {
+    let run = state.runs.get(&id).ok_or("the journal has no such run")?;
+    Ok((run, run.find(&step).ok_or("the journal has no such step")?))
 }
 
 fn past_step(run: &Run, index: usize) -> Result<PastStep, String> {

@@ -36,7 +36,9 @@ pub enum Scope {
     Secrets,
     /// Open a shell among the files of the tenant's steps.
     Debug,
-    /// Download and upload blobs and serve debug sessions, as a worker does.
+    /// Create and use the tenant's sandboxes, and build their templates.
+    Sandbox,
+    /// Download and upload blobs and serve debug sessions and sandboxes, as a worker does.
     Worker,
     /// Everything: also tokens, webhooks, draining, and the runs of all tenants.
     Admin,

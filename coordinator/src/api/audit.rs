@@ -20,7 +20,7 @@ use crate::store::documents::{DocumentRange, Kind};
 
 impl ApiState {
     /// As [`command`](Self::command). Without tokens nobody is known, and nothing is noted.
-    pub(super) async fn audited<T>(
+    pub(crate) async fn audited<T>(
         &self,
         by: &Caller,
         (action, run, subject): (Action, Option<RunId>, String),

@@ -60,8 +60,14 @@ impl Caller {
         Ok(Self { grant, name, stored, known_by, only })
     }
 
+    /// The coordinator itself, when it goes on with what a tenant has asked for. The audit log has that already.
+    pub(crate) fn acting_for(tenant: &str) -> Self {
+        let (grant, only) = (Grant::new(tenant, [Scope::Sandbox]), Some(tenant.to_owned()));
+        Self { grant, name: String::new(), stored: None, known_by: KnownBy::Nothing, only }
+    }
+
     /// `None` if nobody is asked for a token.
-    pub(super) fn holder(&self) -> Option<Holder> {
+    pub(crate) fn holder(&self) -> Option<Holder> {
         let (grant, name, stored) = (self.grant.clone(), self.name.clone(), self.stored.clone());
         (self.known_by != KnownBy::Nothing).then_some(Holder { grant, name, stored })
     }
@@ -75,7 +81,7 @@ impl Caller {
     }
 
     /// The tenant for which it submits and keeps secrets. Ignoring that it asked for another would change the wrong one's.
-    pub(super) fn own_tenant(&self) -> Result<String, ApiError> {
+    pub(crate) fn own_tenant(&self) -> Result<String, ApiError> {
         if self.sees(&self.grant.tenant) {
             return Ok(self.grant.tenant.clone());
         }

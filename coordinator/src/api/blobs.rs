@@ -135,7 +135,7 @@ pub(super) async fn post_archive(
 
 impl ApiState {
     /// Renews a blob, if the tenant has it, and returns its size. Without tokens there is one tenant, which has all.
-    pub(super) async fn renew_blob(&self, tenant: &str, hash: &BlobHash) -> Result<Option<u64>, ApiError> {
+    pub(crate) async fn renew_blob(&self, tenant: &str, hash: &BlobHash) -> Result<Option<u64>, ApiError> {
         Ok(if self.tokens.is_empty() {
             self.blobs.renew(hash).await?
         } else {
@@ -143,7 +143,7 @@ impl ApiState {
         })
     }
 
-    pub(super) async fn give_blob(&self, tenant: &str, hash: &BlobHash) -> Result<(), ApiError> {
+    pub(crate) async fn give_blob(&self, tenant: &str, hash: &BlobHash) -> Result<(), ApiError> {
         if self.tokens.is_empty() { Ok(()) } else { Ok(self.blobs.add_tenant(tenant, hash).await?) }
     }
 
@@ -153,7 +153,7 @@ impl ApiState {
 
     /// The outputs of released workers look like their token's own uploads. So a token that may be theirs is limited only
     /// if the fleet is known to have none.
-    async fn limit_of(&self, caller: &Caller) -> Option<Upload> {
+    pub(crate) async fn limit_of(&self, caller: &Caller) -> Option<Upload> {
         let tenant = &caller.grant.tenant;
         let limit = self.limits.of(tenant).bytes?;
         if !self.strict_workers && caller.grant.allows(Scope::Worker) {
@@ -166,7 +166,7 @@ impl ApiState {
     }
 
     /// Stores a body, which must have this hash if one is given. Beyond the limit nothing more is written.
-    async fn receive(
+    pub(crate) async fn receive(
         &self,
         mut limit: Option<Upload>,
         hash: Option<&BlobHash>,

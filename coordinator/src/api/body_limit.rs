@@ -34,6 +34,6 @@ pub(crate) async fn whole(body: Body, bytes_max: usize) -> Result<Bytes, ApiErro
 }
 
 /// Reads a refused body for a while. Closing the connection at once would lose the answer, which says why.
-pub(super) fn discard(mut pieces: BodyDataStream) {
+pub(crate) fn discard(mut pieces: BodyDataStream) {
     spawn(timeout(LINGER, async move { while let Some(Ok(_)) = pieces.next().await {} }));
 }

@@ -15,7 +15,7 @@ use crate::tls::{self, Certificate};
 
 /// Marks a forwarded request, which is not forwarded again: two standbys that take each other for the leader would send
 /// it back and forth.
-pub(super) const FORWARDED: HeaderName = HeaderName::from_static("x-longshore-passed-on");
+pub(crate) const FORWARDED: HeaderName = HeaderName::from_static("x-longshore-passed-on");
 
 /// The headers that are forwarded: who sends the request, and what the body is.
 const FORWARDED_HEADERS: [HeaderName; 6] =
@@ -30,7 +30,7 @@ pub(super) const ANSWER_MAX: Duration = Duration::from_secs(10);
 /// Sends requests to the leader.
 #[derive(Clone, Debug)]
 pub(crate) struct Forwarder {
-    client: reqwest::Client,
+    pub(super) client: reqwest::Client,
     /// Our own URL: the store may still name this process as the leader.
     own: String,
 }

@@ -42,12 +42,20 @@ pub(super) async fn issue(
 
 impl ApiState {
     /// `None` if workers need no pass.
-    pub(super) async fn require_pass(&self, headers: &HeaderMap) -> Result<Option<WorkerPass>, ApiError> {
+    pub(crate) async fn require_pass(&self, headers: &HeaderMap) -> Result<Option<WorkerPass>, ApiError> {
         if !self.strict_workers {
             return Ok(None);
         }
         let text = headers.get(PASS_HEADER).and_then(|text| text.to_str().ok()).unwrap_or_default();
         WorkerPass::find(&*self.store, text, wall_ms()).await?.ok_or(ApiError::NoPass).map(Some)
+    }
+
+    /// Refuses a pass unless its key is that of the worker's current `hello`. Any token of a worker gets one for any name.
+    pub(crate) async fn check_current(&self, pass: &WorkerPass) -> Result<(), ApiError> {
+        let (worker, key, blob) = (pass.worker.clone(), pass.key.clone(), BlobHash::of(b""));
+        let is_current =
+            self.command(|reply| Request::MayRead { worker, key, blob, is_in_session: true, reply }).await?;
+        is_current.then_some(()).ok_or(ApiError::NoPass)
     }
 
     /// The refusal does not say whether the blob exists. It is no 404, which workers take for a loss.

@@ -47,12 +47,12 @@ pub(super) async fn show(State(state): State<Arc<ApiState>>) -> Result<Json<Poli
 }
 
 impl ApiState {
-    pub(super) async fn policy(&self) -> Result<Policy, ApiError> {
+    pub(crate) async fn policy(&self) -> Result<Policy, ApiError> {
         Ok(self.store.read(Kind::Policy, ID).await?.unwrap_or_default())
     }
 
     /// Refuses a pipeline that the policy does not allow. `describe` makes the message.
-    pub(super) async fn check_policy(
+    pub(crate) async fn check_policy(
         &self,
         tenant: &str,
         pipeline: &Pipeline,
@@ -77,6 +77,6 @@ impl ApiState {
 }
 
 /// For a pipeline whose file is not here.
-pub(super) fn by_step(breaches: &[StepBreach]) -> String {
+pub(crate) fn by_step(breaches: &[StepBreach]) -> String {
     breaches.iter().map(|it| format!("step {}: {}", it.step, it.breach.message)).collect::<Vec<_>>().join("\n")
 }

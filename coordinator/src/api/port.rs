@@ -39,7 +39,8 @@ pub(crate) struct Port {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Peer {
     address: SocketAddr,
-    lacks_tls: bool,
+    /// Whether it speaks TLS; `None` if the port does not.
+    tls: Option<bool>,
 }
 
 impl Port {
@@ -63,13 +64,13 @@ impl Listener for Port {
             };
             // Otherwise a small body waits until the client has acknowledged the headers, up to 40 ms.
             drop(stream.set_nodelay(true));
-            let Some(tls) = self.tls.clone() else { return (Either::Left(stream), Peer { address, lacks_tls: false }) };
+            let Some(tls) = self.tls.clone() else { return (Either::Left(stream), Peer { address, tls: None }) };
             self.handshakes.spawn(async move { timeout(HANDSHAKE_MAX, shake(tls, stream, address)).await.ok()?.ok() });
         }
     }
 
     fn local_addr(&self) -> io::Result<Peer> {
-        Ok(Peer { address: self.listener.local_addr()?, lacks_tls: false })
+        Ok(Peer { address: self.listener.local_addr()?, tls: None })
     }
 }
 
@@ -78,7 +79,7 @@ async fn shake(tls: TlsAcceptor, stream: TcpStream, address: SocketAddr) -> io::
     stream.peek(&mut first).await?;
     let lacks_tls = first != [HANDSHAKE];
     let connection = if lacks_tls { Either::Left(stream) } else { Either::Right(Box::new(tls.accept(stream).await?)) };
-    Ok((connection, Peer { address, lacks_tls }))
+    Ok((connection, Peer { address, tls: Some(!lacks_tls) }))
 }
 
 impl Connected<IncomingStream<'_, Port>> for Peer {
@@ -88,6 +89,10 @@ impl Connected<IncomingStream<'_, Port>> for Peer {
 }
 
 impl Peer {
+    pub(crate) fn has_tls(request: &Extensions) -> bool {
+        request.get::<ConnectInfo<Self>>().is_some_and(|peer| peer.tls == Some(true))
+    }
+
     /// `None` for a call within the process.
     pub(crate) fn address_of(request: &Extensions) -> Option<IpAddr> {
         request.get::<ConnectInfo<Self>>().map(|peer| peer.address.ip())
@@ -99,7 +104,7 @@ pub(crate) async fn require_tls(
     request: Request,
     next: Next,
 ) -> Result<Response, ApiError> {
-    if peer.lacks_tls && !matches!(request.uri().path(), "/healthz" | "/readyz") {
+    if peer.tls == Some(false) && !matches!(request.uri().path(), "/healthz" | "/readyz") {
         return Err(ApiError::NeedsTls);
     }
     Ok(next.run(request).await)

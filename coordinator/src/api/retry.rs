@@ -15,6 +15,7 @@ use super::auth::Caller;
 use super::error::ApiError;
 use super::state::ApiState;
 use super::types::RetryRequest;
+use super::types::SANDBOX_LABEL;
 use super::warnings::Lenient;
 use crate::accounts::Action;
 use crate::driver::request::Request;
@@ -37,7 +38,9 @@ impl ApiState {
         run: RunId,
         only: Vec<NotPassed>,
     ) -> Result<RunSummary, ApiError> {
-        self.own_run_of(caller, run).await?;
+        if self.own_run_of(caller, run).await?.summary.labels.contains_key(SANDBOX_LABEL) {
+            return Err(ApiError::NothingToRetry("a sandbox never runs again"));
+        }
         self.check_policy_again(run).await?;
         let deed = (Action::Retry, Some(run), String::new());
         self.audited(caller, deed, |reply| Request::Retry { run, only, reply }).await?.map_err(

@@ -37,7 +37,7 @@ pub(crate) struct ApiState {
     pub(crate) blobs: Blobs,
     pub(crate) chunks: ChunkFiles,
     pub(crate) tokens: Arc<Tokens>,
-    pub(super) limits: Arc<TenantLimits>,
+    pub(crate) limits: Arc<TenantLimits>,
     pub(super) strict_workers: bool,
     pub(super) guesses: Arc<Guesses>,
     pub(super) uploads: Uploads,
@@ -49,7 +49,7 @@ pub(crate) struct ApiState {
     pub(super) event_audiences: Arc<Audiences<Events>>,
     pub(super) part_audiences: Arc<Audiences<LogPart>>,
     /// `None` for a past run's file, which nobody writes.
-    pub(super) live: Option<Live>,
+    pub(crate) live: Option<Live>,
 }
 
 /// What exists only in a coordinator, beside a driver.
@@ -121,7 +121,7 @@ impl ApiState {
     }
 
     /// The forwarder and the leader's URL, if another coordinator leads and its URL is known.
-    pub(super) async fn other_leader(&self) -> Option<(Forwarder, String)> {
+    pub(crate) async fn other_leader(&self) -> Option<(Forwarder, String)> {
         let live = self.live.as_ref()?;
         if *live.leading.borrow() {
             return None;

@@ -51,6 +51,12 @@ pub(super) async fn submit(
     request: Result<Lenient<SubmitRequest>, ApiError>,
 ) -> Result<(StatusCode, Json<SubmittedRun>), ApiError> {
     let Lenient(SubmitRequest { run, pipeline }) = request?;
+    if pipeline.steps.iter().any(|step| step.spec.features.sandbox.is_some()) {
+        // It names a snapshot, which could be another tenant's.
+        return Err(ApiError::InvalidPipeline(
+            "`spec.extras.sandbox` must be empty: the coordinator fills it".to_owned(),
+        ));
+    }
     let (ticket, pipeline_hash) = (Ticket::of(caller, run, &headers)?, hash(&pipeline)?);
     Ok(answer(state.submit(ticket, pipeline, pipeline_hash).await?, &warnings))
 }
@@ -62,7 +68,7 @@ pub(super) fn answer((is_new, summary): (bool, RunSummary), warnings: &Warnings)
 
 impl ApiState {
     /// Returns whether the run is new. If the key is known, the run is the one that came with it first.
-    pub(super) async fn submit(
+    pub(crate) async fn submit(
         &self,
         ticket: Ticket,
         pipeline: Pipeline,
@@ -135,7 +141,7 @@ fn key_id(tenant: &str, key: &[u8]) -> Result<String, ApiError> {
 }
 
 /// The hash of a parsed request: spaces and unknown keys make no difference.
-pub(super) fn hash(request: &impl serde::Serialize) -> Result<String, ApiError> {
+pub(crate) fn hash(request: &impl serde::Serialize) -> Result<String, ApiError> {
     let json = serde_json::to_vec(request).map_err(|error| ApiError::BadRequest(error.to_string()))?;
     Ok(BlobHash::of(&json).to_string())
 }

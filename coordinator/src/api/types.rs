@@ -28,7 +28,7 @@ pub(super) const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub fn answer_timeout(path: &str, usual: Duration) -> Duration {
     match path.split('?').next() {
         Some("/v1/gc" | "/v1/snapshots" | "/v1/pipelines") => Duration::from_hours(1),
-        Some(path) if path.ends_with("/results/summary") => Duration::from_hours(1),
+        Some(path) if path.ends_with("/results/summary") || path.starts_with(E2B_API_PATH) => Duration::from_hours(1),
         _ => usual,
     }
 }
@@ -289,3 +289,12 @@ pub struct DeliveryList {
     /// If there are older ones: the `cursor` of the next page.
     pub next_cursor: Option<String>,
 }
+
+/// The label of a sandbox's run. Its value is the template.
+pub const SANDBOX_LABEL: &str = "longshore.sandbox";
+
+/// Below the coordinator's address: what E2B's clients take as `E2B_API_URL`.
+pub const E2B_API_PATH: &str = "/e2b";
+
+/// Likewise `E2B_SANDBOX_URL`.
+pub const E2B_SANDBOX_PATH: &str = "/e2b/sandbox";

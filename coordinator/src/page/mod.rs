@@ -3,7 +3,7 @@
 //! A page asks the same functions as the [API](crate::api), with the same [`Caller`](crate::api::auth::Caller). Its
 //! buttons are plain forms.
 //!
-//! * [`runs`], [`run`], [`step`], [`rows`], [`matrix`], [`workers`], [`submit`] and [`reference`] are the pages,
+//! * [`runs`], [`run`], [`step`], [`rows`], [`matrix`], [`sandboxes`], [`workers`], [`submit`] and [`reference`] are the pages,
 //!   [`session`] signs in and out;
 //! * [`progress`], [`failures`] and [`table`] are what rows and matrices have in common;
 //! * [`graph`], [`timeline`] and [`grid`] lay out the pictures of a run, [`status`] names states, [`usual`] compares
@@ -23,6 +23,7 @@ mod render;
 mod rows;
 mod run;
 mod runs;
+mod sandboxes;
 mod session;
 mod status;
 mod step;
@@ -61,6 +62,7 @@ pub(crate) fn router(state: Arc<ApiState>) -> Router {
             "/submit",
             get(submit::form).post(submit::submit).route_layer(from_fn_with_state(FORM_BYTES_MAX, body_limit::read)),
         )
+        .route("/sandboxes", get(sandboxes::list))
         .route("/workers", get(workers::list))
         .route("/workers/{worker}/drain", post(workers::drain::<true>))
         .route("/workers/{worker}/undrain", post(workers::drain::<false>))

@@ -52,6 +52,7 @@ static TEMPLATES: LazyLock<Environment<'static>> = LazyLock::new(|| {
         "matrix.html",
         "grid.html",
         "step.html",
+        "sandboxes.html",
         "workers.html",
         "submit.html",
         "sign-in.html",

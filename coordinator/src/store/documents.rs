@@ -30,6 +30,18 @@ pub enum Kind {
     Audit,
     /// The same for a cancel, under its run.
     Cancel,
+    /// A sandbox, from its start until a while after its end.
+    Sandbox,
+    /// What sandboxes start from, under one name and tag.
+    Template,
+    /// The build of a template.
+    TemplateBuild,
+    /// Files for such builds, by the name that their client has given them.
+    BuildFiles,
+    /// The permission to upload those.
+    BuildUpload,
+    /// A snapshot of a sandbox that is to be removed.
+    UnwantedSnapshot,
 }
 
 impl Kind {

@@ -131,6 +131,13 @@ pub(crate) struct CoordinatorArgs {
     #[arg(long, env = "LONGSHORE_STRICT_WORKERS", value_parser = super::switch)]
     pub(crate) strict_workers: bool,
 
+    /// Pool whose workers run sandboxes and build their templates
+    #[arg(long, env = "LONGSHORE_SANDBOX_POOL", value_name = "POOL", default_value = "default")]
+    pub(crate) sandbox_pool: PoolName,
+
+    #[command(flatten)]
+    pub(crate) sandboxes: super::sandboxes::ServedArgs,
+
     /// Speak TLS with this certificate and its chain, in PEM; it is read again when it changes
     #[arg(long, env = "LONGSHORE_TLS_CERT", value_name = "FILE", value_parser = OsStringValueParser::new().map(PathBuf::from))]
     pub(crate) tls_cert: Option<PathBuf>,

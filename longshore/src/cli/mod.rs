@@ -9,6 +9,7 @@ mod cleanup;
 mod daemons;
 mod guards;
 mod rows;
+mod sandboxes;
 mod secrets;
 mod service;
 
@@ -26,6 +27,7 @@ pub(crate) use self::cleanup::{GcArgs, KeepArgs, PinArgs, SnapshotsArgs};
 use self::daemons::SLOTS_MAX;
 pub(crate) use self::daemons::{CoordinatorArgs, FleetArgs, HealthArgs, LogFormat, PlaceArgs, WorkerArgs};
 pub(crate) use self::rows::{BatchArgs, ContainerArgs, RecordFormat, ResultsArgs, RowArgs, SelectArgs};
+pub(crate) use self::sandboxes::{ExecPlace, SandboxArgs, SandboxCommand};
 pub(crate) use self::secrets::{SecretArgs, SecretCommand};
 pub(crate) use self::service::{
     AuditArgs, DebugArgs, DrainArgs, PolicyArgs, PolicyCommand, TokenArgs, TokenCommand, UpArgs,
@@ -88,6 +90,8 @@ pub(crate) enum Command {
     Why(WhyArgs),
     /// Open a shell among the files that a step left or failed with
     Debug(DebugArgs),
+    /// Create and use sandboxes, or point E2B's SDKs at them
+    Sandbox(SandboxArgs),
     /// Retry the steps and rows of a run that did not pass, or resume an interrupted run
     Retry(RetryArgs),
     /// Cancel a run on a fleet, or some of its steps

@@ -11,6 +11,7 @@ use longshore_worker::config::FAILED_FOR;
 
 use super::capacity::{CapacityArgs, plain_gpus};
 use super::daemons::SLOTS_MAX;
+use super::sandboxes::ServedArgs;
 use super::{KeepArgs, Remote, RowArgs};
 
 #[derive(Args, Debug)]
@@ -44,6 +45,9 @@ pub(crate) struct UpArgs {
     pub(crate) failed_for: u64,
 
     #[command(flatten)]
+    pub(crate) sandboxes: ServedArgs,
+
+    #[command(flatten)]
     pub(crate) keep: KeepArgs,
 }
 
@@ -63,7 +67,7 @@ pub(crate) enum TokenCommand {
         /// What it is for
         name: String,
 
-        /// What it allows: read, submit, cancel, secrets, debug, worker, admin
+        /// What it allows: read, submit, cancel, secrets, debug, sandbox, worker, admin
         #[arg(long, value_name = "SCOPE,...", value_delimiter = ',', default_value = "read,submit,cancel")]
         scopes: Vec<Scope>,
 

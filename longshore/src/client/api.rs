@@ -55,6 +55,14 @@ impl Client {
         Self { transport }
     }
 
+    /// The address of a path, for other programs.
+    pub(crate) fn url_of(&self, path: &str) -> String {
+        match &self.transport {
+            Transport::Http { base, .. } => format!("{}{path}", base.as_str().trim_end_matches('/')),
+            Transport::Local(_) => path.to_owned(),
+        }
+    }
+
     /// Submits a resolved pipeline whose blobs are uploaded. Retries under the same id until the coordinator answers.
     pub(crate) async fn submit(&self, run: RunId, pipeline: &Pipeline) -> Result<(), ClientError> {
         let request = SubmitRequest { run: Some(run), pipeline: pipeline.clone() };
@@ -261,7 +269,7 @@ impl Client {
     }
 }
 
-async fn read<T: DeserializeOwned>(response: Response) -> Result<T, ClientError> {
+pub(super) async fn read<T: DeserializeOwned>(response: Response) -> Result<T, ClientError> {
     let body = response.bytes().await.map_err(|reason| ClientError::BadResponse { reason })?;
     serde_json::from_slice(&body).map_err(|error| ClientError::BadResponse { reason: error.to_string() })
 }

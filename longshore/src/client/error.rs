@@ -28,6 +28,9 @@ pub(crate) enum ClientError {
     /// A debug session ended without its last output.
     #[error("the connection of the session is lost ({reason}): its worker or the coordinator went away")]
     SessionLost { reason: String },
+    /// A command could not be started in a sandbox, or followed to its end.
+    #[error("{reason}")]
+    InSandbox { reason: String, is_users: bool },
     /// The response broke off, or does not come from a coordinator.
     #[error("cannot read the coordinator's response: {reason}")]
     BadResponse { reason: String },
@@ -44,7 +47,11 @@ impl ClientError {
         match self {
             Self::Transport(error) => matches!(error, TransportError::Unreachable { .. }),
             Self::Refused { status, .. } => status.is_server_error() || *status == StatusCode::TOO_MANY_REQUESTS,
-            Self::StepName { .. } | Self::Breaches { .. } | Self::TooOld { .. } | Self::SessionLost { .. } => false,
+            Self::StepName { .. }
+            | Self::Breaches { .. }
+            | Self::TooOld { .. }
+            | Self::SessionLost { .. }
+            | Self::InSandbox { .. } => false,
             Self::NotReady { .. } | Self::BadResponse { .. } => true,
         }
     }
@@ -54,6 +61,7 @@ impl ClientError {
         match self {
             Self::Transport(error) => !matches!(error, TransportError::Unreachable { .. }),
             Self::Refused { status, .. } => status.is_client_error() && *status != StatusCode::TOO_MANY_REQUESTS,
+            Self::InSandbox { is_users, .. } => *is_users,
             Self::StepName { .. } | Self::Breaches { .. } => true,
             Self::NotReady { .. } | Self::BadResponse { .. } | Self::TooOld { .. } | Self::SessionLost { .. } => false,
         }
@@ -78,7 +86,8 @@ impl ClientError {
             | Self::StepName { .. }
             | Self::Breaches { .. }
             | Self::BadResponse { .. }
-            | Self::SessionLost { .. } => None,
+            | Self::SessionLost { .. }
+            | Self::InSandbox { .. } => None,
         }
     }
 }
@@ -100,7 +109,17 @@ pub(super) async fn expect_success(response: Response) -> Result<Response, Clien
             message: "a proxy before the coordinator takes no upload of this size".to_owned(),
             hint: Some("raise its limit; in nginx: `client_max_body_size 0;`".to_owned()),
         },
-        // From a proxy, or the response to HEAD, which has no body.
-        Err(_) => ClientError::Refused { status, message: format!("the coordinator answers {status}"), hint: None },
+        Err(_) => {
+            // Else from a proxy, or the response to HEAD, which has no body.
+            let said = serde_json::from_slice(&body).map(|SandboxErrorBody { message }| message);
+            let message = said.unwrap_or_else(|_| format!("the coordinator answers {status}"));
+            ClientError::Refused { status, message, hint: None }
+        }
     })
+}
+
+/// What the routes of sandboxes answer instead of an [`ErrorBody`].
+#[derive(serde::Deserialize)]
+struct SandboxErrorBody {
+    message: String,
 }

@@ -11,6 +11,7 @@ pub(crate) mod events;
 pub(crate) mod feed;
 pub(crate) mod logs;
 mod results;
+pub(crate) mod sandboxes;
 pub(crate) mod stream;
 mod transport;
 

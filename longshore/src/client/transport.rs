@@ -47,6 +47,8 @@ pub(crate) struct Request {
 pub(crate) enum Payload {
     Empty,
     Json(Vec<u8>),
+    /// Its type is among the headers.
+    Bytes(Vec<u8>),
     /// The bytes of the value.
     Secret(SecretValue),
     /// This many bytes, streamed from the file's current position.
@@ -172,6 +174,7 @@ async fn send_http(
     builder = match request.payload {
         Payload::Empty => builder,
         Payload::Json(json) => builder.header(CONTENT_TYPE, "application/json").body(json),
+        Payload::Bytes(bytes) => builder.body(bytes),
         Payload::Secret(value) => builder.body(value.0),
         Payload::File(file, bytes) => {
             builder.header(CONTENT_LENGTH, bytes).body(reqwest::Body::wrap_stream(ReaderStream::new(file)))
@@ -200,6 +203,7 @@ async fn send_local(router: Router, request: Request) -> Response {
     let message = match request.payload {
         Payload::Empty => message.body(Body::empty()),
         Payload::Json(json) => message.header(CONTENT_TYPE, "application/json").body(Body::from(json)),
+        Payload::Bytes(bytes) => message.body(Body::from(bytes)),
         Payload::Secret(value) => message.body(Body::from(value.0)),
         Payload::File(file, bytes) => {
             message.header(CONTENT_LENGTH, bytes).body(Body::from_stream(ReaderStream::new(file)))

@@ -1,5 +1,6 @@
 //! A file for each command.
 
+mod attend;
 mod audit;
 mod backup;
 mod batch;
@@ -22,6 +23,7 @@ mod results;
 mod retry;
 mod row_name;
 mod run;
+mod sandbox;
 mod schema;
 mod secret;
 mod show;
@@ -56,6 +58,7 @@ pub(crate) async fn run(cli: Cli) -> Result<u8, Failure> {
         Command::Ls(args) => ls::run(&args, output).await,
         Command::Why(args) => why::run(&args, output).await,
         Command::Debug(args) => Box::pin(debug::run(args)).await,
+        Command::Sandbox(args) => Box::pin(sandbox::run(args, output)).await,
         Command::Retry(args) => Box::pin(retry::run(args, output)).await,
         Command::Cancel(args) => cancel::run(&args, output).await,
         Command::Replay(args) => replay::run(&args, output).await,

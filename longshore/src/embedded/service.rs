@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use longshore_coordinator::retention::{CleanupError, SharedCleanup};
 use longshore_coordinator::{Config as CoordinatorConfig, Coordinator, CoordinatorError, Tokens};
+use longshore_protocol::PoolName;
 use longshore_protocol::broker::Broker as _;
 use longshore_protocol::broker::memory::MemoryBroker;
 use longshore_protocol::process::watch;
@@ -106,6 +107,7 @@ fn coordinator_config(state: &StateDir, lock: &UpLock, args: &UpArgs) -> Result<
         listen: Some(args.listen),
         tokens: Tokens::default().with_admin(args.token.as_deref().unwrap_or_default()),
         deliver_webhooks: true,
+        sandboxes: Some(args.sandboxes.config(PoolName::default())),
         secrets: secrets::stored(Some(&lock.secrets_key()?))?,
         metrics: Some(metrics::install(&described, longshore_worker::BUCKETS)?),
         retention: Some(limits(args.keep)),
@@ -135,6 +137,8 @@ fn worker_config(state: &StateDir, args: &UpArgs, url: &str) -> Result<WorkerCon
         relay: Some(Relay { url: url.to_owned(), token: args.token.clone().map(SecretValue) }),
         // No other host could take its steps, and the Engine has the snapshots of `longshore run` too.
         watches_disk: false,
+        // Who stops `up` expects no container to stay.
+        keeps_sandboxes: false,
         caches_of: Some(state.user()),
         ..WorkerConfig::new(PREFIX, state.up().worker(), BlobSource::Dir(state.history().blobs()))
     })

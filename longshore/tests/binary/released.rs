@@ -127,6 +127,15 @@ fn format_8_has_what_was_observed_its_policy_and_its_audit_log() {
 }
 
 #[test]
+fn format_9_has_the_run_of_a_sandbox_and_its_snapshot() {
+    let sandbox = opened("format-9");
+    assert!(printed(&sandbox, &["replay", "last"]).contains("sandbox  same"));
+    let _up = Daemon::start(sandbox.with_docker(&["up", "--listen", "127.0.0.1:0"]));
+    let refused = stderr(&finish(sandbox.longshore(&["sandbox", "create", "kept:other"])));
+    assert!(refused.contains("not found") && !refused.contains("image"), "only the tag is unknown: {refused}");
+}
+
+#[test]
 fn a_missing_damaged_or_outdated_index_is_made_again() {
     let sandbox = opened("format-5");
     let (listed, index) = (printed(&sandbox, &["ls"]), sandbox.state().join("index.json"));

@@ -7,6 +7,7 @@ mod caches;
 mod egress;
 mod outputs;
 mod rows;
+mod sandboxes;
 mod secrets;
 mod services;
 mod shape;
@@ -22,6 +23,7 @@ pub use self::caches::CacheDir;
 pub use self::egress::{Egress, HostPattern, normal_host};
 pub use self::outputs::{Input, OutputFiles, Outputs, SERVICE_LOGS_DIR};
 pub use self::rows::{REPEAT_VARIABLE, ROW_BYTES_MAX, ROW_KEY_VARIABLE, ROW_VARIABLE, Row, UNSCORED_VALUE};
+pub use self::sandboxes::{KeptFiles, Sandbox};
 pub use self::secrets::SecretUse;
 pub use self::services::{Probe, Service};
 pub use self::shape::Shape;
@@ -79,6 +81,10 @@ pub struct Features {
     /// The row that it runs. The coordinator fills this.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub row: Option<Box<Row>>,
+    /// Set if it is a sandbox.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    pub sandbox: Option<Box<Sandbox>>,
 }
 
 impl Features {
@@ -89,6 +95,7 @@ impl Features {
             .with_if(self.builds().any(|build| !build.from.is_empty()), Capability::ChainedBuilds)
             .with_if(self.fresh, Capability::Fresh)
             .with_if(self.row.is_some(), Capability::Rows)
+            .with_if(self.sandbox.is_some(), Capability::Sandboxes)
             .with_if(self.egress.is_some() || self.disk_bytes.is_some() || self.shape.sudo, Capability::Guards)
     }
 
@@ -116,8 +123,9 @@ impl Features {
     }
 
     /// Whether the step can run in a container that was made for another one, and the reverse. Services have their
-    /// names in the container's `/etc/hosts`, and a container keeps its devices for life.
+    /// names in the container's `/etc/hosts`, and a container keeps its devices for life. A sandbox shares
+    /// with nobody.
     pub fn shares_containers(&self) -> bool {
-        self.services.is_empty() && self.shape.gpus == 0
+        self.services.is_empty() && self.shape.gpus == 0 && self.sandbox.is_none()
     }
 }

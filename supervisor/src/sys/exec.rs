@@ -21,6 +21,10 @@ pub(crate) struct ExecPlan {
     pub(crate) uid: u32,
     pub(crate) gid: u32,
     pub(crate) groups: Vec<u32>,
+    /// Whether its standard input is a terminal, which then controls its session.
+    pub(crate) has_terminal: bool,
+    /// Whether orphans among its descendants become its children, so that its whole tree can be found.
+    pub(crate) keeps_orphans: bool,
 }
 
 /// Why nothing was started.
@@ -138,6 +142,13 @@ unsafe fn enter(child: &Child<'_>) -> i32 {
             if libc::dup2(source, target) < 0 {
                 return AT_SETUP;
             }
+        }
+        if plan.has_terminal && libc::ioctl(0, libc::TIOCSCTTY, 0) < 0 {
+            return AT_SETUP;
+        }
+        if plan.keeps_orphans {
+            // Older gVisors refuse this. Orphans are then known by their session alone.
+            libc::prctl(libc::PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0);
         }
         // Still as root: the step's user may have a working directory that only root can enter.
         if libc::chdir(plan.workdir.as_ptr()) < 0 {

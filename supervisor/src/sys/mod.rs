@@ -5,7 +5,11 @@
 mod exec;
 mod ipc;
 mod process;
+mod ready;
+mod terminal;
 
 pub(crate) use exec::{ExecPlan, SpawnError, spawn};
 pub(crate) use ipc::{IpcKind, remove_ipc};
-pub(crate) use process::{Reaped, Signals, acting_as, close_on_exec_all, hide, reap, signal_all};
+pub(crate) use process::{Reaped, Signals, acting_as, close_on_exec_all, hide, in_child, reap, signal_all};
+pub(crate) use ready::Ready;
+pub(crate) use terminal::open_terminal;

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::mem::MaybeUninit;
-use std::os::fd::{AsFd, BorrowedFd, FromRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd, FromRawFd, OwnedFd};
 
 use longshore_supervisor::wire::{Status, Usage};
 use rustix::process::{DumpableBehavior, set_dumpable_behavior};
@@ -110,15 +110,37 @@ pub(crate) fn hide() {
 
 /// Closes inherited descriptors in every program that this process starts.
 pub(crate) fn close_on_exec_all() -> io::Result<()> {
-    for entry in std::fs::read_dir("/proc/self/fd")? {
-        let Some(fd) = entry?.file_name().to_str().and_then(|name| name.parse::<libc::c_int>().ok()) else { continue };
-        if fd > 2 {
-            // SAFETY: a number and a flag; of a descriptor that is not open the kernel says EBADF. The one that
-            // reads this directory has the flag already.
-            unsafe { libc::fcntl(fd, libc::F_SETFD, libc::FD_CLOEXEC) };
-        }
+    for fd in descriptors()? {
+        // SAFETY: a number and a flag; of a descriptor that is not open the kernel says EBADF.
+        unsafe { libc::fcntl(fd, libc::F_SETFD, libc::FD_CLOEXEC) };
     }
     Ok(())
+}
+
+/// Those that are open beside the three standard ones, and that of this listing.
+fn descriptors() -> io::Result<Vec<libc::c_int>> {
+    let names = std::fs::read_dir("/proc/self/fd")?.collect::<io::Result<Vec<_>>>()?;
+    Ok(names.iter().filter_map(|entry| entry.file_name().to_str()?.parse().ok()).filter(|fd| *fd > 2).collect())
+}
+
+/// Does some work in a copy of this process, and does not wait for it. The copy has no descriptor but `kept`, so `work`
+/// must use no other one that exists now.
+pub(crate) fn in_child(kept: BorrowedFd<'_>, work: impl FnOnce()) -> io::Result<()> {
+    // SAFETY: this process has one thread, so the child's memory is whole, and it may allocate.
+    match unsafe { libc::fork() } {
+        ..0 => Err(io::Error::last_os_error()),
+        0 => {
+            // Otherwise the input of a process would not end while this runs.
+            for fd in descriptors().unwrap_or_default().into_iter().filter(|fd| *fd != kept.as_raw_fd()) {
+                // SAFETY: their owners are in frames to which the child never returns.
+                unsafe { libc::close(fd) };
+            }
+            work();
+            // SAFETY: it takes a number, and runs no handler of the parent.
+            unsafe { libc::_exit(0) }
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Does something with the rights of another user. Not with `setfsuid`, which gVisor ignores. The real and the saved ids

@@ -30,6 +30,9 @@ pub struct Guards {
     pub processes: Option<u32>,
     /// Whether it finds a proxy at [`PROXY_PORT`].
     pub proxy: bool,
+    /// Whether it is a sandbox: no program is started, and the supervisor takes [calls](crate::calls) until its time is over.
+    /// No hello need announce this: a sandbox gets a new container, and so the supervisor of its own worker.
+    pub sandbox: bool,
 }
 
 impl Guards {

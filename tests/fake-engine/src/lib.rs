@@ -29,6 +29,7 @@ mod process;
 mod programs;
 mod provide;
 mod run;
+mod sandboxes;
 mod services;
 mod shell;
 mod shells;

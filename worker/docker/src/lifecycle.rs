@@ -48,10 +48,10 @@ async fn create_container(parts: &Parts, spec: &ContainerSpec) -> Result<Created
 }
 
 async fn create_supervised(parts: &Parts, spec: &ContainerSpec, image: &ImageInspect) -> Result<(), EngineError> {
+    // A sandbox would keep a namespace from steps for hours.
+    let may_share = spec.hosts.is_empty() && !spec.command.provided.sandbox && parts.supervisors.runtime().is_none();
     let joined = match spec.network {
-        Network::None if spec.hosts.is_empty() && parts.supervisors.runtime().is_none() => {
-            parts.namespaces.take(&spec.tenant, &spec.name).await
-        }
+        Network::None if may_share => parts.namespaces.take(&spec.tenant, &spec.name).await,
         Network::None | Network::Bridge => None,
     };
     let config = image.config.as_ref();

@@ -134,6 +134,7 @@ pub struct CommandSpec {
 
 /// What a command gets for as long as it runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent parts")]
 pub struct Provided {
     /// Supervised: variables and files. They are masked in its output, and neither the Engine nor a snapshot has them.
     pub secrets: Vec<Secret>,
@@ -156,6 +157,9 @@ pub struct Provided {
     /// Supervised: whether it finds a proxy at [`PROXY_PORT`](crate::PROXY_PORT) of its loopback, whose connections
     /// [arrive](super::Commands::connections) at the worker.
     pub proxy: bool,
+    /// Supervised: whether no program is started, and the supervisor takes [calls](super::Sandboxes::calls) instead. Its
+    /// container has a network of its own.
+    pub sandbox: bool,
 }
 
 /// A file to which a command appends, and which the worker reads afterwards.
@@ -192,12 +196,13 @@ impl Provided {
 
     /// Refuses what only a supervisor can provide.
     pub fn check_direct(&self) -> Result<(), EngineError> {
-        let has_guards = self.proxy || self.disk_bytes.is_some();
+        let has_guards = self.proxy || self.disk_bytes.is_some() || self.sandbox;
         if self.secrets.is_empty() && self.caches.iter().all(|cache| !cache.exclusive) && !has_guards {
             return Ok(());
         }
         Err(EngineError::CannotStart {
-            reason: "secrets, exclusive caches, a proxy and a limit on the disk need a supervisor".to_owned(),
+            reason: "sandboxes, secrets, exclusive caches, a proxy and a limit on the disk need a supervisor"
+                .to_owned(),
             exit: None,
         })
     }

@@ -19,6 +19,7 @@ pub mod locks;
 pub mod namespace_metrics;
 mod reuse;
 mod running;
+mod sandboxes;
 pub mod scratch;
 mod services;
 mod shell;
@@ -41,6 +42,7 @@ pub use self::images::Images;
 pub use self::layers::Layers;
 pub use self::reuse::{Cleaned, Reset, Reuse};
 pub use self::running::{Exit, ExitStatus, OUTPUT_PIECES_MAX, Piece, Running};
+pub use self::sandboxes::{Calls, Sandboxes};
 pub use self::services::{Probed, ServiceExit, Services};
 pub use self::shell::{Shell, Shells};
 pub use self::snapshots::Snapshots;
@@ -52,6 +54,7 @@ pub use self::snapshots::Snapshots;
 /// | [`Host`] | the worker's process |
 /// | [`Containers`], [`Reuse`], [`Snapshots`] | workspaces |
 /// | [`Commands`], [`Images`], [`Services`] | steps |
+/// | [`Sandboxes`] | steps that take calls |
 /// | [`Layers`] | transfers |
 /// | [`HostCaches`] | the cleanup of the disk |
 /// | [`Shells`] | debug sessions |
@@ -73,6 +76,7 @@ pub trait Engine:
     + HostCaches
     + Services
     + Shells
+    + Sandboxes
     + Clone
     + Send
     + Sync
@@ -91,6 +95,7 @@ impl<
         + HostCaches
         + Services
         + Shells
+        + Sandboxes
         + Clone
         + Send
         + Sync
@@ -103,6 +108,6 @@ impl<
 pub mod prelude {
     pub use crate::{
         Commands as _, Containers as _, Host as _, HostCaches as _, Images as _, Layers as _, Reuse as _,
-        Services as _, Shells as _, Snapshots as _,
+        Sandboxes as _, Services as _, Shells as _, Snapshots as _,
     };
 }

@@ -1,11 +1,11 @@
 //! Debug sessions (P31): a shell among the files of a past step. Nothing of one is recorded, reported or kept.
 //!
-//! [`restore`] gets the files together in a [`sandbox`], and [`shell`] runs the command of the [`user`] there. On a fleet,
+//! [`restore`] gets the files together in a [`scratch`] container, and [`shell`] runs the command of the [`user`] there. On a fleet,
 //! [`relay`] connects that user through the coordinator.
 
 pub(crate) mod relay;
 mod restore;
-mod sandbox;
+mod scratch;
 mod shell;
 mod user;
 
@@ -16,8 +16,8 @@ use longshore_protocol::process::random;
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
-use self::sandbox::Sandbox;
-pub(crate) use self::sandbox::sweep;
+use self::scratch::Scratch;
+pub(crate) use self::scratch::sweep;
 use self::user::{Failed, User};
 use crate::config::DEBUG_SESSIONS_MAX;
 use crate::state::context::Context;
@@ -42,19 +42,19 @@ pub(crate) async fn run<E: Engine>(
         context.config.limits.fill(&mut step.spec);
     }
     let user = User { outputs, stopping: context.shutdown.stopping.clone() };
-    let mut sandbox = Sandbox::new(context, session, &order.lineage);
+    let mut scratch = Scratch::new(context, session, &order.lineage);
     let served = async {
         let busy = |_| Failed(format!("worker {} has {DEBUG_SESSIONS_MAX} sessions already", context.id));
         let _permit = context.debug_sessions.try_acquire().map_err(busy)?;
         Box::pin(check_allowed(context, &order.lineage)).await?;
-        let missing = Box::pin(restore::restore(&mut sandbox, &order, &user)).await?;
-        Box::pin(shell::run(&mut sandbox, &order, &missing, &user, inputs)).await
+        let missing = Box::pin(restore::restore(&mut scratch, &order, &user)).await?;
+        Box::pin(shell::run(&mut scratch, &order, &missing, &user, inputs)).await
     };
     let last = match served.await {
         Ok(code) => DebugOutput::Exit { code },
         Err(Failed(reason)) => DebugOutput::Failed { reason },
     };
-    sandbox.clear().await;
+    scratch.clear().await;
     user.send(last).await;
 }
 

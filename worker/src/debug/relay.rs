@@ -7,8 +7,7 @@ use futures_util::TryStreamExt as _;
 use longshore_engine::Engine;
 use longshore_protocol::ExecutionId;
 use longshore_protocol::debug::{BATCH_MAX, DebugInput, DebugOutput, KEEP_ALIVE, LineReader, SILENCE_MAX};
-use longshore_protocol::http::{is_loopback, plain};
-use reqwest::{Client, Response, StatusCode, Url, redirect};
+use reqwest::{Client, Response, StatusCode};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -63,17 +62,13 @@ async fn receive(mut lines: LineReader, received: mpsc::Sender<DebugInput>) {
 /// The routes of one session.
 struct Link {
     client: Client,
-    url: String,
+    session: ExecutionId,
     relay: Relay,
 }
 
 impl Link {
     fn new(relay: Relay, session: ExecutionId) -> io::Result<Self> {
-        let url = format!("{}/v1/debug/{session}", relay.url.trim_end_matches('/'));
-        // Following a redirect would send the token to another server.
-        let client = plain().redirect(redirect::Policy::none());
-        let client = if is_loopback(&Url::parse(&url).map_err(io::Error::other)?) { client.no_proxy() } else { client };
-        Ok(Self { client: client.build().map_err(io::Error::other)?, url, relay })
+        Ok(Self { client: relay.client()?, session, relay })
     }
 
     /// Returns when all is sent, or the session is gone. Empty requests keep it alive, and find that out.
@@ -90,10 +85,7 @@ impl Link {
     }
 
     async fn post(&self, route: &str, outputs: &[DebugOutput]) -> io::Result<Response> {
-        let mut request = self.client.post(format!("{}/{route}", self.url)).json(outputs);
-        if let Some(token) = &self.relay.token {
-            request = request.bearer_auth(&token.0);
-        }
+        let request = self.relay.post(&self.client, &format!("/v1/debug/{}/{route}", self.session)).json(outputs);
         timeout(SILENCE_MAX, request.send()).await?.map_err(io::Error::other)
     }
 }

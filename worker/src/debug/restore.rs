@@ -6,7 +6,7 @@ use longshore_protocol::debug::{DebugOrder, Lineage, PastStep};
 use longshore_protocol::output::Stream;
 use tokio::sync::mpsc;
 
-use super::sandbox::Sandbox;
+use super::scratch::Scratch;
 use super::user::{Failed, User};
 use crate::disk::records::AttemptKey;
 use crate::state::context::Context;
@@ -14,14 +14,14 @@ use crate::state::pool::Waiting;
 use crate::step::features::{builds, inputs};
 use crate::step::image;
 
-/// Returns the steps that have not put their sources and inputs into the sandbox, oldest first.
+/// Returns the steps that have not put their sources and inputs into the session's container, oldest first.
 pub(super) async fn restore<'a, E: Engine>(
-    sandbox: &mut Sandbox<'_, E>,
+    scratch: &mut Scratch<'_, E>,
     order: &'a DebugOrder,
     user: &User,
 ) -> Result<Vec<&'a PastStep>, Failed> {
     let (lineage, step) = (&order.lineage, &order.lineage.step);
-    if start_from(sandbox, step, user).await? {
+    if start_from(scratch, step, user).await? {
         let how = if step.passed { "left" } else { "failed with" };
         user.note(format!("these are the files that `{}` {how}", step.name)).await;
         return Ok(Vec::new());
@@ -30,11 +30,11 @@ pub(super) async fn restore<'a, E: Engine>(
     let instead = parent.unwrap_or_else(|| "its image".to_owned());
     user.note(format!("no files of `{}` are kept here: starting from {instead}", step.name)).await;
     let mut kept = lineage.ancestors.len();
-    while kept > 0 && !start_from(sandbox, &lineage.ancestors[kept - 1], user).await? {
+    while kept > 0 && !start_from(scratch, &lineage.ancestors[kept - 1], user).await? {
         kept -= 1;
     }
     if kept == 0 {
-        sandbox.image = user.waits_for(find_image(sandbox.context, lineage, user)).await?;
+        scratch.image = user.waits_for(find_image(scratch.context, lineage, user)).await?;
     }
     let mut gone = &lineage.ancestors[kept..];
     while let [next, rest @ ..] = gone {
@@ -44,7 +44,7 @@ pub(super) async fn restore<'a, E: Engine>(
         }
         user.note(format!("running `{}` again, because its files are gone (--no-rebuild skips this)", next.name)).await;
         gone = rest;
-        if !rebuild(sandbox, next, user).await? {
+        if !rebuild(scratch, next, user).await? {
             user.note(format!("`{}` has failed this time: these are the files that it failed with", next.name)).await;
             break;
         }
@@ -53,19 +53,19 @@ pub(super) async fn restore<'a, E: Engine>(
 }
 
 /// Whether this host has a step's files: as a snapshot, or in the container that it failed in.
-async fn start_from<E: Engine>(sandbox: &mut Sandbox<'_, E>, step: &PastStep, user: &User) -> Result<bool, Failed> {
+async fn start_from<E: Engine>(scratch: &mut Scratch<'_, E>, step: &PastStep, user: &User) -> Result<bool, Failed> {
     if let Some(snapshot) = &step.snapshot
-        && user.waits_for(sandbox.context.find_image(snapshot.as_str())).await?.is_some()
+        && user.waits_for(scratch.context.find_image(snapshot.as_str())).await?.is_some()
     {
-        sandbox.image = snapshot.to_string();
+        scratch.image = snapshot.to_string();
         return Ok(true);
     }
-    let Some(failed) = sandbox.context.pool.retired(AttemptKey::of(&step.attempt)) else { return Ok(false) };
+    let Some(failed) = scratch.context.pool.retired(AttemptKey::of(&step.attempt)) else { return Ok(false) };
     let locked = failed.lock().await;
     let Waiting::Retired(_, container) = &*locked.container else { return Ok(false) };
-    if let Err(error) = sandbox.copy_from(container).await {
+    if let Err(error) = scratch.copy_from(container).await {
         user.note(format!("the files of `{}` cannot be copied: {error}", step.name)).await;
-        sandbox.clear().await;
+        scratch.clear().await;
         return Ok(false);
     }
     Ok(true)
@@ -104,11 +104,11 @@ fn obstacle(step: &PastStep, no_rebuild: bool) -> Option<&'static str> {
     obstacles.into_iter().find_map(|(applies, why)| applies.then_some(why))
 }
 
-/// Runs a step on the sandbox's files. Returns whether it has passed.
-async fn rebuild<E: Engine>(sandbox: &mut Sandbox<'_, E>, step: &PastStep, user: &User) -> Result<bool, Failed> {
-    let entrypoint = if step.spec.features.entrypoint { sandbox.entrypoint().await? } else { Entrypoint::default() };
-    let (context, command) = (sandbox.context, sandbox.command(step, &entrypoint).await);
-    let container = sandbox.container_for(step, &command).await?;
+/// Runs a step on the session's files. Returns whether it has passed.
+async fn rebuild<E: Engine>(scratch: &mut Scratch<'_, E>, step: &PastStep, user: &User) -> Result<bool, Failed> {
+    let entrypoint = if step.spec.features.entrypoint { scratch.entrypoint().await? } else { Entrypoint::default() };
+    let (context, command) = (scratch.context, scratch.command(step, &entrypoint).await);
+    let container = scratch.container_for(step, &command).await?;
     user.waits_for(inputs::inject_all(context, &container, &step.spec)).await?;
     let running = context.engine.start(&container, &command).await?;
     let ended = tokio::time::timeout(command.limit, show(running, user));

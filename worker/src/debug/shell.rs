@@ -1,4 +1,4 @@
-//! Runs the user's command in the sandbox, and carries its input and output.
+//! Runs the user's command in the session's container, and carries its input and output.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use longshore_protocol::debug::{DebugInput, DebugOrder, DebugOutput, PastStep};
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc;
 
-use super::sandbox::Sandbox;
+use super::scratch::Scratch;
 use super::user::{Failed, User};
 use crate::step::features::inputs::inject_all;
 
@@ -20,19 +20,19 @@ const DEFAULT_SHELL: &str = "command -v bash > /dev/null && exec bash; exec /bin
 
 /// Adds the sources and inputs of the `missing` steps first. Returns the exit code.
 pub(super) async fn run<E: Engine>(
-    sandbox: &mut Sandbox<'_, E>,
+    scratch: &mut Scratch<'_, E>,
     order: &DebugOrder,
     missing: &[&PastStep],
     user: &User,
     inputs: mpsc::Receiver<DebugInput>,
 ) -> Result<u8, Failed> {
-    let (context, step, request) = (sandbox.context, &order.lineage.step, &order.request);
+    let (context, step, request) = (scratch.context, &order.lineage.step, &order.request);
     // The container lives as long as its own command. The shell runs beside that, and must not find the passwords of
     // proxies in its environment.
     let wait = format!("PATH=$PATH:/usr/bin:/bin; exec env -i sleep {}", SESSION_MAX.as_secs());
     let waiting =
-        CommandSpec { argv: script(&wait), limit: SESSION_MAX, ..sandbox.command(step, &Entrypoint::default()).await };
-    let container = sandbox.container_for(step, &waiting).await?;
+        CommandSpec { argv: script(&wait), limit: SESSION_MAX, ..scratch.command(step, &Entrypoint::default()).await };
+    let container = scratch.container_for(step, &waiting).await?;
     for step in missing {
         user.waits_for(inject_all(context, &container, &step.spec)).await?;
     }

@@ -32,7 +32,7 @@ const NEXT_ADDRESS: Duration = Duration::from_millis(250);
 const LOOKUPS_MAX: usize = 4;
 
 pub(crate) struct Gate {
-    wanted: Egress,
+    wanted: Mutex<Egress>,
     config: EgressConfig,
     proxies: Matcher,
     /// Resolved for the first connection.
@@ -60,7 +60,11 @@ impl Gate {
         let proxies =
             Matcher::builder().all(of("all_proxy")).http(of("http_proxy")).https(of("https_proxy")).no(of("no_proxy"));
         let (proxies, lookups) = (proxies.build(), Arc::new(Semaphore::new(LOOKUPS_MAX)));
-        Self { wanted, config, proxies, fleet: OnceCell::new(), lookups, seen: Mutex::default() }
+        Self { wanted: Mutex::new(wanted), config, proxies, fleet: OnceCell::new(), lookups, seen: Mutex::default() }
+    }
+
+    pub(crate) fn allow(&self, wanted: Egress) {
+        *self.wanted.lock() = wanted;
     }
 
     pub(crate) fn seen(&self) -> Seen {
@@ -86,7 +90,7 @@ impl Gate {
         let refused =
             |why: String| NoConnection { status: StatusCode::FORBIDDEN, reason: format!("refused {target}: {why}") };
         // Before the lookup: a name can carry data to its server.
-        if !self.wanted.allows(host, *port) {
+        if !self.wanted.lock().allows(host, *port) {
             return Err(refused(format!("to reach it, add `{host}` to the step's `network.allow`")));
         }
         if self.config.denies(host, *port) {

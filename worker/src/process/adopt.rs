@@ -61,8 +61,7 @@ pub(super) async fn resume<E: Engine>(context: &Arc<Context<E>>, adopted: Adopte
             let _ = context.attempts.stop(attempt.key, StopReason::Cancelled(by));
         }
         context.sender_tasks.spawn(sender::run(Arc::clone(context), attempt.clone()));
-        let running = run::run(Arc::clone(context), record.job, attempt, found, Instant::now(), slot);
-        context.attempt_tasks.spawn(running);
+        run::spawn(context, record.job, attempt, found, (Instant::now(), slot), ());
     }
 }
 

@@ -34,7 +34,7 @@ use crate::state::stop::StopReason;
 use crate::step::claim;
 use crate::transfer::Orders;
 use crate::workspace::evict;
-use crate::{debug, metrics};
+use crate::{debug, link, metrics};
 
 /// How long a stopping worker sends what is queued. The rest is on its disk for the next incarnation.
 const FLUSH_MAX: Duration = Duration::from_secs(5);
@@ -231,6 +231,7 @@ async fn start<E: Engine>(
     // Before `hello` is confirmed: the answer to it may be that this incarnation is refused.
     tasks.spawn(control::run(Arc::clone(context), epoch, Orders::new(context, tasks), evictions));
     tasks.spawn(probe::run(Arc::clone(context)));
+    tasks.spawn(link::run(Arc::clone(context)));
     if context.blobs.store.pass.is_some() {
         tasks.spawn(token_watch::run(Arc::clone(context)));
     }
@@ -282,13 +283,14 @@ fn hello<E: Engine>(context: &Context<E>) -> Hello {
         key: Some(context.keys.public.clone()),
         capabilities: context.capabilities(),
         capacity: context.admission.capacity,
+        orphan_secs: Some(context.config.orphan.as_secs()),
         records: context.attempts.records(),
     }
 }
 
 /// Lets running steps finish for a limited time. No job is claimed any more; heartbeats and output continue.
 async fn drain<E: Engine>(context: &Context<E>) {
-    let steps = context.attempts.unfinished();
+    let steps = context.slots_taken();
     if steps == 0 || context.config.drain.is_zero() {
         return;
     }
@@ -304,9 +306,14 @@ async fn drain<E: Engine>(context: &Context<E>) {
 
 /// Stops the running steps, reports that, and waits for every task.
 async fn stop<E: Engine>(context: &Context<E>, tasks: &Tasks) {
+    if context.config.keeps_sandboxes {
+        context.shutdown.leaving.cancel();
+    }
     context.attempts.stop_all(&StopReason::Shutdown);
-    context.attempt_tasks.close();
-    context.attempt_tasks.wait().await;
+    for tasks in [&context.attempt_tasks, &context.sandbox_tasks] {
+        tasks.close();
+        tasks.wait().await;
+    }
     // No more events or output come. What is queued and spooled is sent, if there is a broker.
     context.shutdown.flushing.cancel();
     context.sender_tasks.close();

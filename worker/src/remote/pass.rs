@@ -57,7 +57,7 @@ impl Pass {
         self.answer.lock().is_some()
     }
 
-    pub(super) fn text(&self) -> Option<SecretValue> {
+    pub(crate) fn text(&self) -> Option<SecretValue> {
         self.answer.lock().as_ref()?.pass.clone()
     }
 

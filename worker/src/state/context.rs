@@ -24,6 +24,7 @@ use super::pool::Pool;
 use super::rate_limit::RateLimit;
 use super::rebuilt::Rebuilt;
 use super::reporter::{self, EventQueue, Reporter};
+use super::sandboxes::Sandboxes;
 use super::secrets::KeyPair;
 use super::snapshots::Snapshots;
 use crate::blobs::Blobs;
@@ -59,6 +60,7 @@ pub(crate) struct Context<E> {
     pub(crate) pool: Pool,
     /// One permit per debug session (P31).
     pub(crate) debug_sessions: Semaphore,
+    pub(crate) sandboxes: Sandboxes,
     pub(crate) containers: ContainersInUse,
     pub(crate) cleanups: Cleanups,
     pub(crate) call_limits: CallLimits,
@@ -74,6 +76,8 @@ pub(crate) struct Context<E> {
     pub(crate) rebuilt: Rebuilt,
     /// The tasks that run attempts and debug sessions.
     pub(crate) attempt_tasks: Tasks,
+    /// The tasks of sandboxes, for which a stopping worker does not wait (P34).
+    pub(crate) sandbox_tasks: Tasks,
     /// The tasks that send events and output. They end last, when everything is sent.
     pub(crate) sender_tasks: Tasks,
     pub(crate) shutdown: Shutdown,
@@ -89,6 +93,8 @@ pub(crate) struct Shutdown {
     pub(crate) stopping: CancellationToken,
     /// Running steps are handed back without waiting any longer.
     pub(crate) hurry: CancellationToken,
+    /// Sandboxes are left to the next incarnation.
+    pub(crate) leaving: CancellationToken,
     /// No more events come: the senders send what is queued, then end.
     pub(crate) flushing: CancellationToken,
     /// Every task ends at once.
@@ -127,6 +133,7 @@ impl<E: Engine> Context<E> {
             slots: Arc::new(Semaphore::new(config.slots as usize)),
             keys: KeyPair::random(),
             debug_sessions: Semaphore::new(DEBUG_SESSIONS_MAX),
+            sandboxes: Sandboxes::default(),
             containers: ContainersInUse::default(),
             cleanups: Cleanups::new(config.slots),
             call_limits: CallLimits::new(engine_info.cpus),
@@ -139,6 +146,7 @@ impl<E: Engine> Context<E> {
             host_caches: HostCacheUses::default(),
             rebuilt: Rebuilt::default(),
             attempt_tasks: Tasks::new(),
+            sandbox_tasks: Tasks::new(),
             sender_tasks: Tasks::new(),
             shutdown: Shutdown::default(),
             kill: CancellationToken::new(),
@@ -169,8 +177,12 @@ impl<E: Engine> Context<E> {
         if is_cut_off || is_full || *self.draining.borrow() || self.shutdown.stopping.is_cancelled() {
             return 0;
         }
-        let running = u32::try_from(self.attempts.unfinished()).unwrap_or(u32::MAX);
-        self.config.slots.saturating_sub(running)
+        self.config.slots.saturating_sub(u32::try_from(self.slots_taken()).unwrap_or(u32::MAX))
+    }
+
+    /// The attempts that have not finished, without the sandboxes that run.
+    pub(crate) fn slots_taken(&self) -> usize {
+        self.attempts.unfinished().saturating_sub(self.sandboxes.running())
     }
 
     /// Renews its pass and its pool's rules (P33), and asks whether its token is good.

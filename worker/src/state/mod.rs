@@ -17,6 +17,7 @@ pub mod rate_limit;
 pub mod rebuilt;
 pub mod reporter;
 pub mod retry;
+pub(crate) mod sandboxes;
 pub mod secrets;
 pub mod snapshots;
 pub mod stop;

@@ -1,23 +1,26 @@
 //! Runs the command: starts it, writes its output to the spool, and ends it in time.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use longshore_engine::clock::{now_ms, since_ms};
 use longshore_engine::{CommandSpec, ContainerName, Engine, EngineError, Exit, ExitStatus, Hit, Running};
 use longshore_protocol::event::{Event, Started};
+use longshore_protocol::features::Features;
 use longshore_protocol::process::watch;
 use longshore_protocol::{InfraStage, Outcome};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::features::limits;
 use super::features::network::Proxy;
+use super::features::{limits, sandboxes};
 use super::task::{End, Task, unless_stopped};
 use super::{exclusive, features};
 use crate::metrics::{PHASE_SECONDS, QUEUE_TO_START_SECONDS};
 use crate::state::context::Context;
 use crate::state::handle::{AttemptHandle, SpoolProgress};
+use crate::state::sandboxes::Served;
 use crate::state::stop::StopReason;
 
 /// After a command was stopped, its exit and the end of its streams follow at once, behind output that is still being
@@ -56,8 +59,8 @@ pub(super) async fn exec<E: Engine>(context: &Context<E>, task: &mut Task) -> En
     if let Some(reason) = task.attempt.stop.reason() {
         return End::stopped(reason, InfraStage::Exec);
     }
-    let proxy = match Proxy::open(context, task).await {
-        Ok(proxy) => proxy,
+    let listeners = match listen(context, task).await {
+        Ok(listeners) => listeners,
         Err(end) => return end,
     };
     let started = match start_when_free(context, task).await {
@@ -65,7 +68,7 @@ pub(super) async fn exec<E: Engine>(context: &Context<E>, task: &mut Task) -> En
         Err(end) => return noted(task, end).await,
     };
     match started {
-        Ok(running) => follow(context, task, running, Duration::ZERO, proxy).await,
+        Ok(running) => follow(context, task, running, Duration::ZERO, listeners).await,
         Err(EngineError::CannotStart { reason, exit: Some(exit) }) => {
             // A shell would fail with this exit status: the user's failure, and the log says why.
             task.note(&format!("the command cannot be started: {reason}")).await;
@@ -129,10 +132,17 @@ async fn start<E: Engine>(context: &Context<E>, task: &Task, command: &CommandSp
 
 /// P10: follows a command that an earlier incarnation has started `ran` ago.
 pub(super) async fn resume<E: Engine>(context: &Context<E>, task: &mut Task, running: Running, ran: Duration) -> End {
-    match Proxy::open(context, task).await {
-        Ok(proxy) => follow(context, task, running, ran, proxy).await,
+    match listen(context, task).await {
+        Ok(listeners) => follow(context, task, running, ran, listeners).await,
         Err(end) => end,
     }
+}
+
+/// Where the supervisor connects beside its link: for the command's proxy, and for the calls to a sandbox.
+type Listeners = (Option<Proxy>, Option<Arc<Served>>);
+
+async fn listen<E: Engine>(context: &Context<E>, task: &Task) -> Result<Listeners, End> {
+    Ok((Proxy::open(context, task).await?, sandboxes::open(context, task).await?))
 }
 
 async fn follow<E: Engine>(
@@ -140,17 +150,36 @@ async fn follow<E: Engine>(
     task: &mut Task,
     running: Running,
     ran: Duration,
-    proxy: Option<Proxy>,
+    (proxy, sandbox): Listeners,
 ) -> End {
     task.started = true;
     let now = Instant::now();
     let began = now.checked_sub(ran).unwrap_or(now);
     let timeout = Duration::from_millis(task.job.spec.timeout_ms);
     let started = started(task, ran);
+    if let Some(sandbox) = &sandbox {
+        context.sandboxes.serve(task.attempt.key, Arc::clone(sandbox));
+        task.slot_to_start = None;
+    }
+    let stop = task.attempt.stop.clone();
+    let attended = async {
+        match &sandbox {
+            Some(sandbox) => Box::pin(sandboxes::attend(context, sandbox, proxy.as_ref(), stop)).await,
+            None => Proxy::serve(proxy.as_ref()).await,
+        }
+    };
     let followed = tokio::select! {
         biased;
-        followed = write_output_until_end(context, task, running, started, began + timeout) => followed,
-        never = Proxy::serve(proxy.as_ref()) => never,
+        // First, so that a sandbox which is left is not stopped too.
+        () = attended => None,
+        followed = write_output_until_end(context, task, running, started, began + timeout) => Some(followed),
+    };
+    if sandbox.is_some() {
+        context.sandboxes.remove(task.attempt.key);
+    }
+    let Some(followed) = followed else {
+        task.is_left = true;
+        return End::stopped(StopReason::Shutdown, InfraStage::Exec);
     };
     let took = began.elapsed();
     let (ended, may_still_run) = match followed {
@@ -195,7 +224,12 @@ async fn write_output_until_end<E: Engine>(
     // P15: once nothing of the command runs, its last output is written even if there is no space.
     let over = stop_reading.child_token();
     let (claim, image) = (task.attempt.claim.clone(), task.image);
-    let linger = if task.job.spec.features.row.is_some() { LINGER_OF_ROW } else { LINGER };
+    let linger = match &task.job.spec.features {
+        // Somebody waits for exactly this.
+        Features { sandbox: Some(_), .. } => Duration::ZERO,
+        Features { row: Some(_), .. } => LINGER_OF_ROW,
+        _ => LINGER,
+    };
     let report_start = async {
         context.reporter.send_within(Event::Started(started), linger).await;
         context.attempts.running(&claim, image).await;

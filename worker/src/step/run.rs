@@ -23,19 +23,38 @@ use crate::state::context::Context;
 use crate::state::handle::AttemptHandle;
 use crate::workspace::Workspace;
 
-/// Runs a claimed attempt, or continues an adopted one from what was `found`. Frees the slot once `finished` is queued; the
-/// container is cleaned up afterwards.
-pub(crate) async fn run<E: Engine>(
-    context: Arc<Context<E>>,
+/// Runs a claimed attempt in a task of its own, or continues an adopted one from what was `found`. `held` is dropped at its end.
+pub(crate) fn spawn<E: Engine>(
+    context: &Arc<Context<E>>,
+    job: Job,
+    attempt: AttemptHandle,
+    found: Found,
+    (delivered, slot): (Instant, Option<OwnedSemaphorePermit>),
+    held: impl Send + 'static,
+) {
+    let sandbox = job.spec.features.sandbox.as_ref().map(|_| attempt.key);
+    sandbox.inspect(|key| context.sandboxes.expect(*key));
+    let (tasks, context) =
+        (if sandbox.is_some() { &context.sandbox_tasks } else { &context.attempt_tasks }, Arc::clone(context));
+    tasks.spawn(async move {
+        run(&context, job, attempt, found, delivered, slot).await;
+        sandbox.inspect(|key| context.sandboxes.remove(*key));
+        drop(held);
+    });
+}
+
+/// Frees the slot once `finished` is queued; the container is cleaned up afterwards.
+async fn run<E: Engine>(
+    context: &Arc<Context<E>>,
     job: Job,
     attempt: AttemptHandle,
     found: Found,
     delivered: Instant,
-    slot: Option<OwnedSemaphorePermit>,
+    mut slot: Option<OwnedSemaphorePermit>,
 ) {
     let Found { spool, taken, image, room, state } = found;
     let fence = context.fence(&attempt.claim);
-    match open_spool(&context, &job, &attempt, spool).await {
+    match open_spool(context, &job, &attempt, spool).await {
         Ok(spool) => {
             // An adopted attempt has a supervisor. For a new one this waits until the Engine knows.
             let supervised = !matches!(state, FoundState::Nothing) || context.supervised().await;
@@ -43,6 +62,8 @@ pub(crate) async fn run<E: Engine>(
             let mut task = Task {
                 image: job.base.image().or(image),
                 other_images: ImageContents::new(),
+                slot_to_start: slot.take_if(|_| job.spec.features.sandbox.is_some()),
+                is_left: false,
                 job,
                 attempt,
                 fence,
@@ -60,15 +81,17 @@ pub(crate) async fn run<E: Engine>(
                 phases: Phases::default(),
                 delivered,
             };
-            let end = run_task(&context, &mut task, state).await;
-            finish(&context, task, end).await;
+            let end = run_task(context, &mut task, state).await;
+            if !task.is_left {
+                finish(context, task, end).await;
+            }
         }
         Err(error) => {
             // P10: an adopted attempt may have a container.
-            exclusive::remove(&context, &job, &Workspace::container_of(&fence, taken.as_deref())).await;
+            exclusive::remove(context, &job, &Workspace::container_of(&fence, taken.as_deref())).await;
             let outcome = Outcome::infra(InfraStage::Prepare, format!("the worker's disk: {error}"));
             let finished = Finished { claim: attempt.claim.clone(), result: AttemptResult::bare(outcome) };
-            report(&context, &attempt, finished, None).await;
+            report(context, &attempt, finished, None).await;
         }
     }
     drop(slot);
@@ -122,6 +145,9 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
             return End { may_still_run: task.job.spec.exclusive, ..end };
         }
     };
+    if task.is_left {
+        return end;
+    }
     let end = unless_files_lost(context, task, end).await;
     let end = features::after_command(context, task, end, is_collected).await;
     let end = snapshot::snapshot(context, task, end).await;

@@ -10,6 +10,7 @@ use longshore_protocol::job::{Handover, Job};
 use longshore_protocol::observed::Observed;
 use longshore_protocol::outcome::{InfraCause, InfraReason};
 use longshore_protocol::{Fence, ImageHash, InfraStage, Outcome, SnapshotId};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use crate::disk::records::{CommandResult, ParkedContainer};
@@ -34,6 +35,10 @@ pub(crate) struct Task {
     pub(crate) image: Option<ImageHash>,
     /// The images of its services and the bases of its builds, as far as this incarnation has found them.
     pub(crate) other_images: ImageContents,
+    /// A sandbox's slot, until it runs (P34).
+    pub(crate) slot_to_start: Option<OwnedSemaphorePermit>,
+    /// It is a sandbox that runs on while this worker stops. Nothing more is done about it.
+    pub(crate) is_left: bool,
     /// Whether its command was started.
     pub(crate) started: bool,
     /// Its secrets, once they have come (P29).

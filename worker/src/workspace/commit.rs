@@ -71,8 +71,8 @@ pub(super) async fn clean<E: Engine>(context: &Context<E>, container: &Container
     Err(because)
 }
 
-/// Commits a container in which no command runs (promise 6).
-pub(super) async fn commit<E: Engine>(
+/// Commits a container in which no command runs, or a sandbox that is held (promise 6).
+pub(crate) async fn commit<E: Engine>(
     context: &Context<E>,
     container: &ContainerName,
     id: &SnapshotId,
@@ -83,7 +83,11 @@ pub(super) async fn commit<E: Engine>(
         tries.fetch_add(1, Ordering::Relaxed);
         let _permit = context.call_limits.commit.acquire().await;
         let began = Instant::now();
-        context.engine.commit(container, id).await.map(|committed| (committed, began.elapsed()))
+        let committed = match cause {
+            Cause::Sandbox => Box::pin(context.engine.commit_held(container, id)).await,
+            _ => context.engine.commit(container, id).await,
+        };
+        committed.map(|committed| (committed, began.elapsed()))
     };
     let (committed, took) = context.retrying("commit", call).await?;
     crate::metrics::committed(took, committed.bytes);

@@ -30,6 +30,9 @@ impl Core {
         let mut users = self.fleet.transfers.get(snapshot).into_iter().flat_map(|copies| &copies.users);
         users.any(|(id, step)| {
             let run = &self.state.runs[id];
+            if run.kept_files(0).is_some() {
+                return run.awaits_kept_files();
+            }
             step.filter(|_| !snapshot.is_image()).is_none_or(|step| {
                 run.steps[step].files_needed_by > 0
                     && run.available_files(step).is_some_and(|files| files.name() == *snapshot)

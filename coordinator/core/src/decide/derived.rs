@@ -76,9 +76,8 @@ impl Core {
             Entry::RunSettled { run, .. } => self.run_settled(*run),
             Entry::LogClosed { run, execution, attempt, .. } => self.log_closed(self.key(*run, execution, *attempt)),
             Entry::RebuildStarted { run, rebuild, .. } => self.step_changed(*run, rebuild),
-            Entry::Started { run, execution, .. } | Entry::FilesLost { run, execution, .. } => {
-                self.shown(*run, self.state.runs[run].index(execution))
-            }
+            Entry::Started { run, execution, attempt, .. } => self.started(self.key(*run, execution, *attempt)),
+            Entry::FilesLost { run, execution, .. } => self.shown(*run, self.state.runs[run].index(execution)),
             Entry::ImageResolved { run, found, row, .. } => {
                 if let Some(found) = found {
                     let row = row.map(|row| self.state.runs[run].index(&row));
@@ -137,6 +136,7 @@ impl Core {
     }
 
     fn opened(&mut self, id: RunId, steps: Vec<usize>) -> Shown {
+        self.use_kept_files(id);
         let run = &self.state.runs[&id];
         self.deadlines.extend(run.deadline().map(|at| (at, id)));
         if let Some(name) = run_group(run) {
@@ -302,6 +302,13 @@ impl Core {
         self.update_slots(worker);
         if let Some(queue) = self.state.attempt(key).queue.clone() {
             self.queue_changed(&queue);
+        }
+        self.shown(key.run, key.step)
+    }
+
+    fn started(&mut self, key: AttemptKey) -> Shown {
+        if let Some(owner) = self.is_live_sandbox(key).then(|| self.state.attempt(key).owner.clone()).flatten() {
+            self.update_slots(&owner); // P34
         }
         self.shown(key.run, key.step)
     }

@@ -110,6 +110,7 @@ impl Core {
             key: heartbeat.key.clone(),
             capabilities: heartbeat.capabilities,
             capacity: heartbeat.capacity,
+            orphan_secs: None,
             records: Vec::new(),
         })
     }

@@ -271,7 +271,7 @@ impl Core {
             pool: worker.hello.pool.clone(),
             engine: worker.hello.engine.clone(),
             slots: if closed { 0 } else { worker.hello.slots as usize },
-            owned: worker.owned.len().max(alone),
+            owned: (worker.owned.len() - self.live_sandboxes(id)).max(alone),
             capacity,
             used,
             capabilities: worker.hello.all_capabilities(),

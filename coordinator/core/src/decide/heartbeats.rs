@@ -69,6 +69,7 @@ impl Core {
     }
 
     fn note_status(&mut self, worker: &WorkerId, heartbeat: &Heartbeat, now: Millis, out: &mut Decision) {
+        let sandboxes = self.live_sandboxes(worker);
         let status = self.fleet.heard_now(worker);
         status.slots_free = Some(heartbeat.slots_free);
         status.disk_free_bytes = heartbeat.disk_free_bytes;
@@ -83,7 +84,7 @@ impl Core {
         status.closed = heartbeat.disk_full
             || heartbeat.draining
             || heartbeat.token_refused
-            || (heartbeat.slots_free == 0 && running < heartbeat.slots as usize);
+            || (heartbeat.slots_free == 0 && running.saturating_sub(sandboxes) < heartbeat.slots as usize);
         self.update_slots(worker);
         for snapshot in self.fleet.set_snapshots(worker, heartbeat.snapshots.iter().cloned().collect()) {
             self.remove_stale_copy(worker, &snapshot, out);
@@ -125,16 +126,18 @@ impl Core {
         for key in self.fleet.queues.overdue(self.fleet.tick, deadline) {
             self.job_gone(key, "it left its queue and no worker claimed it", now, out);
         }
+        self.end_orphans(now, out);
         self.check_due_logs(now, out);
         self.repeat_questions(out);
         self.repeat_transfers(out);
     }
 
-    /// P8, P11: the worker's attempts are lost, and the jobs in its queue are dispatched again (P6).
+    /// P8, P11: the worker's attempts are lost, except for its sandboxes (P34), and the jobs in its queue are dispatched
+    /// again (P6).
     fn end_lease(&mut self, worker: &WorkerId, now: Millis, out: &mut Decision) {
         self.append(Entry::LeaseEnded { worker: worker.clone() }, now, out);
         let known = &self.state.workers[worker];
-        let owned: Vec<_> = known.owned.keys().copied().collect();
+        let owned: Vec<_> = known.owned.keys().copied().filter(|key| !self.is_live_sandbox(*key)).collect();
         let spooled: Vec<_> = known.spooled.keys().copied().collect();
         for key in owned {
             let reason = format!("worker {worker} sent no heartbeat for {} s", self.config.lease_ticks);

@@ -36,6 +36,7 @@ mod rebuild;
 mod retry;
 mod room;
 mod rows;
+mod sandboxes;
 mod secrets;
 mod settle;
 mod spread;

@@ -117,6 +117,9 @@ impl Core {
         if gpus.is_some() || self.lacking(run, index).is_some() {
             return Placement::Stranded;
         }
+        if let Some(files) = run.kept_files(index) {
+            return self.place_on_kept_files(run, index, files);
+        }
         match (run.parent(index), &run.planned(index).image) {
             (Some(parent), _) => self.place_child(run, index, parent),
             (None, Some(image)) => self.place_on_image(run, index, image),
@@ -185,7 +188,7 @@ impl Core {
     }
 
     /// Beside a snapshot, or where it can be fetched. `None` if it cannot get to the pool.
-    fn place_on_snapshot(
+    pub(super) fn place_on_snapshot(
         &self,
         mut needs: Needs,
         pool: &PoolName,

@@ -59,6 +59,10 @@ impl Core {
     /// A worker did not find the files that a child was to start from. They may have been rebuilt meanwhile.
     pub(super) fn files_not_found(&mut self, child: AttemptKey, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&child.run];
+        if run.kept_files(child.step).is_some() {
+            self.copy_not_found(child);
+            return;
+        }
         let Some(parent) = run.parent(child.step) else { return };
         let base = self.state.attempt(child).base.as_ref();
         let are_current =

@@ -78,6 +78,9 @@ impl Core {
 
     /// Why a step whose attempt ended gets another one; `None` if it does not.
     fn retry_cause(&self, id: RunId, index: usize, attempt: &AttemptState) -> Option<RetryCause> {
+        if self.state.runs[&id].sandbox(index).is_some() {
+            return super::sandboxes::retry_cause(self.state.step(id, index), attempt);
+        }
         let charged = self.state.step(id, index).charged;
         let Some(outcome) = attempt.outcome() else { return Some(RetryCause::Gone) };
         if attempt.missed_its_files() {

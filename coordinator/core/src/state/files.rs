@@ -107,8 +107,11 @@ impl Run {
         }));
     }
 
-    /// What a host must have to run a step: its parent's committed files, or an image that hosts cannot pull.
+    /// What a host must have to run a step: its parent's committed files, a sandbox's, or an image that hosts cannot pull.
     pub(crate) fn start_snapshot(&self, step: usize) -> Option<StartSnapshot<'_>> {
+        if let Some(files) = self.kept_files(step) {
+            return Some(StartSnapshot { id: files.snapshot.clone(), home: &files.engine, bytes: files.bytes });
+        }
         if let Some(parent) = self.parent(step) {
             let files = self.available_files(parent)?;
             return Some(StartSnapshot { id: files.snapshot.clone()?, home: &files.engine, bytes: files.bytes });

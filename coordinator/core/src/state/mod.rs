@@ -14,6 +14,7 @@ mod reopen;
 mod results;
 mod row_outcomes;
 mod rows;
+mod sandboxes;
 mod shared;
 mod steps;
 
@@ -174,7 +175,8 @@ pub(crate) struct Worker {
     pub(crate) hello: Hello,
     /// Its events are processed up to this number (P9).
     pub(crate) number: u64,
-    /// INVARIANT: between two inputs, a worker without a lease owns no unfinished attempt: nothing would ever end it.
+    /// INVARIANT: between two inputs, a worker without a lease owns no unfinished attempt but sandboxes (P34): nothing would
+    /// ever end it.
     pub(crate) alive: bool,
     /// Its unfinished attempts, each with the event number from which on it must report them (P7).
     pub(crate) owned: BTreeMap<AttemptKey, u64>,

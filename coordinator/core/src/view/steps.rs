@@ -56,7 +56,7 @@ impl Core {
                 slots: worker.hello.slots,
                 capacity: worker.hello.capacity,
                 slots_free: status.and_then(|status| status.slots_free).unwrap_or(0),
-                running: u32::try_from(worker.owned.len()).ok(),
+                running: u32::try_from(worker.owned.len() - self.live_sandboxes(id)).ok(),
                 alive: worker.alive,
                 silent_ticks: u32::try_from(self.fleet.silence(id)).unwrap_or(u32::MAX),
                 snapshots: status.map_or(0, |status| u32::try_from(status.snapshots.len()).unwrap_or(u32::MAX)),
@@ -73,7 +73,7 @@ impl Core {
     /// What the workers have claimed and not finished, by worker.
     pub fn running(&self) -> impl Iterator<Item = RunningStep> {
         self.state.workers.iter().flat_map(move |(id, worker)| {
-            worker.owned.keys().map(move |key| {
+            worker.owned.keys().filter(|key| !self.is_live_sandbox(**key)).map(move |key| {
                 let run = &self.state.runs[&key.run];
                 let (name, tenant) = (run.pipeline.name.clone(), run.tenant.to_string());
                 RunningStep { worker: id.clone(), run: key.run, name, tenant, step: run.log_name(key.step) }

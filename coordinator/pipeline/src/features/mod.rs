@@ -31,6 +31,7 @@ pub(crate) fn check(features: &Features) -> Check {
         disk_bytes,
         own_size: _,
         row,
+        sandbox: _,
     } = features;
     if !inputs.is_empty() {
         return Err("`spec.extras.inputs` must be empty: the coordinator fills it from `inputs`".to_owned());

@@ -85,6 +85,7 @@ fn config(args: &CoordinatorArgs, metrics: PrometheusHandle) -> Result<Config, F
         strict_workers: args.strict_workers,
         tokens,
         limits,
+        sandboxes: Some(args.sandboxes.config(args.sandbox_pool.clone())),
         deliver_webhooks: !args.pause_webhooks,
         // A tick is a second (P8).
         core: CoreConfig { lease_ticks: args.fleet.lease, weights, ..CoreConfig::default() },

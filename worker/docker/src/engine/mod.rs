@@ -4,4 +4,5 @@ mod commands;
 mod containers;
 mod host;
 mod images;
+mod sandboxes;
 mod snapshots;

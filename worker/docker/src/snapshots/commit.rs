@@ -20,11 +20,20 @@ impl Snapshots {
         container: &ContainerName,
         snapshot: &SnapshotId,
     ) -> Result<Committed, EngineError> {
-        let refused = |reason: String| EngineError::Refused { operation: "commit", status: 400, reason };
         let inspected = self.api.inspect(container.as_str()).await?;
         if is_running(supervisors, container, &inspected).await? {
             return Err(refused(format!("{container} still runs")));
         }
+        Box::pin(self.commit_files(supervisors, (container, inspected), snapshot)).await
+    }
+
+    /// The caller knows that nothing changes them meanwhile.
+    pub(crate) async fn commit_files(
+        &self,
+        supervisors: &Supervisors,
+        (container, inspected): (&ContainerName, ContainerInspectResponse),
+        snapshot: &SnapshotId,
+    ) -> Result<Committed, EngineError> {
         let parent_id = inspected.image.clone().unwrap_or_default();
         let parent = self.api.inspect_image(&parent_id).await?.ok_or_else(|| EngineError::NoImage {
             reference: parent_id.clone(),
@@ -61,6 +70,10 @@ impl Snapshots {
         let bytes = if inspected.driver.as_deref() == Some(COMPRESSING_DRIVER) { bytes.max(files) } else { bytes };
         Ok(Committed { bytes, note: checked.note })
     }
+}
+
+fn refused(reason: String) -> EngineError {
+    EngineError::Refused { operation: "commit", status: 400, reason }
 }
 
 async fn is_running(

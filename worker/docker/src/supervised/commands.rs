@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use futures_util::{StreamExt as _, stream};
 use longshore_engine::{
-    BootTime, CommandSpec, Commands, ContainerName, EngineError, Extract, Extracted, Running, StepFile,
+    BootTime, Calls, CommandSpec, Commands, ContainerName, EngineError, Extract, Extracted, Running, StepFile,
 };
 use longshore_supervisor::wire::{self, Guards, StartCommand};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -91,6 +92,13 @@ impl Commands for Supervisors {
 }
 
 impl Supervisors {
+    pub(crate) async fn calls(&self, container: &ContainerName) -> Result<Calls, EngineError> {
+        let (supervised, begun) = (self.require(container).await?, self.begun()?);
+        let listener = begun.listen(container.as_str(), Files::listen_for_calls).await?;
+        let door = begun.door(container.as_str(), supervised.pid, listener);
+        Ok(stream::unfold(door, async |mut door| Some((door.supervisor().await, door))).boxed())
+    }
+
     /// Whether a command runs. `None`: the container has no supervisor.
     pub(crate) async fn is_running(&self, container: &ContainerName) -> Option<Result<bool, EngineError>> {
         let supervised = self.find(container.as_str())?;
@@ -119,7 +127,12 @@ fn run_of(image: &ImageDefaults, command: &CommandSpec, proxies: &ProxyEnvironme
         row: command.provided.row.clone(),
         caches: command.provided.caches.clone(),
         unmounted: command.provided.unmounted.clone(),
-        guards: Guards { disk_bytes: command.provided.disk_bytes, processes: None, proxy: command.provided.proxy },
+        guards: Guards {
+            disk_bytes: command.provided.disk_bytes,
+            processes: None,
+            proxy: command.provided.proxy,
+            sandbox: command.provided.sandbox,
+        },
     }
 }
 

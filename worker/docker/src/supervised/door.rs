@@ -41,6 +41,15 @@ impl Door {
         Self { listener, proof, waiting: VecDeque::new() }
     }
 
+    /// Passes over all other visitors. It may be dropped at its await.
+    pub(super) async fn supervisor(&mut self) -> io::Result<UnixStream> {
+        loop {
+            if let Visitor::Supervisor(stream) = self.next().await? {
+                return Ok(stream);
+            }
+        }
+    }
+
     /// Passes over connections with a wrong key. It may be dropped at its await.
     pub(super) async fn next(&mut self) -> io::Result<Visitor> {
         loop {

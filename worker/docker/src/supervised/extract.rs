@@ -6,10 +6,8 @@ use std::time::Duration;
 use longshore_engine::{ContainerName, EngineError};
 use longshore_supervisor::extraction::{Extract, Extracted};
 use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::net::UnixStream;
 use tokio::time::timeout;
 
-use super::door::{Door, Visitor};
 use super::errors::broken;
 use super::files::Files;
 use super::link::Request;
@@ -44,7 +42,8 @@ impl Supervisors {
         supervised.link.call(|answer| Request::Extract(Extract { workdir, ..request.clone() }, answer)).await?;
 
         let lost = |error: io::Error| broken(container.as_str(), &format!("its files broke off: {error}"));
-        let accepted = timeout(CONNECT, accept(self.begun()?.door(container.as_str(), supervised.pid, listener))).await;
+        let mut door = self.begun()?.door(container.as_str(), supervised.pid, listener);
+        let accepted = timeout(CONNECT, door.supervisor()).await;
         let mut stream = accepted.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(lost)?;
         let mut buffer = Vec::with_capacity(READ_BYTES);
         while let length @ 1.. = stream.read_u32_le().await.map_err(lost)? {
@@ -60,13 +59,5 @@ impl Supervisors {
         buffer.clear();
         stream.take(ANSWER_BYTES_MAX).read_to_end(&mut buffer).await.map_err(lost)?;
         serde_json::from_slice(&buffer).map_err(|error| lost(error.into()))
-    }
-}
-
-async fn accept(mut door: Door) -> io::Result<UnixStream> {
-    loop {
-        if let Visitor::Supervisor(stream) = door.next().await? {
-            return Ok(stream);
-        }
     }
 }

@@ -153,6 +153,11 @@ impl Files {
         self.bind(container, PROXY_SOCKET)
     }
 
+    /// Likewise, for the calls to a sandbox. Blocks.
+    pub(super) fn listen_for_calls(&self, container: &str) -> io::Result<UnixListener> {
+        self.bind(container, longshore_supervisor::calls::SOCKET)
+    }
+
     fn bind(&self, container: &str, socket: &str) -> io::Result<UnixListener> {
         // A socket's path has at most 107 bytes, and a directory's any number: so the directory is opened, and named by
         // its descriptor.

@@ -1,5 +1,6 @@
 //! What a step has beside its command: one module for each feature. They join its way at the points below, and nowhere
-//! else but where it needs an image ([`builds`]) or its files ([`inputs`]), and while its command runs ([`network`], [`limits`]).
+//! else but where it needs an image ([`builds`]) or its files ([`inputs`]), and while its command runs ([`network`], [`limits`],
+//! [`sandboxes`]).
 //!
 //! The rare ones are boxed, so that they do not make the future of every step large.
 
@@ -11,6 +12,7 @@ pub(super) mod network;
 mod outputs;
 mod problem;
 pub(crate) mod rows;
+pub(super) mod sandboxes;
 mod secrets;
 mod services;
 mod sudo;
@@ -71,10 +73,11 @@ pub(super) fn command_of(task: &Task) -> CommandSpec {
             devices,
             disk_bytes: spec.features.disk_bytes,
             proxy: false,
+            sandbox: false,
         },
         ..command::of(&task.fence, spec, &task.entrypoint, command::environment(*run, step, *attempt, spec, paths))
     };
-    rows::give(network::give(command, spec), spec, is_supervised)
+    rows::give(network::give(sandboxes::give(command, spec), spec), spec, is_supervised)
 }
 
 /// The container is there, and has its files.

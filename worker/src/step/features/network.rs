@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use longshore_engine::{CommandSpec, Engine, PROXY_PORT};
+use longshore_protocol::features::Egress;
 use longshore_protocol::job::StepSpec;
 use longshore_protocol::{InfraStage, Outcome};
 use longshore_supervisor::mask::Masker;
@@ -47,6 +48,11 @@ impl Proxy {
         let failed = |error| End { may_still_run: true, ..End::infra(InfraStage::Exec, format!("its proxy: {error}")) };
         let gate = Arc::new(Gate::new(wanted, context.config.egress.clone(), &context.engine.proxies()));
         Ok(Some(Self { listener: listener.map_err(failed)?, gate }))
+    }
+
+    /// Replaces what the step has asked for.
+    pub(super) fn allow(&self, wanted: Egress) {
+        self.gate.allow(wanted);
     }
 
     pub(in crate::step) async fn serve(proxy: Option<&Self>) -> ! {

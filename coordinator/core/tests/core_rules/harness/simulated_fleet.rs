@@ -121,6 +121,7 @@ impl SimulatedFleet {
             slots: u32::try_from(slots).unwrap(),
             version: "0".to_owned(),
             host: "h".to_owned(),
+            orphan_secs: None,
             records: Vec::new(),
             transfers: false,
             capabilities,

@@ -1,5 +1,5 @@
 //! The files of a session, and the container that has them now. No call here may be dropped half-way: the Engine would
-//! finish it after [`Sandbox::clear`].
+//! finish it after [`Scratch::clear`].
 
 use std::io::Cursor;
 
@@ -18,7 +18,7 @@ const EMPTY_TAR: [u8; 1024] = [0; 1024];
 /// No real attempt has this number, so the snapshots of sessions are known by it.
 const NO_ATTEMPT: Attempt = Attempt(0);
 
-pub(super) struct Sandbox<'a, E> {
+pub(super) struct Scratch<'a, E> {
     pub(super) context: &'a Context<E>,
     lineage: &'a Lineage,
     /// Names the last container or command: the session is its execution.
@@ -30,7 +30,7 @@ pub(super) struct Sandbox<'a, E> {
     container: Option<ContainerSpec>,
 }
 
-impl<'a, E: Engine> Sandbox<'a, E> {
+impl<'a, E: Engine> Scratch<'a, E> {
     pub(super) fn new(context: &'a Context<E>, session: ExecutionId, lineage: &'a Lineage) -> Self {
         let fence = Fence { execution: session, attempt: NO_ATTEMPT, owner: context.id.clone() };
         Self { context, lineage, fence, image: String::new(), own_snapshot: None, container: None }

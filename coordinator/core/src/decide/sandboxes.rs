@@ -1,0 +1,77 @@
+//! Where a sandbox differs from other steps (P34): it holds a slot only until it runs, outlives its worker's lease, and once
+//! it has run, never runs again.
+
+use longshore_protocol::features::KeptFiles;
+use longshore_protocol::job::Base;
+use longshore_protocol::outcome::InfraCause;
+use longshore_protocol::{RunId, WorkerId};
+
+use super::placement::Placement;
+use super::{Core, Decision};
+use crate::journal::{End, Millis, RetryCause};
+use crate::state::{AttemptKey, AttemptState, Run, Step};
+
+impl Core {
+    /// Whether an attempt is a sandbox that has started.
+    pub(crate) fn is_live_sandbox(&self, key: AttemptKey) -> bool {
+        self.state.runs[&key.run].sandbox(key.step).is_some() && self.state.attempt(key).started_at.is_some()
+    }
+
+    /// How many of a worker's attempts hold no slot.
+    pub(crate) fn live_sandboxes(&self, worker: &WorkerId) -> usize {
+        let Some(worker) = self.state.workers.get(worker) else { return 0 };
+        worker.owned.keys().filter(|key| self.is_live_sandbox(**key)).count()
+    }
+
+    /// Notes the snapshot that a new run's sandbox starts from, so that it can move and is not evicted.
+    pub(super) fn use_kept_files(&mut self, id: RunId) {
+        if let Some(files) = self.state.runs[&id].kept_files(0) {
+            self.fleet.transfers.add_user(files.snapshot.clone(), id, None);
+        }
+    }
+
+    /// Beside a sandbox's files, or where they can be fetched. No run could rebuild them.
+    pub(super) fn place_on_kept_files(&self, run: &Run, index: usize, files: &KeptFiles) -> Placement {
+        let (pool, made_by) = (&run.planned(index).spec.pool, &files.made_by);
+        let (snapshot, image) = (Some(files.snapshot.clone()), files.image);
+        let base = Base::Parent { execution: made_by.execution, attempt: made_by.attempt, snapshot, image };
+        let start = run.start_snapshot(index).expect("it has kept files");
+        let is_lost = self.engines_with(&start).is_empty();
+        self.place_on_snapshot(self.needs(run, index), pool, &start, None, base).unwrap_or_else(|| {
+            if is_lost {
+                Placement::Impossible(InfraCause::SnapshotLost.with("no host has its files any more"))
+            } else {
+                Placement::Stranded
+            }
+        })
+    }
+
+    /// On each tick: ends the sandboxes of workers without a lease that can no longer be alive, or that nobody wants. So one
+    /// that cannot be removed uses up no quota.
+    pub(super) fn end_orphans(&mut self, now: Millis, out: &mut Decision) {
+        let mut lost = Vec::new();
+        for (id, worker) in self.state.workers.iter().filter(|(_, worker)| !worker.alive) {
+            let silence = self.fleet.silence(id);
+            let is_over = silence >= worker.hello.orphan_secs.unwrap_or(0);
+            let ended = worker.owned.keys().filter(|key| is_over || self.attempt_cancelled_by(**key).is_some());
+            lost.extend(ended.map(|key| (*key, format!("worker {id} sent no heartbeat for {silence} s"))));
+        }
+        for (key, reason) in lost {
+            self.end_attempt(key, End::Lost { reason }, now, out);
+            self.close_lost_log(key, now, out);
+        }
+    }
+}
+
+/// Why a sandbox whose attempt has ended gets another. Somebody waits for it, so it is soon told of a failure.
+pub(super) fn retry_cause(step: &Step, attempt: &AttemptState) -> Option<RetryCause> {
+    let Some(outcome) = attempt.outcome() else { return Some(RetryCause::Gone) };
+    match outcome.cause() {
+        _ if attempt.started_at.is_some() => None,
+        _ if attempt.missed_its_files() => Some(RetryCause::Lineage),
+        Some(InfraCause::HandedBack) => Some(RetryCause::HandedBack),
+        // P24: another host may have it.
+        Some(InfraCause::ImageMissing) if step.charged.infra == 0 => Some(RetryCause::Infra),
+        _ => None,
+    }
+}

@@ -1,0 +1,21 @@
+//! The run of a sandbox (P34).
+
+use longshore_protocol::features::{KeptFiles, Sandbox};
+
+use super::Run;
+
+impl Run {
+    /// Whether it still needs the files that its sandbox starts from. A container keeps its own.
+    pub(crate) fn awaits_kept_files(&self) -> bool {
+        self.steps[0].attempts.iter().all(|attempt| attempt.started_at.is_none())
+    }
+
+    /// What makes a step a sandbox. Such a step is the only one of its run.
+    pub(crate) fn sandbox(&self, step: usize) -> Option<&Sandbox> {
+        self.pipeline.steps.first().filter(|_| step == 0)?.spec.features.sandbox.as_deref()
+    }
+
+    pub(crate) fn kept_files(&self, step: usize) -> Option<&KeptFiles> {
+        self.sandbox(step)?.files.as_ref()
+    }
+}

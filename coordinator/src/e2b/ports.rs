@@ -1,0 +1,65 @@
+//! Passes a request on to a server in a sandbox, whatever its network: the supervisor connects from inside.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::http::header::{COOKIE, HOST};
+use axum::response::Response;
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+use longshore_protocol::process::spawn;
+use longshore_supervisor::calls::Call;
+
+use super::error::Refusal;
+use super::inside::{Address, TOKEN_HEADER, header, is_same};
+use crate::api::auth::session_cookie;
+use crate::api::forwarder::FORWARDED;
+use crate::api::tunnel::join;
+use crate::sandboxes::Sandboxes;
+
+const PORT_TOKEN_HEADER: &str = "e2b-traffic-access-token";
+
+pub(super) async fn serve(
+    service: &Arc<Sandboxes>,
+    address: &Address,
+    mut request: Request,
+) -> Result<Response, Refusal> {
+    let sandbox = service.find(&address.id).await?;
+    let (record, headers) = (sandbox.record(), request.headers_mut());
+    let has = |name, secret: &str| header(headers, name).is_some_and(|given| is_same(given, secret));
+    if !record.ports.are_public && !has(PORT_TOKEN_HEADER, &record.port_token()) && !has(TOKEN_HEADER, &record.token) {
+        return Err(Refusal::new(
+            StatusCode::FORBIDDEN,
+            format!("this sandbox's ports need its token in {PORT_TOKEN_HEADER}"),
+        ));
+    }
+    // What a server in the sandbox sees, its code knows.
+    for name in [PORT_TOKEN_HEADER, TOKEN_HEADER, "x-api-key", FORWARDED.as_str()] {
+        headers.remove(name);
+    }
+    if session_cookie(headers).is_some() {
+        headers.remove(COOKIE);
+    }
+    let host =
+        record.ports.host.as_ref().and_then(|host| host.replace("${PORT}", &address.port.to_string()).parse().ok());
+    headers.extend(host.map(|host| (HOST, host)));
+
+    let socket = service.ask(&sandbox, &Call::Port(address.port)).await?.1.into_socket();
+    let broken = |error| {
+        Refusal::new(StatusCode::BAD_GATEWAY, format!("the server at port {} of the sandbox: {error}", address.port))
+    };
+    let (mut sender, connection) = http1::handshake(TokioIo::new(socket)).await.map_err(broken)?;
+    // It ends with the answer, or is upgraded.
+    spawn(connection.with_upgrades());
+    let near = hyper::upgrade::on(&mut request);
+    let mut response = sender.send_request(request).await.map_err(broken)?;
+    if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+        let far = hyper::upgrade::on(&mut response);
+        join(near, async { far.await.ok().map(TokioIo::new) });
+    }
+    // The client's own connection may stay, whichever version the server speaks.
+    *response.version_mut() = axum::http::Version::HTTP_11;
+    Ok(response.map(Body::new))
+}

@@ -1,0 +1,350 @@
+//! The life of sandboxes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::body::Bytes;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Path, Query, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Response};
+use axum::{Extension, Json};
+use jiff::Timestamp;
+use longshore_protocol::features::Egress;
+use longshore_protocol::process::wall_ms;
+use longshore_supervisor::calls::{Call, Reply, Sample};
+use percent_encoding::percent_decode_str;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::error::Refusal;
+use super::network::{Network, refuse_if_set};
+use super::{parse, timestamp};
+use crate::api::auth::Caller;
+use crate::sandboxes::{OnTimeout, Phase, Record, Sandbox, SandboxError, Sandboxes, Wanted, to_its_end};
+
+/// Clients choose their features by it.
+const ENVD_VERSION: &str = "0.6.4";
+
+/// What the SDKs ask for unless they are told otherwise.
+const TIMEOUT_SECS: u32 = 300;
+
+/// Of one page, and of one fork.
+const COUNT_MAX: usize = 100;
+
+/// Among the metadata of a sandbox whose last pause kept only its files.
+const LOST_PROCESSES: (&str, &str) = ("longshore.processes", "lost");
+
+pub(super) type Service = State<Arc<Sandboxes>>;
+pub(super) type By = Extension<Caller>;
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct New {
+    #[serde(rename = "templateID")]
+    template: Option<String>,
+    timeout: Option<u32>,
+    auto_pause: Option<bool>,
+    auto_pause_memory: Option<bool>,
+    auto_resume: Value,
+    #[serde(rename = "allow_internet_access", alias = "allowInternetAccess")]
+    allow_internet_access: Option<bool>,
+    network: Option<Network>,
+    metadata: Option<BTreeMap<String, String>>,
+    env_vars: Option<BTreeMap<String, String>>,
+    iam: Value,
+    volume_mounts: Value,
+}
+
+/// The body of all other requests.
+#[derive(Deserialize)]
+struct Options {
+    timeout: Option<u32>,
+    memory: Option<bool>,
+    count: Option<usize>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Filter {
+    metadata: Option<String>,
+    state: Option<String>,
+    template: Option<String>,
+    started_after: Option<Timestamp>,
+    order: Option<String>,
+}
+
+/// Which part of a list.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Page {
+    limit: Option<usize>,
+    next_token: Option<String>,
+}
+
+/// In seconds since the Unix epoch.
+#[derive(Deserialize)]
+pub(super) struct Period {
+    start: Option<u64>,
+    end: Option<u64>,
+}
+
+pub(super) async fn create(
+    State(service): Service,
+    Extension(by): By,
+    body: Bytes,
+) -> Result<(StatusCode, Json<Value>), Refusal> {
+    let new: New = parse(&body)?;
+    refuse_if_set("iam", &new.iam)?;
+    refuse_if_set("volumeMounts", &new.volume_mounts)?;
+    let network = new.network.unwrap_or_default();
+    let on_timeout = match (new.auto_pause, new.auto_pause_memory) {
+        (None | Some(false), _) => OnTimeout::End,
+        (_, Some(false)) => OnTimeout::Store,
+        _ if new.auto_resume["enabled"] == true => OnTimeout::Doze,
+        _ => OnTimeout::Pause,
+    };
+    let wanted = Wanted {
+        timeout_ms: millis(new.timeout),
+        on_timeout,
+        env: new.env_vars.unwrap_or_default(),
+        metadata: new.metadata.unwrap_or_default(),
+        egress: network.egress(new.allow_internet_access)?,
+        ports: network.ports(),
+    };
+    let (creating, template) = (Arc::clone(&service), new.template.unwrap_or_else(|| "base".to_owned()));
+    let sandbox = to_its_end(async move { creating.create(&by, &template, wanted).await }).await?;
+    Ok((StatusCode::CREATED, Json(described(&service, &sandbox.record()))))
+}
+
+/// Newest first, unless it says otherwise.
+pub(super) async fn list<const ONLY_RUNNING: bool>(
+    State(service): Service,
+    Extension(by): By,
+    filter: Result<Query<Filter>, QueryRejection>,
+    page: Result<Query<Page>, QueryRejection>,
+) -> Result<Response, Refusal> {
+    let (Query(filter), Query(page), tenant, now) = (filter?, page?, by.own_tenant()?, wall_ms());
+    let pairs: Vec<_> =
+        filter.metadata.iter().flat_map(|all| all.split('&')).filter_map(|pair| pair.split_once('=')).collect();
+    let states = if ONLY_RUNNING { "running" } else { filter.state.as_deref().unwrap_or("running,paused") };
+    let fits = |record: &Arc<Record>| {
+        // SDKs encode keys and values once or twice.
+        let has = |(key, value): &(&str, &str)| {
+            [1, 2].iter().any(|times| record.metadata.get(&decoded(key, *times)) == Some(&decoded(value, *times)))
+        };
+        record.tenant == tenant
+            && state_of(record, now).is_some_and(|state| states.contains(state))
+            && pairs.iter().all(has)
+            && filter.template.as_ref().is_none_or(|template| *template == record.template)
+            && filter
+                .started_after
+                .is_none_or(|after| i128::from(record.created_at_ms) >= after.as_millisecond().into())
+    };
+    let records = service.all().await?.into_iter().map(|sandbox| sandbox.record()).filter(fits);
+    let found = records.map(|record| (record.id.clone(), record)).collect();
+    Ok(page.of(found, filter.order.as_deref() == Some("asc"), |record| listed(record, now)))
+}
+
+impl Page {
+    /// The token is the key of the last item.
+    pub(super) fn of<T>(
+        &self,
+        mut items: Vec<(String, T)>,
+        is_ascending: bool,
+        show: impl Fn(&T) -> Value,
+    ) -> Response {
+        items.sort_by(|(a, _), (b, _)| if is_ascending { a.cmp(b) } else { b.cmp(a) });
+        items.retain(|(key, _)| {
+            self.next_token.as_ref().is_none_or(|last| if is_ascending { key > last } else { key < last })
+        });
+        let (shown, rest) = items.split_at(items.len().min(self.limit.unwrap_or(COUNT_MAX).clamp(1, COUNT_MAX)));
+        let next = shown.last().filter(|_| !rest.is_empty()).map(|(key, _)| [("x-next-token", key.clone())]);
+        (next, Json(shown.iter().map(|(_, item)| show(item)).collect::<Vec<_>>())).into_response()
+    }
+}
+
+pub(super) async fn show(
+    State(service): Service,
+    Extension(by): By,
+    Path(id): Path<String>,
+) -> Result<Json<Value>, Refusal> {
+    Ok(Json(described(&service, &existing(&service, &by, &id).await?.record())))
+}
+
+/// 404 for one that has ended, also by the fleet's fault: clean-up code expects nothing else.
+pub(super) async fn kill(
+    State(service): Service,
+    Extension(by): By,
+    Path(id): Path<String>,
+) -> Result<StatusCode, Refusal> {
+    let sandbox = service.find_of(&by.own_tenant()?, &id).await?;
+    match to_its_end(async move { service.kill(&by, &sandbox).await }).await {
+        Err(error @ SandboxError::Ended(..)) => Err(Refusal::new(StatusCode::NOT_FOUND, error.to_string())),
+        killed => Ok(killed.map(|()| StatusCode::NO_CONTENT)?),
+    }
+}
+
+pub(super) async fn set_timeout(
+    State(service): Service,
+    Extension(by): By,
+    Path(id): Path<String>,
+    body: Bytes,
+) -> Result<StatusCode, Refusal> {
+    let (sandbox, timeout_ms) = (existing(&service, &by, &id).await?, millis(parse::<Options>(&body)?.timeout));
+    Ok(to_its_end(async move { service.set_timeout(&sandbox, timeout_ms).await })
+        .await
+        .map(|()| StatusCode::NO_CONTENT)?)
+}
+
+pub(super) async fn pause(
+    State(service): Service,
+    Extension(by): By,
+    Path(id): Path<String>,
+    body: Bytes,
+) -> Result<StatusCode, Refusal> {
+    let (sandbox, keeps_processes) =
+        (existing(&service, &by, &id).await?, parse::<Options>(&body)?.memory != Some(false));
+    let is_new = to_its_end(async move { service.pause(&sandbox, keeps_processes).await }).await?;
+    if is_new {
+        Ok(StatusCode::NO_CONTENT)
+    } else {
+        Err(Refusal::new(StatusCode::CONFLICT, format!("sandbox {id} is paused already")))
+    }
+}
+
+/// 201 if it was paused.
+pub(super) async fn connect(
+    State(service): Service,
+    Extension(by): By,
+    Path(id): Path<String>,
+    body: Bytes,
+) -> Result<(StatusCode, Json<Value>), Refusal> {
+    let (sandbox, timeout_ms) = (existing(&service, &by, &id).await?, millis(parse::<Options>(&body)?.timeout));
+    let (resuming, resumed) = (Arc::clone(&service), Arc::clone(&sandbox));
+    let was_paused = to_its_end(async move { resuming.resume(&resumed, timeout_ms).await }).await?;
+    Ok((if was_paused { StatusCode::CREATED } else { StatusCode::OK }, Json(described(&service, &sandbox.record()))))
+}
+
+pub(super) async fn set_network(
+    State(service): Service,
+    Extension(by): By,
+    Path(id): Path<String>,
+    body: Bytes,
+) -> Result<StatusCode, Refusal> {
+    let (sandbox, egress) = (existing(&service, &by, &id).await?, parse::<Network>(&body)?.egress(None)?);
+    Ok(to_its_end(async move { service.set_egress(&sandbox, egress).await }).await.map(|()| StatusCode::NO_CONTENT)?)
+}
+
+pub(super) async fn fork(
+    State(service): Service,
+    Extension(by): By,
+    Path(id): Path<String>,
+    body: Bytes,
+) -> Result<(StatusCode, Json<Value>), Refusal> {
+    let (sandbox, Options { timeout, count, .. }) = (existing(&service, &by, &id).await?, parse(&body)?);
+    let count = Some(count.unwrap_or(1)).filter(|count| (1..=COUNT_MAX).contains(count));
+    let wanted = (count.ok_or_else(|| Refusal::invalid(format!("`count` is 1 to {COUNT_MAX}")))?, millis(timeout));
+    let forking = Arc::clone(&service);
+    let forks = to_its_end(async move { forking.fork(&by, &sandbox, wanted).await }).await?;
+    let result = |fork: Result<Arc<Sandbox>, SandboxError>| match fork {
+        Ok(sandbox) => json!({ "sandbox": described(&service, &sandbox.record()) }),
+        Err(error) => json!({ "error": Refusal::from(error).json() }),
+    };
+    Ok((StatusCode::CREATED, Json(forks.into_iter().map(result).collect())))
+}
+
+pub(super) async fn metrics(
+    State(service): Service,
+    Extension(by): By,
+    Path(id): Path<String>,
+    period: Result<Query<Period>, QueryRejection>,
+) -> Result<Json<Value>, Refusal> {
+    let (sandbox, Query(Period { start, end })) = (existing(&service, &by, &id).await?, period?);
+    let record = sandbox.record();
+    if record.phase(wall_ms()) != Phase::Running {
+        return Ok(Json(json!([])));
+    }
+    let Reply::Usage(samples) = service.call(&sandbox, &Call::Usage).await? else {
+        return Err(SandboxError::unexpected().into());
+    };
+    let metric = |(before, now): (&Sample, &Sample)| {
+        let cores =
+            now.cpu_ms.saturating_sub(before.cpu_ms) as f64 / now.at_ms.saturating_sub(before.at_ms).max(1) as f64;
+        json!({
+            "timestamp": timestamp(now.at_ms),
+            "timestampUnix": now.at_ms / 1000,
+            "cpuCount": cpu_count(&record),
+            "cpuUsedPct": 100.0 * cores / cpu_count(&record) as f64,
+            "memUsed": now.memory_bytes,
+            "memTotal": record.container.memory_bytes,
+            "memCache": 0,
+            "diskUsed": now.disk_used_bytes,
+            "diskTotal": now.disk_bytes,
+        })
+    };
+    let pairs = samples.first().into_iter().chain(&samples).zip(&samples);
+    let wanted = start.unwrap_or(0)..=end.unwrap_or(u64::MAX);
+    Ok(Json(pairs.filter(|(_, sample)| wanted.contains(&(sample.at_ms / 1000))).map(metric).collect()))
+}
+
+/// A sandbox of the caller that has not ended.
+pub(super) async fn existing(service: &Sandboxes, by: &Caller, id: &str) -> Result<Arc<Sandbox>, Refusal> {
+    let sandbox = service.find_of(&by.own_tenant()?, id).await?;
+    sandbox.check_exists()?;
+    Ok(sandbox)
+}
+
+fn state_of(record: &Record, now: u64) -> Option<&'static str> {
+    match record.phase(now) {
+        Phase::Running => Some("running"),
+        Phase::Paused => Some("paused"),
+        Phase::Ended => None,
+    }
+}
+
+/// Without its tokens.
+fn listed(record: &Record, now: u64) -> Value {
+    let mut metadata = record.metadata.clone();
+    metadata.extend(record.lost_processes.then(|| (LOST_PROCESSES.0.to_owned(), LOST_PROCESSES.1.to_owned())));
+    json!({
+        "sandboxID": record.id,
+        "templateID": record.template,
+        "alias": record.template,
+        "clientID": "longshore",
+        "envdVersion": ENVD_VERSION,
+        "state": state_of(record, now).unwrap_or("running"),
+        "startedAt": timestamp(record.created_at_ms),
+        "endAt": timestamp(record.until_ms),
+        "cpuCount": cpu_count(record),
+        "memoryMB": record.container.memory_bytes >> 20,
+        "diskSizeMB": 0,
+        "metadata": metadata,
+        "pausedRetentionSeconds": (record.expires_at_ms() - record.until_ms) / 1000,
+        "expiresAt": (record.phase(now) == Phase::Paused).then(|| timestamp(record.expires_at_ms())),
+    })
+}
+
+fn described(service: &Sandboxes, record: &Record) -> Value {
+    let mut all = listed(record, wall_ms());
+    let on_timeout = if record.on_timeout == OnTimeout::End { "kill" } else { "pause" };
+    all["envdAccessToken"] = record.token.as_str().into();
+    all["trafficAccessToken"] = record.port_token().into();
+    all["domain"] = service.config.domain.as_deref().into();
+    all["allowInternetAccess"] = (record.reach.egress == Some(Egress::Internet)).into();
+    all["lifecycle"] = json!({ "onTimeout": on_timeout, "autoResume": record.on_timeout == OnTimeout::Doze });
+    all
+}
+
+/// Without a limit it says 1.
+fn cpu_count(record: &Record) -> u64 {
+    record.container.cpus.map_or(1, |cpus| longshore_protocol::capacity::millicpus(cpus).div_ceil(1000).max(1))
+}
+
+fn millis(seconds: Option<u32>) -> u64 {
+    u64::from(seconds.unwrap_or(TIMEOUT_SECS)) * 1000
+}
+
+fn decoded(text: &str, times: usize) -> String {
+    (0..times).fold(text.replace('+', " "), |text, _| percent_decode_str(&text).decode_utf8_lossy().into_owned())
+}

@@ -1,0 +1,88 @@
+//! Follows a process of a sandbox, also across a restart of its worker: no byte comes twice, and none is missing unsaid.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use longshore_supervisor::calls::{Call, Ended, Kind, Reply, Start, Which};
+
+use super::call::{CallError, Connection, Frame};
+use super::{Sandbox, SandboxError, Sandboxes};
+use crate::random;
+
+pub(crate) struct Following {
+    service: Arc<Sandboxes>,
+    sandbox: Arc<Sandbox>,
+    pub(crate) pid: u32,
+    pub(crate) has_terminal: bool,
+    connection: Connection,
+    /// How many bytes of its output have passed.
+    at: u64,
+}
+
+pub(crate) enum Output {
+    Stdout(Bytes),
+    Stderr(Bytes),
+    /// So many bytes are no longer kept.
+    Gap(u64),
+    /// The last one.
+    Ended(Ended),
+}
+
+impl Sandboxes {
+    /// Starts a process, once.
+    pub(crate) async fn start(
+        self: &Arc<Self>,
+        sandbox: Arc<Sandbox>,
+        start: Start,
+    ) -> Result<Following, SandboxError> {
+        self.follow(sandbox, &Call::Start(Start { key: u64::from_le_bytes(random::bytes()), ..start })).await
+    }
+
+    /// Follows a process from the first byte on that is still kept.
+    pub(crate) async fn attach(
+        self: &Arc<Self>,
+        sandbox: Arc<Sandbox>,
+        process: Which,
+    ) -> Result<Following, SandboxError> {
+        self.follow(sandbox, &Call::Attach { process, from: 0 }).await
+    }
+
+    async fn follow(self: &Arc<Self>, sandbox: Arc<Sandbox>, call: &Call) -> Result<Following, SandboxError> {
+        let (Reply::Started { pid, has_terminal }, connection) = self.ask(&sandbox, call).await? else {
+            return Err(SandboxError::unexpected());
+        };
+        Ok(Following { service: Arc::clone(self), sandbox, pid, has_terminal, connection, at: 0 })
+    }
+}
+
+impl Following {
+    /// Waits for a worker that restarts.
+    pub(crate) async fn next(&mut self) -> Result<Output, SandboxError> {
+        loop {
+            let (bytes, output) = match self.connection.frame().await {
+                Ok(Frame::Bytes(Kind::Stderr, bytes)) => (bytes.len() as u64, Output::Stderr(bytes)),
+                Ok(Frame::Bytes(_, bytes)) => (bytes.len() as u64, Output::Stdout(bytes)),
+                Ok(Frame::Reply(Reply::Gap(bytes))) => (bytes, Output::Gap(bytes)),
+                Ok(Frame::Reply(Reply::Ended(ended))) => (0, Output::Ended(ended)),
+                Ok(Frame::Reply(_)) => return Err(SandboxError::unexpected()),
+                Err(CallError::BrokeOff(_)) => {
+                    let again = Call::Attach { process: Which::Pid(self.pid), from: self.at };
+                    self.connection = self.service.ask(&self.sandbox, &again).await?.1;
+                    continue;
+                }
+                Err(error) => return Err(self.service.explain(&self.sandbox, error).await),
+            };
+            self.at = self.at.saturating_add(bytes);
+            return Ok(output);
+        }
+    }
+
+    /// Passes over all output.
+    pub(super) async fn finish(mut self) -> Result<Ended, SandboxError> {
+        loop {
+            if let Output::Ended(ended) = self.next().await? {
+                return Ok(ended);
+            }
+        }
+    }
+}

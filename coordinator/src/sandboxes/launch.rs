@@ -1,0 +1,190 @@
+//! The run of a sandbox: submits it, waits until it has started, and learns how it has ended.
+
+use std::time::Duration;
+
+use longshore_core::view::StepView;
+use longshore_pipeline::{Parent, Pipeline, PlannedStep, Retry, SnapshotRule, When};
+use longshore_protocol::event::AttemptId;
+use longshore_protocol::features::{Egress, Features, Sandbox, Shape};
+use longshore_protocol::job::{Command, Network, Resources, StepSpec};
+use longshore_protocol::outcome::{CancelledBy, InfraCause};
+use longshore_protocol::{InfraStage, Outcome, RunId, StepName};
+use tokio::time::timeout;
+
+use super::record::{Container, Ending, Place};
+use super::{SandboxError, Sandboxes};
+use crate::api::ApiError;
+use crate::api::auth::Caller;
+use crate::api::submit::{Ticket, hash};
+use crate::api::types::SANDBOX_LABEL;
+use crate::driver::request::Request;
+
+/// The longest that any step may run. A sandbox's own time is its supervisor's business.
+pub(super) const LIFE_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1000;
+
+/// Clients wait for a minute.
+const QUEUE_MS_MAX: u64 = 45_000;
+
+/// From a cancel until nothing runs: milliseconds, unless the worker is away.
+const CANCEL_WAIT: Duration = Duration::from_secs(3);
+
+/// All that the run of a sandbox depends on.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Launch {
+    pub(super) tenant: String,
+    /// For people.
+    pub(super) template: String,
+    pub(super) container: Container,
+    pub(super) egress: Option<Egress>,
+}
+
+impl Sandboxes {
+    /// Refused like any other run: by the policy, or the tenant's limits.
+    pub(super) async fn submit_launch(
+        &self,
+        by: &Caller,
+        launch: &Launch,
+        priority: i32,
+    ) -> Result<RunId, SandboxError> {
+        let pipeline = self.pipeline_of(launch, priority).await?;
+        self.submit(by, RunId::new(), pipeline).await
+    }
+
+    pub(super) async fn submit(&self, by: &Caller, run: RunId, pipeline: Pipeline) -> Result<RunId, SandboxError> {
+        let (ticket, hash) = (Ticket { by: by.clone(), tenant: by.own_tenant()?, run, key: None }, hash(&pipeline)?);
+        match self.api.submit(ticket, pipeline, hash).await {
+            Ok(_) => Ok(run),
+            Err(ApiError::OverLimit(reason)) => Err(SandboxError::NoRoom(reason)),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    pub(super) async fn pipeline_of(&self, launch: &Launch, priority: i32) -> Result<Pipeline, SandboxError> {
+        let Container { image, files, memory_bytes, cpus } = launch.container.clone();
+        let mut step = self.step("sandbox", Parent::Image(image), Command::Argv(vec!["sandbox".to_owned()]));
+        let sandbox = Sandbox { reserved_bytes: memory_bytes / u64::from(self.config.overcommit.max(1)), files };
+        let sudo = self.api.policy().await?.of(&self.config.pool).is_none_or(|rules| rules.sudo);
+        (step.priority, step.queue_timeout_ms) = (priority, Some(QUEUE_MS_MAX));
+        step.spec.resources = Resources { memory_bytes: Some(memory_bytes), cpus, pids: None };
+        step.spec.features = Features {
+            sandbox: Some(Box::new(sandbox)),
+            egress: launch.egress.clone(),
+            shape: Shape { sudo, ..Shape::default() },
+            ..Features::default()
+        };
+        Ok(pipeline("sandbox", (SANDBOX_LABEL, &launch.template), vec![step]))
+    }
+
+    /// A step in the pool of sandboxes that has nothing but its command.
+    pub(super) fn step(&self, name: &str, parent: Parent, command: Command) -> PlannedStep {
+        let spec = StepSpec {
+            command,
+            env: indexmap::IndexMap::new(),
+            workdir: None,
+            user: None,
+            sources: Vec::new(),
+            timeout_ms: LIFE_MS_MAX,
+            grace_ms: 1000,
+            output_max: None,
+            exclusive: false,
+            resources: Resources::default(),
+            network: Network::None,
+            pool: self.config.pool.clone(),
+            features: Features::default(),
+        };
+        PlannedStep {
+            name: StepName::from(name),
+            parent,
+            needs: Vec::new(),
+            spec,
+            sources: Vec::new(),
+            retry: Retry::default(),
+            cache_key: None,
+            cache: None,
+            snapshot: SnapshotRule::Auto,
+            keep_going: false,
+            priority: 0,
+            queue_timeout_ms: None,
+            concurrency: None,
+            when: When::Passed,
+            inputs: Vec::new(),
+            deferred: None,
+            for_each: None,
+        }
+    }
+
+    /// Waits until a sandbox takes calls.
+    pub(super) async fn wait_for_start(&self, run: RunId, template: &str) -> Result<Place, SandboxError> {
+        let started = |step: &StepView| {
+            if let Some(outcome) = &step.outcome {
+                return Some(Err(not_started(outcome, template)));
+            }
+            let attempt = step.attempts.last().filter(|it| it.started_at_ms.is_some() && it.outcome.is_none())?;
+            let claim = AttemptId { run, execution: step.execution, attempt: attempt.attempt };
+            Some(Ok(Place { claim, worker: attempt.worker.clone()? }))
+        };
+        self.wait_for(run, started).await?
+    }
+
+    pub(super) async fn wait_for_end(&self, place: &Place) -> Result<Ending, SandboxError> {
+        self.wait_for(place.claim.run, |step| step.outcome.as_ref().map(ending_of)).await
+    }
+
+    /// `None` while it has not ended.
+    pub(super) async fn ending(&self, place: &Place) -> Result<Option<Ending>, SandboxError> {
+        let Some(run) = self.api.store.run(place.claim.run).await? else {
+            return Ok(Some(Ending::Lost("its run is no longer known".to_owned())));
+        };
+        Ok(run.view.steps.first().and_then(|step| step.outcome.as_ref()).map(ending_of))
+    }
+
+    async fn wait_for<T>(&self, run: RunId, find: impl Fn(&StepView) -> Option<T>) -> Result<T, SandboxError> {
+        let mut saved = self.api.live.as_ref().ok_or(ApiError::ReadOnly)?.feed.subscribe(run);
+        loop {
+            let state = self.api.store.run(run).await?.ok_or(ApiError::NotFound("run"))?;
+            if let Some(found) = state.view.steps.first().and_then(&find) {
+                return Ok(found);
+            }
+            tokio::select! {
+                _ = saved.changed() => {}
+                () = self.table.unloaded() => return Err(ApiError::NotLeading.into()),
+            }
+        }
+    }
+
+    /// Ends a sandbox's run. Unless its worker is away, nothing of it runs when this returns, and its quota is free.
+    pub(super) async fn cancel(&self, run: RunId) -> Result<(), SandboxError> {
+        self.api.command(|reply| Request::Cancel { run, by: CancelledBy::User, reply }).await?;
+        drop(timeout(CANCEL_WAIT, self.wait_for(run, |step| step.outcome.as_ref().map(drop))).await);
+        Ok(())
+    }
+}
+
+pub(super) fn pipeline(name: &str, (label, value): (&str, &str), steps: Vec<PlannedStep>) -> Pipeline {
+    let labels = [(label.to_owned(), value.chars().take(60).collect())].into();
+    Pipeline { name: name.to_owned(), labels, timeout_ms: None, no_cache: false, concurrency: None, steps }
+}
+
+fn not_started(outcome: &Outcome, template: &str) -> SandboxError {
+    match (outcome.cause(), outcome) {
+        (Some(InfraCause::ImageMissing), Outcome::Infra { reason, .. }) => SandboxError::NotFound(format!(
+            "template '{template}' not found, and no image of that name either: {reason}"
+        )),
+        (Some(InfraCause::SnapshotLost), _) => SandboxError::NotFound(format!(
+            "template '{template}' not found on any host: its files were lost; make it again"
+        )),
+        (_, Outcome::Infra { stage: InfraStage::Queue, reason, .. }) => SandboxError::NoRoom(reason.clone()),
+        (_, Outcome::Error { reason }) => SandboxError::Invalid(reason.clone()),
+        (_, other) => SandboxError::NotStarted(other.to_string()),
+    }
+}
+
+fn ending_of(outcome: &Outcome) -> Ending {
+    match outcome {
+        Outcome::Passed | Outcome::TimedOut => Ending::TimedOut,
+        Outcome::Cancelled { .. } => Ending::Killed,
+        Outcome::Infra { reason, .. } => Ending::Lost(reason.clone()),
+        Outcome::Error { reason } => Ending::Failed(reason.clone()),
+        other => Ending::Failed(other.to_string()),
+    }
+}

@@ -1,0 +1,79 @@
+//! Sandboxes: containers in which a program runs command after command (P34, `docs/internals/decisions/sandboxes.md`).
+//!
+//! A sandbox is a run of one step, so it is placed, charged and limited like any other. What the core need not know is in
+//! its [`Record`]. Only the leader serves sandboxes, and nothing here knows the protocol of [their clients](crate::e2b).
+//!
+//! | module | what it does |
+//! |---|---|
+//! | [`life`], [`snapshots`] | create, pause, resume and kill; snapshot and fork |
+//! | [`commands`], [`files`] | run and follow processes; read and write files |
+//! | [`builds`], [`recipe`], [`templates`] | build templates as cached steps; find what a name stands for |
+//! | [`upkeep`] | does what is due, and notices what has ended |
+//! | [`launch`], [`spares`] | start the run of a sandbox, on demand or in advance |
+//! | [`call`], [`links`] | reach a sandbox's supervisor through its worker |
+//! | [`table`], [`record`], [`config`], [`error`] | what all of these share |
+
+mod builds;
+mod call;
+mod commands;
+mod config;
+mod error;
+mod files;
+mod launch;
+mod life;
+mod links;
+mod recipe;
+mod record;
+mod snapshots;
+mod spares;
+mod table;
+mod templates;
+mod upkeep;
+
+use longshore_protocol::process::spawn;
+use tokio::sync::Mutex;
+
+pub(crate) use self::builds::{BuildOrder, BuildState};
+pub(crate) use self::commands::{Following, Output};
+pub use self::config::SandboxConfig;
+pub(crate) use self::error::SandboxError;
+pub(crate) use self::life::Wanted;
+use self::links::Links;
+pub(crate) use self::recipe::{Action, Instruction, Recipe};
+pub(crate) use self::record::{OnTimeout, Phase, Ports, Record};
+use self::spares::Spares;
+use self::table::Table;
+pub(crate) use self::table::{Sandbox, stored};
+pub(crate) use self::templates::{Template, TemplateName};
+use crate::api::{ApiError, ApiState};
+
+/// The service.
+pub(crate) struct Sandboxes {
+    pub(crate) config: SandboxConfig,
+    pub(crate) api: ApiState,
+    table: Table,
+    links: Links,
+    spares: Spares,
+    /// Held while tags change.
+    naming: Mutex<()>,
+}
+
+impl Sandboxes {
+    pub(crate) fn new(config: SandboxConfig, api: ApiState) -> Self {
+        Self {
+            config,
+            api,
+            table: Table::default(),
+            links: Links::default(),
+            spares: Spares::default(),
+            naming: Mutex::default(),
+        }
+    }
+}
+
+/// Goes on with a change of a sandbox although whoever has asked for it leaves.
+pub(crate) async fn to_its_end<T: Send + 'static>(
+    change: impl Future<Output = Result<T, SandboxError>> + Send + 'static,
+) -> Result<T, SandboxError> {
+    spawn(change).await.map_err(|panic| ApiError::Internal(panic.to_string()))?
+}

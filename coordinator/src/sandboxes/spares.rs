@@ -1,0 +1,104 @@
+//! Containers that are started in advance for the templates in use. Each is a sandbox's run that nobody has claimed; its
+//! supervisor ends it if nobody does.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use longshore_protocol::RunId;
+use longshore_protocol::process::spawn;
+use longshore_supervisor::calls::UNCLAIMED_MS;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::Sandboxes;
+use super::launch::Launch;
+use crate::api::auth::Caller;
+
+/// A template is in use if it was asked for within this, and a spare is as old at most.
+const FRESH: Duration = Duration::from_millis(UNCLAIMED_MS / 4 * 3);
+
+/// Of all tenants. The one that was used longest ago makes room.
+const TEMPLATES_MAX: usize = 32;
+
+/// Below any sandbox that somebody waits for.
+const PRIORITY: i32 = -1;
+
+#[derive(Default)]
+pub(super) struct Spares(Mutex<VecDeque<Stock>>);
+
+struct Stock {
+    launch: Launch,
+    used_at: Instant,
+    /// Whether it was asked for twice.
+    is_in_use: bool,
+    /// Oldest first, each with the time of its submission. Not all have started.
+    runs: VecDeque<(Instant, RunId)>,
+    /// Being submitted.
+    coming: usize,
+}
+
+impl Spares {
+    /// Notes a use, and takes the oldest spare.
+    pub(super) fn take(&self, launch: &Launch) -> Option<RunId> {
+        let (mut all, now) = (self.0.lock(), Instant::now());
+        all.retain(|stock| stock.used_at + FRESH > now);
+        let known = all.iter().position(|stock| stock.launch == *launch).and_then(|at| all.remove(at));
+        let new = || Stock { launch: launch.clone(), used_at: now, is_in_use: false, runs: VecDeque::new(), coming: 0 };
+        let mut stock = known.map_or_else(new, |known| Stock { used_at: now, is_in_use: true, ..known });
+        stock.runs.retain(|(since, _)| *since + FRESH > now);
+        let taken = stock.runs.pop_front();
+        all.truncate(TEMPLATES_MAX - 1);
+        all.push_front(stock);
+        taken.map(|(_, run)| run)
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.0.lock().iter().flat_map(|stock| &stock.runs).filter(|(since, _)| since.elapsed() < FRESH).count()
+    }
+
+    /// Forgets some, and returns them.
+    pub(super) fn remove(&self, is_meant: impl Fn(&Launch) -> bool) -> Vec<RunId> {
+        let mut all = self.0.lock();
+        all.iter_mut()
+            .filter(|stock| is_meant(&stock.launch))
+            .flat_map(|stock| stock.runs.drain(..))
+            .map(|(_, run)| run)
+            .collect()
+    }
+
+    fn of<T>(&self, launch: &Launch, change: impl FnOnce(&mut Stock) -> T) -> Option<T> {
+        self.0.lock().iter_mut().find(|stock| stock.launch == *launch).map(change)
+    }
+}
+
+impl Sandboxes {
+    /// Starts what a template lacks, in the background. Not for a tenant whose limits they would use up.
+    pub(super) fn restock(self: &Arc<Self>, launch: &Launch) {
+        let limits = self.api.limits.of(&launch.tenant);
+        let wanted = if limits.runs.is_some() || limits.steps.is_some() { 0 } else { self.config.spares as usize };
+        let lacking = self.spares.of(launch, |stock| {
+            let lacking = if stock.is_in_use { wanted.saturating_sub(stock.runs.len() + stock.coming) } else { 0 };
+            stock.coming += lacking;
+            lacking
+        });
+        for _ in 0..lacking.unwrap_or(0) {
+            let (service, launch) = (Arc::clone(self), launch.clone());
+            spawn(async move {
+                let since = Instant::now();
+                let run = service.submit_launch(&Caller::acting_for(&launch.tenant), &launch, PRIORITY).await;
+                service.spares.of(&launch, |stock| {
+                    stock.coming = stock.coming.saturating_sub(1);
+                    stock.runs.extend(run.map(|run| (since, run)));
+                });
+            });
+        }
+    }
+
+    /// Gives the memory of some back.
+    pub(super) async fn drop_spares(&self, is_meant: impl Fn(&Launch) -> bool) {
+        // If that fails, they end by themselves.
+        join_all(self.spares.remove(is_meant).into_iter().map(|run| self.cancel(run))).await;
+    }
+}

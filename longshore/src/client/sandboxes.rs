@@ -1,0 +1,243 @@
+//! Sandboxes, by the routes that E2B's SDKs use.
+
+use std::io;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use futures_util::TryStreamExt as _;
+use futures_util::stream::BoxStream;
+use jiff::Timestamp;
+use longshore_coordinator::api::types::{E2B_API_PATH, E2B_SANDBOX_PATH};
+use longshore_protocol::debug::{Data, DebugInput, DebugOutput, Terminal, TerminalSize};
+use longshore_protocol::http::percent_encoded;
+use reqwest::Method;
+use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tokio::io::{AsyncRead, AsyncReadExt as _};
+use tokio::sync::mpsc;
+use tokio_util::io::StreamReader;
+
+use super::api::{Client, read};
+use super::error::ClientError;
+use super::transport::{Payload, Request};
+
+/// As many as a coordinator lists at once.
+const PAGE: usize = 100;
+
+/// A coordinator's frames are a tenth of this.
+const FRAME_BYTES_MAX: u32 = 16 << 20;
+
+const SIGINT: u8 = 2;
+const SIGHUP: u8 = 1;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Sandbox {
+    #[serde(rename(deserialize = "sandboxID", serialize = "sandbox"))]
+    pub(crate) id: String,
+    #[serde(rename(deserialize = "templateID"))]
+    pub(crate) template: String,
+    pub(crate) state: String,
+    #[serde(rename(deserialize = "startedAt"))]
+    pub(crate) started_at: Timestamp,
+    #[serde(rename(deserialize = "endAt"))]
+    pub(crate) ends_at: Timestamp,
+    metadata: Value,
+    /// A list has none.
+    #[serde(rename(deserialize = "envdAccessToken"), default, skip_serializing)]
+    token: String,
+}
+
+/// A command in a sandbox.
+pub(crate) struct Exec {
+    pub(crate) argv: Vec<String>,
+    pub(crate) user: Option<String>,
+    pub(crate) workdir: Option<String>,
+    pub(crate) terminal: Option<Terminal>,
+}
+
+impl Client {
+    pub(crate) async fn create_sandbox(&self, wanted: &Value) -> Result<Sandbox, ClientError> {
+        read(self.send(post(format!("{E2B_API_PATH}/sandboxes"), wanted)).await?).await
+    }
+
+    /// Newest first.
+    pub(crate) async fn sandboxes(&self) -> Result<Vec<Sandbox>, ClientError> {
+        let mut all: Vec<Sandbox> = Vec::new();
+        loop {
+            let after = all.last().map(|last| format!("&nextToken={}", last.id)).unwrap_or_default();
+            let page = self.get::<Vec<Sandbox>>(format!("{E2B_API_PATH}/v2/sandboxes?limit={PAGE}{after}")).await;
+            let page = page.map_err(|error| error.or_too_old("sandboxes"))?;
+            let is_last = page.len() < PAGE;
+            all.extend(page);
+            if is_last {
+                return Ok(all);
+            }
+        }
+    }
+
+    /// With its token. One that is paused goes on for an hour.
+    pub(crate) async fn open_sandbox(&self, id: &str) -> Result<Sandbox, ClientError> {
+        let path = format!("{E2B_API_PATH}/sandboxes/{id}");
+        match self.get::<Sandbox>(path.clone()).await? {
+            sandbox if sandbox.state == "running" => Ok(sandbox),
+            _ => read(self.send(post(path + "/connect", &json!({ "timeout": 3600 }))).await?).await,
+        }
+    }
+
+    /// Each fork, or why it did not start.
+    pub(crate) async fn fork_sandbox(
+        &self,
+        id: &str,
+        count: u32,
+        seconds: u64,
+    ) -> Result<Vec<Result<Sandbox, String>>, ClientError> {
+        let request =
+            post(format!("{E2B_API_PATH}/sandboxes/{id}/fork"), &json!({ "count": count, "timeout": seconds }));
+        let forks: Vec<Value> = read(self.send(request).await?).await?;
+        let fork = |fork: Value| Sandbox::deserialize(&fork["sandbox"]).map_err(|_| text(&fork["error"]["message"]));
+        Ok(forks.into_iter().map(fork).collect())
+    }
+
+    pub(crate) async fn kill_sandbox(&self, id: &str) -> Result<(), ClientError> {
+        self.send(Request::new(Method::DELETE, format!("{E2B_API_PATH}/sandboxes/{id}"))).await.map(drop)
+    }
+
+    pub(crate) async fn write_file(
+        &self,
+        sandbox: &Sandbox,
+        path: &str,
+        file: tokio::fs::File,
+        bytes: u64,
+    ) -> Result<(), ClientError> {
+        let request = Request::new(Method::POST, files(path)).payload(Payload::File(file, bytes));
+        self.send(sandbox.inside(request)).await.map(drop)
+    }
+
+    pub(crate) async fn read_file(
+        &self,
+        sandbox: &Sandbox,
+        path: &str,
+    ) -> Result<BoxStream<'static, Result<Bytes, String>>, ClientError> {
+        Ok(self.send(sandbox.inside(Request::get(files(path)))).await?.body)
+    }
+
+    /// Returns after the command's last output. If `outputs` is closed before, the command is hung up on.
+    pub(crate) async fn exec(
+        &self,
+        sandbox: &Sandbox,
+        exec: &Exec,
+        inputs: mpsc::Receiver<DebugInput>,
+        outputs: mpsc::Sender<DebugOutput>,
+    ) -> Result<(), ClientError> {
+        let started = self.send(sandbox.inside(start(exec))).await?;
+        let mut frames = StreamReader::new(started.body.map_err(io::Error::other));
+        let pid = next_event(&mut frames).await?["start"]["pid"].clone();
+        drop(outputs.send(DebugOutput::Ready).await);
+        tokio::select! {
+            received = receive(frames, &outputs) => received,
+            never = self.send_inputs_to(sandbox, &pid, inputs) => never,
+            () = outputs.closed() => self.tell(sandbox, "SendSignal", &pid, json!({ "signal": SIGHUP })).await.or(Ok(())),
+        }
+    }
+
+    /// An input fails when the command has ended or has closed its input, and the output shows that.
+    async fn send_inputs_to<Never>(
+        &self,
+        sandbox: &Sandbox,
+        pid: &Value,
+        mut inputs: mpsc::Receiver<DebugInput>,
+    ) -> Never {
+        while let Some(input) = inputs.recv().await {
+            let (name, message) = match input {
+                DebugInput::Stdin { data } => ("SendInput", json!({ "input": { "stdin": STANDARD.encode(data.0) } })),
+                DebugInput::StdinEnd => ("CloseStdin", json!({})),
+                DebugInput::Resize(size) => ("Update", json!({ "pty": pty(size) })),
+                DebugInput::Interrupt => ("SendSignal", json!({ "signal": SIGINT })),
+            };
+            drop(self.tell(sandbox, name, pid, message).await);
+        }
+        std::future::pending().await
+    }
+
+    async fn tell(&self, sandbox: &Sandbox, name: &str, pid: &Value, mut message: Value) -> Result<(), ClientError> {
+        message["process"] = json!({ "pid": pid });
+        let request = post(format!("{E2B_SANDBOX_PATH}/process.Process/{name}"), &message);
+        read::<Value>(self.send(sandbox.inside(request)).await?).await.map(drop)
+    }
+}
+
+impl Sandbox {
+    fn inside(&self, request: Request) -> Request {
+        let headers = [("e2b-sandbox-id", &self.id), ("x-access-token", &self.token)];
+        let valid =
+            headers.into_iter().filter_map(|(name, value)| Some((HeaderName::from_static(name), value.parse().ok()?)));
+        valid.fold(request, |request, (name, value)| request.header(name, value))
+    }
+}
+
+fn start(exec: &Exec) -> Request {
+    let envs: Value = exec.terminal.iter().map(|terminal| ("TERM", terminal.name.as_str())).collect();
+    let process = json!({ "cmd": exec.argv.first(), "args": exec.argv.get(1..), "cwd": exec.workdir, "envs": envs });
+    let message =
+        json!({ "process": process, "stdin": true, "pty": exec.terminal.as_ref().map(|terminal| pty(terminal.size)) })
+            .to_string();
+    let length = u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes();
+    let request = Request::new(Method::POST, format!("{E2B_SANDBOX_PATH}/process.Process/Start"))
+        .header(CONTENT_TYPE, HeaderValue::from_static("application/connect+json"))
+        .payload(Payload::Bytes([&[0], &length[..], message.as_bytes()].concat()));
+    // It comes before the token, which the inside of a sandbox does not read.
+    let user =
+        exec.user.as_ref().and_then(|user| format!("Basic {}", STANDARD.encode(format!("{user}:"))).parse().ok());
+    user.into_iter().fold(request, |request, user| request.header(AUTHORIZATION, user))
+}
+
+async fn receive(mut frames: impl AsyncRead + Unpin, outputs: &mpsc::Sender<DebugOutput>) -> Result<(), ClientError> {
+    loop {
+        let event = next_event(&mut frames).await?;
+        let data = |stream: &str| Some(Data(STANDARD.decode(event["data"][stream].as_str()?).ok()?));
+        let output = match (data("stdout").or_else(|| data("pty")), data("stderr"), event["end"]["exitCode"].as_u64()) {
+            (Some(data), ..) => DebugOutput::Stdout { data },
+            (_, Some(data), _) => DebugOutput::Stderr { data },
+            (.., Some(code)) => {
+                return outputs.send(DebugOutput::Exit { code: code.try_into().unwrap_or(u8::MAX) }).await.or(Ok(()));
+            }
+            _ => continue,
+        };
+        drop(outputs.send(output).await);
+    }
+}
+
+/// The end of the stream is an error too.
+async fn next_event(frames: &mut (impl AsyncRead + Unpin)) -> Result<Value, ClientError> {
+    let frame = async {
+        frames.read_u8().await?;
+        let mut json = vec![0; frames.read_u32().await?.min(FRAME_BYTES_MAX) as usize];
+        frames.read_exact(&mut json).await?;
+        Ok::<Value, io::Error>(serde_json::from_slice(&json)?)
+    };
+    let mut frame = frame.await.map_err(|error| ClientError::SessionLost { reason: error.to_string() })?;
+    match (frame["event"].take(), &frame["error"]) {
+        (Value::Null, error) => {
+            Err(ClientError::InSandbox { reason: text(&error["message"]), is_users: error["code"] != "internal" })
+        }
+        (event, _) => Ok(event),
+    }
+}
+
+fn pty(size: TerminalSize) -> Value {
+    json!({ "size": { "rows": size.rows, "cols": size.columns } })
+}
+
+fn files(path: &str) -> String {
+    format!("{E2B_SANDBOX_PATH}/files?path={}", percent_encoded(path))
+}
+
+fn post(path: String, body: &Value) -> Request {
+    Request::new(Method::POST, path).payload(Payload::Json(body.to_string().into()))
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_default().to_owned()
+}

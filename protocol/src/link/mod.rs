@@ -1,0 +1,187 @@
+//! The connection that a worker with sandboxes keeps to the leader (P34). It opens it, so it needs no port.
+//!
+//! The worker upgrades a request to [`PROTOCOL`]. From then on both speak HTTP/2 with their roles reversed: the coordinator
+//! opens a [`Channel`] for each call, which begins with an [`Order`]. Each has its own flow control, so one that is not read
+//! holds up no other.
+
+mod channel;
+
+use std::io;
+use std::time::Duration;
+
+use bytes::Bytes;
+use h2::{Ping, PingPong, client, server};
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::time::{sleep, timeout};
+
+pub use self::channel::Channel;
+use crate::event::AttemptId;
+use crate::features::Egress;
+use crate::snapshot::SnapshotId;
+
+/// The value of `Upgrade`.
+pub const PROTOCOL: &str = "longshore-link";
+
+/// Proxies close connections after a minute of silence.
+const PING_EVERY: Duration = Duration::from_secs(5);
+
+/// The other side is gone if it does not answer a ping within this.
+const PONG_MAX: Duration = Duration::from_secs(15);
+
+/// What one channel may have on its way: 100 MB/s at a round trip of 5 ms.
+const CHANNEL_WINDOW: u32 = 512 * 1024;
+
+/// The largest that HTTP/2 allows: only the windows of channels are to hold anything back.
+const LINK_WINDOW: u32 = i32::MAX as u32;
+
+const FRAME_BYTES: u32 = 128 * 1024;
+
+/// An order has an allow list at most.
+const ORDER_BYTES_MAX: u32 = 256 * 1024;
+
+/// What a channel begins with. The answers are those of a supervisor.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Order {
+    /// The sandbox's attempt.
+    pub claim: AttemptId,
+    /// What it may reach now. It comes with every order, because a restarted worker knows only what its job said.
+    pub reach: Reach,
+    /// With this the worker commits the sandbox's files. Without it, it joins the channel to the sandbox's supervisor.
+    pub commit: Option<SnapshotId>,
+}
+
+/// [`Order::reach`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reach {
+    /// `None`: nothing.
+    pub egress: Option<Egress>,
+    /// Counts its changes. Orders may overtake each other.
+    pub revision: u32,
+}
+
+impl Order {
+    /// Reads it, and nothing of what follows.
+    pub async fn read(channel: &mut Channel) -> io::Result<Self> {
+        let mut json = vec![0; channel.read_u32_le().await?.min(ORDER_BYTES_MAX) as usize];
+        channel.read_exact(&mut json).await?;
+        Ok(serde_json::from_slice(&json)?)
+    }
+}
+
+/// The coordinator's end.
+#[derive(Clone)]
+pub struct Opener(client::SendRequest<Bytes>);
+
+impl Opener {
+    /// The future carries the link, until that breaks.
+    pub async fn new<T: AsyncRead + AsyncWrite + Unpin>(io: T) -> io::Result<(Self, impl Future<Output = io::Error>)> {
+        let mut settings = client::Builder::new();
+        settings.initial_window_size(CHANNEL_WINDOW).initial_connection_window_size(LINK_WINDOW);
+        // Dropping a channel resets it, which is no sign of an attack here.
+        settings.max_frame_size(FRAME_BYTES).max_local_error_reset_streams(None).enable_push(false);
+        let (requests, mut connection) = settings.handshake(io).await.map_err(io::Error::other)?;
+        let pings = connection.ping_pong();
+        let carried = async move {
+            tokio::select! {
+                ended = connection => ended.map_or_else(io::Error::other, |()| closed()),
+                silent = ping(pings) => silent,
+            }
+        };
+        Ok((Self(requests), carried))
+    }
+
+    /// Opens a channel, and sends its order and `then` without waiting for the worker.
+    pub async fn open(&self, order: &Order, then: &[u8]) -> io::Result<Channel> {
+        let request = http::Request::post("http://worker/").body(()).expect("a constant");
+        let mut requests = self.0.clone().ready().await.map_err(io::Error::other)?;
+        let (response, sender) = requests.send_request(request, false).map_err(io::Error::other)?;
+        let (mut channel, json) = (Channel::opened(response, sender), serde_json::to_vec(order)?);
+        let length = u32::try_from(json.len()).unwrap_or(u32::MAX).to_le_bytes();
+        channel.write_all(&[&length, json.as_slice(), then].concat()).await?;
+        Ok(channel)
+    }
+}
+
+/// The worker's end: hands each new channel to `serve`, until the link breaks.
+pub async fn accept<T: AsyncRead + AsyncWrite + Unpin>(io: T, mut serve: impl FnMut(Channel)) -> io::Error {
+    let mut settings = server::Builder::new();
+    settings
+        .initial_window_size(CHANNEL_WINDOW)
+        .initial_connection_window_size(LINK_WINDOW)
+        .max_frame_size(FRAME_BYTES);
+    settings.max_local_error_reset_streams(None).max_pending_accept_reset_streams(usize::MAX);
+    let mut connection = match timeout(PONG_MAX, settings.handshake::<_, Bytes>(io)).await {
+        Ok(Ok(connection)) => connection,
+        Ok(Err(error)) => return io::Error::other(error),
+        Err(elapsed) => return elapsed.into(),
+    };
+    let pings = connection.ping_pong();
+    let accepting = async {
+        loop {
+            let (request, mut respond) = match connection.accept().await {
+                Some(Ok(accepted)) => accepted,
+                Some(Err(error)) => return io::Error::other(error),
+                None => return closed(),
+            };
+            // An error means that it was dropped already.
+            if let Ok(sender) = respond.send_response(http::Response::new(()), false) {
+                serve(Channel::accepted(request.into_body(), sender));
+            }
+        }
+    };
+    tokio::select! {
+        ended = accepting => ended,
+        silent = ping(pings) => silent,
+    }
+}
+
+/// Returns when the other side no longer answers.
+async fn ping(pings: Option<PingPong>) -> io::Error {
+    let mut pings = pings.expect("they are taken once");
+    loop {
+        sleep(PING_EVERY).await;
+        if !matches!(timeout(PONG_MAX, pings.ping(Ping::opaque())).await, Ok(Ok(_))) {
+            return io::Error::new(io::ErrorKind::TimedOut, "the other side does not answer");
+        }
+    }
+}
+
+fn closed() -> io::Error {
+    io::Error::new(io::ErrorKind::UnexpectedEof, "the other side has closed it")
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::mpsc;
+
+    use super::*;
+    use crate::{Attempt, ExecutionId, RunId};
+
+    #[tokio::test]
+    async fn a_channel_that_is_not_read_holds_up_no_other() {
+        let ((near, far), (accepted, mut channels)) = (tokio::io::duplex(4096), mpsc::unbounded_channel());
+        tokio::spawn(accept(far, move |channel| accepted.send(channel).unwrap()));
+        let (opener, carried) = Opener::new(near).await.unwrap();
+        tokio::spawn(carried);
+        let claim = AttemptId { run: RunId::new(), execution: ExecutionId(uuid::Uuid::nil()), attempt: Attempt(1) };
+        let order = Order { claim, reach: Reach::default(), commit: None };
+
+        let unread = opener.open(&order, b"").await.unwrap();
+        let mut flooding = channels.recv().await.unwrap();
+        let flood = tokio::spawn(async move { tokio::io::copy(&mut tokio::io::repeat(0), &mut flooding).await });
+        let (mut second, mut answer) = (opener.open(&order, b"ping").await.unwrap(), Vec::new());
+        let mut served = channels.recv().await.unwrap();
+        assert_eq!(
+            (Order::read(&mut served).await.unwrap(), served.read_u32().await.unwrap().to_be_bytes()),
+            (order, *b"ping")
+        );
+        let answered = async { served.write_all(&vec![7; 3_000_000]).await.and(served.shutdown().await) };
+        tokio::try_join!(answered, second.read_to_end(&mut answer)).unwrap();
+        assert_eq!(answer.len(), 3_000_000);
+
+        assert!(!flood.is_finished());
+        drop(unread);
+        assert!(flood.await.unwrap().is_err());
+    }
+}

@@ -1,0 +1,35 @@
+//! The pipes of commands.
+
+use std::io;
+use std::os::fd::OwnedFd;
+
+use rustix::fs::{OFlags, fchown, fcntl_setfl};
+use rustix::pipe::{PipeFlags, pipe_with};
+use rustix::process::Uid;
+
+use crate::sys;
+
+/// The supervisor's end, which does not block, and the end that a command writes to.
+pub(crate) fn for_output(uid: u32) -> io::Result<(OwnedFd, OwnedFd)> {
+    let (reader, writer) = of_user(uid)?;
+    fcntl_setfl(&reader, OFlags::NONBLOCK)?;
+    Ok((reader, writer))
+}
+
+/// The supervisor's end, which does not block, and the end that a command reads.
+pub(crate) fn for_input(uid: u32) -> io::Result<(OwnedFd, OwnedFd)> {
+    let (reader, writer) = of_user(uid)?;
+    fcntl_setfl(&writer, OFlags::NONBLOCK)?;
+    Ok((writer, reader))
+}
+
+/// It belongs to the command's user, as a container runtime makes it: opening `/dev/stdout` opens the pipe again, which
+/// needs the permission.
+fn of_user(uid: u32) -> io::Result<(OwnedFd, OwnedFd)> {
+    let (reader, writer) = pipe_with(PipeFlags::CLOEXEC)?;
+    if uid != 0 && fchown(&writer, Some(Uid::from_raw(uid)), None).is_err() {
+        // Under gVisor a pipe stays with whoever has made it.
+        return Ok(sys::acting_as(uid, 0, || pipe_with(PipeFlags::CLOEXEC))?);
+    }
+    Ok((reader, writer))
+}

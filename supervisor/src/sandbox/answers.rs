@@ -1,0 +1,192 @@
+//! What each call does.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
+use std::os::fd::AsFd as _;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use longshore_supervisor::calls::{Call, Cause, Failure, Reply, Watch, Which};
+
+use super::caller::{Caller, Stage};
+use super::process::Process;
+use super::watcher::Watcher;
+use super::{Sandbox, files, tree};
+use crate::cgroup::Groups;
+use crate::command::KILL;
+use crate::relay::Relay;
+use crate::sys;
+
+/// Each takes one of the 128 that the host's root may have.
+const WATCHERS_MAX: usize = 16;
+
+/// The loopback answers at once, unless the server has stopped accepting. Nothing else is served meanwhile.
+const CONNECT_MAX: Duration = Duration::from_millis(200);
+
+/// What becomes of a connection.
+enum Next {
+    /// It ends with this.
+    Last(Reply),
+    /// It gets a first reply, if there is one, and stays.
+    Stays(Option<Reply>, Stage),
+    /// Another process has it.
+    Served,
+    /// It leads to a port.
+    Joined(TcpStream),
+}
+
+impl Sandbox {
+    /// Returns the caller unless it is done.
+    pub(super) fn serve(&mut self, mut caller: Caller, groups: &Groups, now_ms: u64) -> Option<Caller> {
+        if matches!(&caller.stage, Stage::Waiting(call) if !self.life.is_held() || !needs_processes(call))
+            && let Stage::Waiting(call) = std::mem::replace(&mut caller.stage, Stage::Answered)
+        {
+            match self.answer(*call, &caller, groups, now_ms) {
+                Ok(Next::Last(reply)) => caller.finish(Ok(reply)),
+                Err(failure) => caller.finish(Err(failure)),
+                Ok(Next::Stays(reply, stage)) => {
+                    reply.inspect(|reply| caller.reply(reply));
+                    caller.stage = stage;
+                }
+                Ok(Next::Served) => return None,
+                Ok(Next::Joined(port)) => {
+                    caller.reply(&Reply::Done);
+                    self.ports.push(Relay::new(caller.socket, port.into(), caller.unsent));
+                    return None;
+                }
+            }
+        }
+        loop {
+            let has_more = self.continue_with(&mut caller);
+            if !caller.flush() {
+                return None;
+            }
+            if !has_more || !caller.unsent.is_empty() {
+                return Some(caller);
+            }
+        }
+    }
+
+    fn answer(&mut self, call: Call, caller: &Caller, groups: &Groups, now_ms: u64) -> Result<Next, Failure> {
+        if self.life.is_paused() && (needs_processes(&call) || call == Call::Ping) {
+            return Err(Cause::Paused.because("the sandbox is paused"));
+        }
+        let follow = |process: &Process, at| {
+            let started = Reply::Started { pid: process.pid, has_terminal: process.start.terminal.is_some() };
+            Next::Stays(Some(started), Stage::Following { key: process.start.key, at })
+        };
+        match call {
+            Call::Live { for_ms, pauses, settings } => {
+                self.defaults.settings = settings;
+                self.life.run_until(now_ms.saturating_add(for_ms), pauses);
+            }
+            Call::Pause => self.life.pause(),
+            Call::Hold => {
+                self.life.hold(true);
+                return Ok(Next::Stays(Some(Reply::Done), Stage::Holding));
+            }
+            Call::Ping => {}
+            Call::Usage => return Ok(Next::Last(Reply::Usage(self.usage.samples(groups)))),
+            Call::Start(start) => return Ok(follow(self.processes.start(start, &self.defaults, groups, now_ms)?, 0)),
+            Call::Attach { process, from } => return Ok(follow(self.processes.find(&process)?, from)),
+            Call::Processes => return Ok(Next::Last(Reply::Processes(self.processes.list()))),
+            Call::Input { process, data } => {
+                let rest = STANDARD.decode(data).map_err(|_| Cause::Invalid.because("the input is not base64"))?;
+                return Ok(Next::Stays(
+                    None,
+                    Stage::Feeding { key: self.processes.running(&process)?.start.key, rest },
+                ));
+            }
+            Call::CloseInput(process) => self.processes.running(&process)?.close_input()?,
+            Call::Signal(process, signal) => return self.signal(&process, signal),
+            Call::Resize(process, size) => self.processes.running(&process)?.resize(size)?,
+            Call::File(place, action) => {
+                let (view, socket) = (self.defaults.view(place.user.as_deref())?, caller.socket.as_fd());
+                let served = sys::in_child(socket, || files::serve(socket, &view, &place.path, action));
+                return served.map(|()| Next::Served).map_err(|error| Failure::of("no process could be made", error));
+            }
+            Call::Watch(watch) => return Ok(Next::Stays(Some(Reply::Done), Stage::Watching(self.watcher(&watch)?))),
+            Call::AddWatcher(watch) => {
+                let watcher = self.watcher(&watch)?;
+                self.last_watcher += 1;
+                self.watchers.insert(self.last_watcher, watcher);
+                return Ok(Next::Last(Reply::Watcher(self.last_watcher)));
+            }
+            Call::TakeChanges(number) => {
+                let watcher = self.watchers.get_mut(&number).ok_or_else(|| no_watcher(number))?;
+                watcher.read();
+                return Ok(Next::Last(Reply::Changes(watcher.take()?)));
+            }
+            Call::RemoveWatcher(number) => drop(self.watchers.remove(&number).ok_or_else(|| no_watcher(number))?),
+            Call::Port(port) => return connect(port).map(Next::Joined),
+        }
+        Ok(Next::Last(Reply::Done))
+    }
+
+    fn signal(&mut self, process: &Which, signal: u8) -> Result<Next, Failure> {
+        let process = self.processes.running(process)?;
+        if signal == KILL {
+            tree::kill(process.pid);
+            return Ok(Next::Stays(None, Stage::Killing { key: process.start.key }));
+        }
+        tree::signal(process.pid, signal).map(|()| Next::Last(Reply::Done))
+    }
+
+    fn watcher(&self, watch: &Watch) -> Result<Watcher, Failure> {
+        if self.watchers.len() >= WATCHERS_MAX {
+            return Err(Cause::TooMany.because(format!("a sandbox has at most {WATCHERS_MAX} watchers")));
+        }
+        Watcher::new(self.defaults.view(watch.place.user.as_deref())?.path(&watch.place.path), watch)
+    }
+
+    /// Adds to what a caller is sent. Returns whether more is ready.
+    fn continue_with(&mut self, caller: &mut Caller) -> bool {
+        let last = match &mut caller.stage {
+            // Output that the caller has not taken stays in the history, where it holds its process back.
+            Stage::Following { .. } if !caller.unsent.is_empty() => return true,
+            Stage::Following { key, at } => match self.processes.get(*key) {
+                Some(process) if process.history.send_from(at, &mut caller.unsent) => return true,
+                Some(process) => process.ended.map(|ended| Ok(Reply::Ended(ended))),
+                None => Some(Err(Cause::NotFound.because("the rest of the process's output is no longer kept"))),
+            },
+            Stage::Feeding { key, rest } => {
+                match self.processes.running(&Which::Key(*key)).and_then(|it| it.feed(rest)) {
+                    Ok(()) => rest.is_empty().then_some(Ok(Reply::Done)),
+                    Err(failure) => Some(Err(failure)),
+                }
+            }
+            Stage::Killing { key } => self.processes.running(&Which::Key(*key)).is_err().then_some(Ok(Reply::Done)),
+            Stage::Watching(watcher) => {
+                watcher.read();
+                match caller.unsent.is_empty().then(|| watcher.take()) {
+                    Some(Ok(changes)) if !changes.is_empty() => caller.reply(&Reply::Changes(changes)),
+                    Some(Err(failure)) => caller.finish(Err(failure)),
+                    Some(Ok(_)) => {}
+                    None => return true,
+                }
+                None
+            }
+            Stage::Calling | Stage::Waiting(_) | Stage::Holding | Stage::Answered => None,
+        };
+        if let Some(last) = last {
+            caller.finish(last);
+        }
+        false
+    }
+}
+
+/// Whether a call is of no use while nothing runs, or would change files then.
+fn needs_processes(call: &Call) -> bool {
+    !matches!(call, Call::Live { .. } | Call::Pause | Call::Hold | Call::Ping | Call::Usage)
+}
+
+fn no_watcher(number: u32) -> Failure {
+    Cause::NotFound.because(format!("there is no watcher {number}"))
+}
+
+fn connect(port: u16) -> Result<TcpStream, Failure> {
+    let to = |address: IpAddr| TcpStream::connect_timeout(&SocketAddr::new(address, port), CONNECT_MAX);
+    let connected = to(Ipv4Addr::LOCALHOST.into()).or_else(|error| to(Ipv6Addr::LOCALHOST.into()).or(Err(error)));
+    let prepared = connected.and_then(|it| it.set_nonblocking(true).and_then(|()| it.set_nodelay(true)).map(|()| it));
+    prepared.map_err(|error| Cause::Refused.because(format!("port {port} of the sandbox is not open: {error}")))
+}

@@ -1,0 +1,121 @@
+//! One connection: its call, and what is on its way back.
+
+use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
+
+use longshore_supervisor::calls::{self, Call, Cause, Failure, Reply};
+use rustix::event::PollFlags;
+use rustix::io::Errno;
+use rustix::net::{RecvFlags, SendFlags, recv, send};
+
+use super::processes::Processes;
+use super::watcher::Watcher;
+
+pub(super) struct Caller {
+    pub(super) socket: OwnedFd,
+    pub(super) stage: Stage,
+    /// What has come of its call. Nothing follows that before a reply.
+    received: Vec<u8>,
+    pub(super) unsent: Vec<u8>,
+}
+
+pub(super) enum Stage {
+    /// Its call has not come whole.
+    Calling,
+    /// Its call waits while the sandbox is held.
+    Waiting(Box<Call>),
+    /// It gets the output of a process, from this byte on.
+    Following {
+        key: u64,
+        at: u64,
+    },
+    /// A process has no room for the rest of its input yet.
+    Feeding {
+        key: u64,
+        rest: Vec<u8>,
+    },
+    /// It has killed a process that has not ended yet.
+    Killing {
+        key: u64,
+    },
+    Watching(Watcher),
+    /// Nothing runs while it is there.
+    Holding,
+    /// It is closed once all is sent.
+    Answered,
+}
+
+impl Caller {
+    pub(super) fn new(socket: OwnedFd, key: Vec<u8>) -> Self {
+        Self { socket, stage: Stage::Calling, received: Vec::new(), unsent: key }
+    }
+
+    pub(super) fn is_spare(&self) -> bool {
+        matches!(self.stage, Stage::Calling) && self.received.is_empty()
+    }
+
+    /// Its socket is always read: that is how its end shows.
+    pub(super) fn interest<'a>(
+        &'a self,
+        processes: &'a Processes,
+    ) -> impl Iterator<Item = (BorrowedFd<'a>, PollFlags)> {
+        let flags = if self.unsent.is_empty() { PollFlags::IN } else { PollFlags::IN | PollFlags::OUT };
+        let other = match &self.stage {
+            Stage::Feeding { key, .. } => processes.get(*key).and_then(|it| Some((it.input()?, PollFlags::OUT))),
+            Stage::Watching(watcher) => Some((watcher.as_fd(), PollFlags::IN)),
+            _ => None,
+        };
+        [(self.socket.as_fd(), flags)].into_iter().chain(other)
+    }
+
+    /// Reads once. Returns whether it is still there.
+    pub(super) fn receive(&mut self, scratch: &mut [u8]) -> bool {
+        match recv(&self.socket, &mut *scratch, RecvFlags::empty()) {
+            Ok((read @ 1.., _)) if matches!(self.stage, Stage::Calling) => {
+                self.received.extend_from_slice(&scratch[..read]);
+                self.parse();
+                true
+            }
+            Err(Errno::AGAIN | Errno::INTR) => true,
+            Ok(_) | Err(_) => false,
+        }
+    }
+
+    fn parse(&mut self) {
+        let Some((header, payload)) = self.received.split_first_chunk() else { return };
+        let call = match calls::header(*header) {
+            Ok((_, length)) if payload.len() < length => return,
+            Ok(_) => serde_json::from_slice(payload).map_err(|error| error.to_string()),
+            Err(error) => Err(error.to_string()),
+        };
+        self.received = Vec::new();
+        match call {
+            Ok(call) => self.stage = Stage::Waiting(call),
+            Err(error) => {
+                self.finish(Err(Cause::Invalid.because(format!("the sandbox cannot read the call: {error}"))));
+            }
+        }
+    }
+
+    pub(super) fn reply(&mut self, reply: &Reply) {
+        calls::message(reply, &mut self.unsent);
+    }
+
+    /// Its last reply.
+    pub(super) fn finish(&mut self, reply: Result<Reply, Failure>) {
+        self.reply(&reply.unwrap_or_else(Reply::Failed));
+        self.stage = Stage::Answered;
+    }
+
+    /// Sends what the socket takes. Returns whether it is still there.
+    pub(super) fn flush(&mut self) -> bool {
+        while !self.unsent.is_empty() {
+            match send(&self.socket, &self.unsent, SendFlags::NOSIGNAL) {
+                Ok(sent) => drop(self.unsent.drain(..sent)),
+                Err(Errno::INTR) => {}
+                Err(Errno::AGAIN) => return true,
+                Err(_) => return false,
+            }
+        }
+        !matches!(self.stage, Stage::Answered)
+    }
+}

@@ -1,0 +1,105 @@
+//! Who a call is from, where it begins and what it finds in its environment: the image's, the sandbox's, then its own.
+
+use std::fs;
+use std::path::{Component, Path, PathBuf};
+
+use longshore_supervisor::calls::{Cause, Failure, Settings, Start};
+use longshore_supervisor::wire::StartCommand;
+
+use crate::directory::Owner;
+use crate::users::{self, Names};
+
+/// What bash reads after a login's profile. `/dev` is in no snapshot.
+const AFTER_PROFILE: &str = "/dev/longshore-profile";
+
+/// Debian's profile replaces `PATH`, and with it an image's toolchains. This puts back what it has dropped.
+const RESTORE_PATH: &str = r#"unset BASH_ENV
+while [ -n "${LONGSHORE_PATH-}" ]; do
+    case :$PATH: in *:"${LONGSHORE_PATH##*:}":*) ;; *) PATH=${LONGSHORE_PATH##*:}:$PATH ;; esac
+    case $LONGSHORE_PATH in *:*) LONGSHORE_PATH=${LONGSHORE_PATH%:*} ;; *) break ;; esac
+done
+unset LONGSHORE_PATH
+"#;
+
+pub(super) struct Defaults {
+    image: StartCommand,
+    pub(super) settings: Settings,
+}
+
+/// The files as one user finds them.
+pub(super) struct View {
+    /// As it was named.
+    user: String,
+    pub(super) owner: Owner,
+    home: PathBuf,
+    workdir: PathBuf,
+}
+
+impl Defaults {
+    pub(super) fn of(start: &StartCommand) -> Self {
+        // Without it a login shell keeps the profile's `PATH`.
+        drop(fs::write(AFTER_PROFILE, RESTORE_PATH));
+        Self { image: start.clone(), settings: Settings::default() }
+    }
+
+    pub(super) fn view(&self, user: Option<&str>) -> Result<View, Failure> {
+        let user = user.or(self.settings.user.as_deref()).or(self.image.user.as_deref()).unwrap_or_default();
+        let identity = users::find(user).map_err(|reason| Cause::UnknownUser.because(reason))?;
+        let (home, owner) = (PathBuf::from(identity.home), Owner { uid: identity.uid, gid: identity.gid });
+        let workdir = self.settings.workdir.as_ref().or(self.image.workdir.as_ref());
+        let workdir = workdir.map_or_else(|| home.clone(), |workdir| home.join(workdir));
+        Ok(View { user: user.to_owned(), owner, home, workdir })
+    }
+
+    /// A caller's process as a command.
+    pub(super) fn command(&self, start: &Start) -> Result<StartCommand, Failure> {
+        let view = self.view(start.user.as_deref())?;
+        let workdir = view.path(start.workdir.as_deref().unwrap_or_default());
+        if start.workdir.is_some() && !workdir.is_dir() {
+            return Err(Cause::Invalid.because(format!("the working directory {} does not exist", workdir.display())));
+        }
+        let name = Names::read().of_user(view.owner.uid);
+        let of_user = [("USER", name.clone()), ("LOGNAME", name), ("HOME", view.home.display().to_string())];
+        // The image's own values are for its own user.
+        let keeps_image = start.user.is_none() && self.settings.user.is_none();
+        let is_new = |name: &str| !keeps_image || self.image.env.iter().all(|(known, _)| known != name);
+        let mut env = self.image.env.clone();
+        env.extend(of_user.into_iter().filter(|(name, _)| is_new(name)).map(|(name, value)| (name.to_owned(), value)));
+        env.extend(self.settings.env.clone().into_iter().chain(start.env.clone()));
+        let value = |wanted: &str| env.iter().rfind(|(name, _)| name == wanted).map(|(_, value)| value.clone());
+        let is_login =
+            matches!(&start.argv[..], [shell, l, c, ..] if shell.ends_with("bash") && l == "-l" && c == "-c");
+        if let (true, Some(path), None) = (is_login, value("PATH"), value("BASH_ENV")) {
+            env.extend([("LONGSHORE_PATH".to_owned(), path), ("BASH_ENV".to_owned(), AFTER_PROFILE.to_owned())]);
+        }
+        let (argv, workdir) = (start.argv.clone(), Some(workdir.display().to_string()));
+        Ok(StartCommand { argv, env, workdir, user: Some(view.user), ..StartCommand::default() })
+    }
+}
+
+impl View {
+    /// Absolute, without `.`; `..` is left to the kernel, which knows the links.
+    pub(super) fn path(&self, given: &str) -> PathBuf {
+        let whole = match Path::new(given).strip_prefix("~") {
+            Ok(rest) => self.home.join(rest),
+            Err(_) => self.workdir.join(given),
+        };
+        whole.components().filter(|part| *part != Component::CurDir).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_begins_at_the_root_at_home_or_in_the_working_directory() {
+        let (home, workdir) = ("/home/me".into(), "/work".into());
+        let view = View { user: String::new(), owner: Owner { uid: 0, gid: 0 }, home, workdir };
+        for (given, path) in
+            [("", "/work"), ("./a/", "/work/a"), ("/a", "/a"), ("~/a", "/home/me/a"), ("~a", "/work/~a")]
+        {
+            assert_eq!(view.path(given).to_str(), Some(path));
+        }
+    }
+}

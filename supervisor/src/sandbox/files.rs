@@ -1,0 +1,162 @@
+//! Serves one call about files, in a process of its own. So it may block.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::os::fd::BorrowedFd;
+use std::os::unix::fs::{OpenOptionsExt as _, chown, fchown};
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+
+use longshore_supervisor::attributes;
+use longshore_supervisor::calls::{self, Cause, Failure, FileAction, Kind, Reply};
+use rustix::fs::{XattrFlags, fremovexattr, fsetxattr};
+
+use super::defaults::View;
+use super::entry;
+use crate::directory::Owner;
+use crate::users::Names;
+
+/// Of a file that is read: as much as the socket holds.
+const PIECE_BYTES: usize = 256 * 1024;
+
+pub(super) fn serve(socket: BorrowedFd<'_>, view: &View, path: &str, action: FileAction) {
+    let Ok(socket) = socket.try_clone_to_owned().map(UnixStream::from) else { return };
+    let (mut call, path) = (FileCall { socket, names: Names::read(), owner: view.owner }, view.path(path));
+    let done = call.socket.set_nonblocking(false).and_then(|()| match action {
+        FileAction::Stat => call.entry(&path),
+        FileAction::List { depth } => call.list(&path, depth).map(|()| Reply::Done),
+        FileAction::MakeDir => call.make_dir(&path),
+        FileAction::Move { to } => call.rename(&path, &view.path(&to)),
+        FileAction::Remove => remove(&path).map(|()| Reply::Done),
+        FileAction::Read => call.read(&path).map(|()| Reply::Done),
+        FileAction::Write { prefix, attributes } => call.write(&path, &prefix, &attributes),
+    });
+    let failure = |error: io::Error| match error.kind() {
+        ErrorKind::NotFound => Cause::NotFound.because(format!("path '{}' does not exist", path.display())),
+        _ => Failure::of(path.display(), error),
+    };
+    // If this fails, the caller has left.
+    drop(call.reply(&done.unwrap_or_else(|error| Reply::Failed(failure(error)))));
+}
+
+struct FileCall {
+    socket: UnixStream,
+    names: Names,
+    /// Of what it makes.
+    owner: Owner,
+}
+
+impl FileCall {
+    fn reply(&mut self, reply: &Reply) -> io::Result<()> {
+        let mut out = Vec::new();
+        calls::message(reply, &mut out);
+        self.socket.write_all(&out)
+    }
+
+    fn entry(&self, path: &Path) -> io::Result<Reply> {
+        entry::of(path, &self.names).map(Reply::Entry)
+    }
+
+    /// Links to directories are not entered. What goes meanwhile, or cannot be read below the first level, is left out.
+    fn list(&mut self, directory: &Path, depth: u32) -> io::Result<()> {
+        let mut found: Vec<_> = fs::read_dir(directory)?.collect::<io::Result<_>>()?;
+        found.sort_by_cached_key(fs::DirEntry::file_name);
+        for one in found {
+            let Ok(entry) = self.entry(&one.path()) else { continue };
+            self.reply(&entry)?;
+            if depth > 1 && one.file_type().is_ok_and(|kind| kind.is_dir()) {
+                drop(self.list(&one.path(), depth - 1));
+            }
+        }
+        Ok(())
+    }
+
+    fn make_dir(&self, path: &Path) -> io::Result<Reply> {
+        match fs::metadata(path) {
+            Ok(found) => Err(if found.is_dir() { ErrorKind::AlreadyExists } else { ErrorKind::NotADirectory }.into()),
+            Err(_) => self.make_all(path).and_then(|()| self.entry(path)),
+        }
+    }
+
+    fn make_all(&self, directory: &Path) -> io::Result<()> {
+        let missing: Vec<&Path> = directory.ancestors().take_while(|above| !above.exists()).collect();
+        for one in missing.into_iter().rev() {
+            match fs::create_dir(one) {
+                // Another call has just made it.
+                Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
+                made => made.and_then(|()| chown(one, Some(self.owner.uid), Some(self.owner.gid)))?,
+            }
+        }
+        Ok(())
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<Reply> {
+        fs::symlink_metadata(from)?;
+        self.make_all(to.parent().unwrap_or(to))?;
+        fs::rename(from, to).map_err(|error| match error.kind() {
+            ErrorKind::CrossesDevices => io::Error::new(
+                ErrorKind::InvalidInput,
+                "it is a directory of the template, or on another file system; run `mv`, which copies it",
+            ),
+            _ => error,
+        })?;
+        self.entry(to)
+    }
+
+    fn read(&mut self, path: &Path) -> io::Result<()> {
+        let mut file = regular(OpenOptions::new().read(true), path)?;
+        self.reply(&self.entry(&fs::canonicalize(path)?)?)?;
+        let (mut piece, mut out) = (vec![0; PIECE_BYTES], Vec::new());
+        while let read @ 1.. = file.read(&mut piece)? {
+            out.clear();
+            calls::frame(Kind::Data, &piece[..read], &mut out);
+            self.socket.write_all(&out)?;
+        }
+        Ok(())
+    }
+
+    fn write(&mut self, path: &Path, prefix: &str, new: &BTreeMap<String, String>) -> io::Result<Reply> {
+        self.make_all(path.parent().unwrap_or(path))?;
+        let is_new = !path.exists();
+        let mut file = regular(OpenOptions::new().write(true).create(true).truncate(true), path)?;
+        if is_new {
+            fchown(&file, Some(self.owner.uid), Some(self.owner.gid))?;
+        }
+        for name in
+            attributes::read(&file).unwrap_or_default().keys().filter(|name| name.starts_with(prefix.as_bytes()))
+        {
+            fremovexattr(&file, name.as_slice())?;
+        }
+        for (name, value) in new {
+            fsetxattr(&file, name, value.as_bytes(), XattrFlags::empty())?;
+        }
+        self.reply(&Reply::Done)?;
+        let (mut header, mut piece) = ([0; 5], Vec::new());
+        loop {
+            self.socket.read_exact(&mut header)?;
+            piece.resize(calls::header(header)?.1, 0);
+            if piece.is_empty() {
+                return self.entry(path);
+            }
+            self.socket.read_exact(&mut piece)?;
+            file.write_all(&piece)?;
+        }
+    }
+}
+
+/// A pipe would hold the call for ever, and a device may have no end.
+fn regular(options: &mut OpenOptions, path: &Path) -> io::Result<File> {
+    let file = options.custom_flags(libc::O_NONBLOCK | libc::O_NOCTTY).open(path)?;
+    match file.metadata()? {
+        found if found.is_file() => Ok(file),
+        found if found.is_dir() => Err(ErrorKind::IsADirectory.into()),
+        _ => Err(io::Error::new(ErrorKind::InvalidInput, "is no regular file")),
+    }
+}
+
+fn remove(path: &Path) -> io::Result<()> {
+    let removed = fs::symlink_metadata(path)
+        .and_then(|it| if it.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) });
+    removed.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}

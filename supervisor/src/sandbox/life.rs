@@ -1,0 +1,71 @@
+//! Until when a sandbox runs, and whether its processes are stopped.
+
+use longshore_supervisor::calls::UNCLAIMED_MS;
+
+use super::tree::Stopped;
+
+pub(super) struct Life {
+    /// `None` while it is paused.
+    until_ms: Option<u64>,
+    /// Whether it pauses then, and does not end.
+    pauses: bool,
+    /// Whether a caller holds it, for a snapshot.
+    is_held: bool,
+    /// INVARIANT: set while it is paused or held.
+    stopped: Option<Stopped>,
+}
+
+impl Life {
+    pub(super) fn new(now_ms: u64) -> Self {
+        Self { until_ms: Some(now_ms + UNCLAIMED_MS), pauses: false, is_held: false, stopped: None }
+    }
+
+    pub(super) fn deadline_ms(&self) -> Option<u64> {
+        self.until_ms
+    }
+
+    pub(super) fn is_over(&self, now_ms: u64) -> bool {
+        !self.pauses && self.until_ms.is_some_and(|until| now_ms >= until)
+    }
+
+    pub(super) fn is_paused(&self) -> bool {
+        self.until_ms.is_none()
+    }
+
+    pub(super) fn is_held(&self) -> bool {
+        self.is_held
+    }
+
+    pub(super) fn is_stopped(&self) -> bool {
+        self.stopped.is_some()
+    }
+
+    pub(super) fn advance(&mut self, now_ms: u64) {
+        if self.pauses && self.until_ms.is_some_and(|until| now_ms >= until) {
+            self.pause();
+        }
+    }
+
+    pub(super) fn run_until(&mut self, until_ms: u64, pauses: bool) {
+        (self.until_ms, self.pauses) = (Some(until_ms), pauses);
+        self.apply();
+    }
+
+    pub(super) fn pause(&mut self) {
+        self.until_ms = None;
+        self.apply();
+    }
+
+    pub(super) fn hold(&mut self, is_held: bool) {
+        self.is_held = is_held;
+        self.apply();
+    }
+
+    fn apply(&mut self) {
+        if self.is_paused() || self.is_held {
+            self.stopped.get_or_insert_with(Stopped::all);
+        } else if let Some(stopped) = self.stopped.take() {
+            stopped.resume();
+        }
+    }
+}

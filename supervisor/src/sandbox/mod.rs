@@ -1,0 +1,158 @@
+//! A sandbox: a command without a first process, in which [callers](longshore_supervisor::calls) start processes and work
+//! on files. It is all in process 1, which nothing in the container can kill.
+//!
+//! A [`caller`] is one connection, and gets its [`answers`] from the table of [`processes`], a [`watcher`], or a process
+//! that serves [`files`]. [`defaults`] say who calls and from where, [`life`] until when anything runs, [`usage`] what that
+//! takes. [`tree`] finds and signals processes.
+
+mod answers;
+mod caller;
+mod defaults;
+mod entry;
+mod files;
+mod history;
+mod life;
+mod process;
+mod processes;
+mod tree;
+mod usage;
+mod watcher;
+
+use std::collections::BTreeMap;
+use std::os::fd::{AsFd as _, BorrowedFd};
+use std::path::PathBuf;
+
+use longshore_supervisor::calls::SOCKET;
+use longshore_supervisor::wire::{StartCommand, Status};
+use rustix::event::PollFlags;
+
+use self::caller::{Caller, Stage};
+use self::defaults::Defaults;
+use self::life::Life;
+use self::processes::Processes;
+use self::usage::Usage;
+use self::watcher::Watcher;
+use crate::cgroup::Groups;
+use crate::link::{self, Link};
+use crate::relay::Relay;
+use crate::sys::Ready;
+use crate::{clock, sys};
+
+/// Connections that wait for a call, so that it need not wait for one.
+const SPARES: usize = 4;
+
+/// Further calls wait. With the processes' pipes this stays below the usual limit on descriptors in a container.
+const CALLS_MAX: usize = 1024;
+
+/// How soon to connect again while the worker is away.
+const CONNECT_AGAIN_MS: u64 = 100;
+
+/// How often a sandbox without processes is looked at. A host has hundreds.
+const IDLE_LOOK_MS: u64 = 1000;
+
+pub(crate) struct Sandbox {
+    socket: PathBuf,
+    /// What each connection begins with.
+    key: Vec<u8>,
+    connect_at_ms: u64,
+    callers: Vec<Caller>,
+    ports: Vec<Relay>,
+    defaults: Defaults,
+    life: Life,
+    processes: Processes,
+    /// Those that collect changes between calls.
+    watchers: BTreeMap<u32, Watcher>,
+    last_watcher: u32,
+    usage: Usage,
+    /// When nothing ran at the last turn: the time of that.
+    idle_at_ms: Option<u64>,
+}
+
+impl Sandbox {
+    pub(crate) fn new(start: &StartCommand, link: &Link, groups: &Groups, now_ms: u64) -> Self {
+        Self {
+            socket: link.path().with_file_name(SOCKET),
+            key: link.key.bytes().to_vec(),
+            connect_at_ms: now_ms,
+            callers: Vec::new(),
+            ports: Vec::new(),
+            defaults: Defaults::of(start),
+            life: Life::new(now_ms),
+            processes: Processes::default(),
+            watchers: BTreeMap::new(),
+            last_watcher: 0,
+            usage: Usage::new(groups, now_ms),
+            idle_at_ms: None,
+        }
+    }
+
+    /// What to poll for.
+    pub(crate) fn interest(&self) -> impl Iterator<Item = (BorrowedFd<'_>, PollFlags)> {
+        let callers = self.callers.iter().flat_map(|caller| caller.interest(&self.processes));
+        let watchers = self.watchers.values().map(|watcher| (watcher.as_fd(), PollFlags::IN));
+        let outputs = self.processes.interest(|key| slowest(&self.callers, key));
+        callers.chain(watchers).chain(outputs).chain(self.ports.iter().flat_map(Relay::interest))
+    }
+
+    /// When it has work although nothing is ready. `look_at_ms` is when its limits want a look.
+    pub(crate) fn deadline_ms(&self, look_at_ms: u64) -> u64 {
+        let look_at_ms = self.idle_at_ms.filter(|_| look_at_ms > 0).map_or(look_at_ms, |idle| idle + IDLE_LOOK_MS);
+        let connect_at_ms = self.lacks_spares().then_some(self.connect_at_ms);
+        [connect_at_ms, self.life.deadline_ms(), self.processes.deadline_ms()]
+            .into_iter()
+            .flatten()
+            .fold(look_at_ms, u64::min)
+    }
+
+    /// Whether its time has ended.
+    pub(crate) fn is_over(&self, now_ms: u64) -> bool {
+        self.life.is_over(now_ms)
+    }
+
+    /// A child of the supervisor has ended.
+    pub(crate) fn reaped(&mut self, pid: u32, status: Status) {
+        self.processes.reaped(pid, status);
+    }
+
+    /// Does all that can be done without waiting.
+    pub(crate) fn advance(&mut self, ready: &Ready, groups: &Groups, scratch: &mut [u8]) {
+        let now_ms = clock::boot_ms();
+        self.life.advance(now_ms);
+        self.usage.advance(groups, now_ms);
+        self.processes.advance(ready, |key| slowest(&self.callers, key), (groups, now_ms), scratch);
+        self.watchers.values_mut().filter(|watcher| ready.has(watcher)).for_each(Watcher::read);
+        self.ports.retain_mut(|relay| !ready.has_any(relay.interest()) || relay.advance(scratch));
+
+        self.callers.retain_mut(|caller| !ready.has(&caller.socket) || caller.receive(scratch));
+        self.life.hold(self.callers.iter().any(|caller| matches!(caller.stage, Stage::Holding)));
+        for caller in std::mem::take(&mut self.callers) {
+            let caller = self.serve(caller, groups, now_ms);
+            self.callers.extend(caller);
+        }
+        self.connect(now_ms);
+        self.idle_at_ms = (self.life.is_stopped() || !sys::signal_all(0)).then_some(now_ms);
+    }
+
+    fn lacks_spares(&self) -> bool {
+        self.callers.len() + self.ports.len() < CALLS_MAX
+            && self.callers.iter().filter(|it| it.is_spare()).count() < SPARES
+    }
+
+    fn connect(&mut self, now_ms: u64) {
+        while now_ms >= self.connect_at_ms && self.lacks_spares() {
+            match link::connect_to(&self.socket) {
+                Ok(socket) => self.callers.push(Caller::new(socket, self.key.clone())),
+                Err(_) => self.connect_at_ms = now_ms + CONNECT_AGAIN_MS,
+            }
+        }
+    }
+}
+
+/// How far the last of a process's followers has come.
+fn slowest(callers: &[Caller], process: u64) -> Option<u64> {
+    let position = |caller: &Caller| match caller.stage {
+        Stage::Following { key, at } if key == process => Some(at),
+        _ => None,
+    };
+    callers.iter().filter_map(position).min()
+}

@@ -1,0 +1,178 @@
+//! One process that a caller has started: its streams, its output and its end.
+
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+
+use longshore_supervisor::calls::{Cause, Ended, Failure, Kind, Size, Start};
+use longshore_supervisor::wire::{CannotStart, Fault, Status};
+use rustix::fs::fchown;
+use rustix::io::Errno;
+use rustix::process::Uid;
+use rustix::termios::{Winsize, tcsetwinsize};
+
+use super::defaults::Defaults;
+use super::history::History;
+use super::tree;
+use crate::cgroup::Groups;
+use crate::{pipes, prepare, sys};
+
+/// What an ended process can have left in a stream: a pipe's largest size. More comes from its children.
+const LEFT_BYTES_MAX: usize = 1 << 20;
+
+pub(super) struct Process {
+    pub(super) pid: u32,
+    pub(super) start: Start,
+    pub(super) history: History,
+    /// Set once all its output is in the history.
+    pub(super) ended: Option<Ended>,
+    status: Option<Status>,
+    streams: Streams,
+    pub(super) kill_at_ms: Option<u64>,
+    timed_out: bool,
+    oom_kills_before: u64,
+}
+
+/// The supervisor's ends. A terminal is the first output, and takes the input too.
+struct Streams {
+    input: Option<OwnedFd>,
+    outputs: [Option<OwnedFd>; 2],
+}
+
+impl Process {
+    pub(super) fn start(start: Start, defaults: &Defaults, groups: &Groups, now_ms: u64) -> Result<Self, Failure> {
+        let command = defaults.command(&start)?;
+        let mut plan = prepare::prepare(&command).map_err(refusal)?;
+        (plan.has_terminal, plan.keeps_orphans) = (start.terminal.is_some(), true);
+        let (streams, theirs) = Streams::open(&start, plan.uid).map_err(|error| Failure::of("its streams", error))?;
+        let oom_kills_before = groups.oom_kills();
+        let pid = sys::spawn(&plan, theirs.each_ref().map(AsFd::as_fd));
+        Ok(Self {
+            pid: pid.map_err(|error| refusal(prepare::explain(&command, &error)))?,
+            kill_at_ms: start.timeout_ms.map(|timeout| now_ms.saturating_add(timeout)),
+            start,
+            history: History::default(),
+            ended: None,
+            status: None,
+            streams,
+            timed_out: false,
+            oom_kills_before,
+        })
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.status.is_none()
+    }
+
+    pub(super) fn reaped(&mut self, status: Status) {
+        (self.status, self.kill_at_ms) = (Some(status), None);
+    }
+
+    pub(super) fn outputs(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
+        self.streams.outputs.iter().flatten().map(AsFd::as_fd)
+    }
+
+    pub(super) fn input(&self) -> Option<BorrowedFd<'_>> {
+        self.streams.input.as_ref().map(AsFd::as_fd)
+    }
+
+    /// Reads each stream for which `is_ready` holds, until it has had `bytes_max`. `needed` is as in [`History::push`].
+    pub(super) fn read(
+        &mut self,
+        is_ready: impl Fn(&OwnedFd) -> bool,
+        bytes_max: usize,
+        needed: Option<u64>,
+        scratch: &mut [u8],
+    ) {
+        for (output, stream) in self.streams.outputs.iter_mut().zip([Kind::Data, Kind::Stderr]) {
+            let mut bytes = 0;
+            while let Some(source) = output.as_ref().filter(|source| bytes < bytes_max && is_ready(source)) {
+                match rustix::io::read(source, &mut *scratch) {
+                    Ok(read @ 1..) => {
+                        self.history.push(stream, &scratch[..read], needed);
+                        bytes += read;
+                    }
+                    Err(Errno::AGAIN | Errno::INTR) => break,
+                    // A terminal ends with an error.
+                    Ok(0) | Err(_) => *output = None,
+                }
+            }
+        }
+    }
+
+    pub(super) fn enforce_timeout(&mut self, now_ms: u64) {
+        if self.kill_at_ms.take_if(|at| now_ms >= *at).is_some() {
+            self.timed_out = true;
+            tree::kill(self.pid);
+        }
+    }
+
+    /// Ends it if it was reaped, whoever still has its streams. Returns the pipes that its children may write to.
+    pub(super) fn finish(&mut self, groups: &Groups, needed: Option<u64>, scratch: &mut [u8]) -> Vec<OwnedFd> {
+        let Some(status) = self.status.filter(|_| self.ended.is_none()) else { return Vec::new() };
+        self.read(|_| true, LEFT_BYTES_MAX, needed, scratch);
+        let out_of_memory = status != Status::Code(0) && groups.oom_kills() > self.oom_kills_before;
+        self.ended = Some(Ended { status, timed_out: self.timed_out, out_of_memory });
+        // Only a running one is listed.
+        (self.start.argv, self.start.env) = Default::default();
+        self.streams.input = None;
+        self.streams.outputs.iter_mut().filter_map(Option::take).collect()
+    }
+
+    /// Writes what fits, and leaves the rest.
+    pub(super) fn feed(&mut self, rest: &mut Vec<u8>) -> Result<(), Failure> {
+        let closed = || Cause::Invalid.because(format!("the standard input of process {} is not open", self.pid));
+        let input = self.streams.input.as_ref().ok_or_else(closed)?;
+        while !rest.is_empty() {
+            match rustix::io::write(input, rest) {
+                Ok(written) => drop(rest.drain(..written)),
+                Err(Errno::AGAIN | Errno::INTR) => break,
+                Err(_) => return Err(closed()),
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn close_input(&mut self) -> Result<(), Failure> {
+        if self.start.terminal.is_some() {
+            return Err(Cause::Invalid.because("a terminal's input cannot be closed; send it Ctrl-D (0x04)"));
+        }
+        self.streams.input = None;
+        Ok(())
+    }
+
+    pub(super) fn resize(&self, size: Size) -> Result<(), Failure> {
+        let terminal = self.input().filter(|_| self.start.terminal.is_some());
+        let terminal =
+            terminal.ok_or_else(|| Cause::Invalid.because(format!("process {} has no terminal", self.pid)))?;
+        resize(terminal, size).map_err(|error| Failure::of("its terminal", error))
+    }
+}
+
+impl Streams {
+    /// With the process's three.
+    fn open(start: &Start, uid: u32) -> io::Result<(Self, [OwnedFd; 3])> {
+        if let Some(size) = start.terminal {
+            let (own, theirs) = sys::open_terminal()?;
+            resize(own.as_fd(), size)?;
+            // Programs open their terminal again by its name. Not every runtime lets it change hands.
+            let _ = fchown(&theirs, Some(Uid::from_raw(uid)), None);
+            let streams = Self { input: Some(own.try_clone()?), outputs: [Some(own), None] };
+            return Ok((streams, [theirs.try_clone()?, theirs.try_clone()?, theirs]));
+        }
+        let (input, stdin) = if start.input {
+            pipes::for_input(uid).map(|(own, theirs)| (Some(own), theirs))?
+        } else {
+            (None, prepare::dev_null()?.into())
+        };
+        let ((out, stdout), (err, stderr)) = (pipes::for_output(uid)?, pipes::for_output(uid)?);
+        Ok((Self { input, outputs: [Some(out), Some(err)] }, [stdin, stdout, stderr]))
+    }
+}
+
+fn resize(terminal: BorrowedFd<'_>, size: Size) -> rustix::io::Result<()> {
+    tcsetwinsize(terminal, Winsize { ws_row: size.rows, ws_col: size.columns, ws_xpixel: 0, ws_ypixel: 0 })
+}
+
+fn refusal(cannot: CannotStart) -> Failure {
+    if cannot.fault == Fault::Request { Cause::Invalid } else { Cause::TooMany }.because(cannot.reason)
+}

@@ -1,0 +1,151 @@
+//! The table of the processes that callers have started, and of those that have ended last.
+
+use std::collections::VecDeque;
+use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
+
+use longshore_supervisor::calls::{Cause, Failure, Listed, Start, Which};
+use longshore_supervisor::wire::Status;
+use rustix::event::PollFlags;
+use rustix::io::Errno;
+
+use super::defaults::Defaults;
+use super::process::Process;
+use crate::cgroup::Groups;
+use crate::sys::Ready;
+
+/// Each has three descriptors here.
+const RUNNING_MAX: usize = 512;
+
+/// How many ended processes can still be attached to, and how much of the sandbox's memory their output may take.
+const ENDED_MAX: usize = 256;
+const ENDED_BYTES_MAX: usize = 8 << 20;
+
+/// A start is repeated within seconds. This is more than a sandbox starts in that time.
+const KEYS_MAX: usize = 16_384;
+
+/// A process blocks on its pipes while a follower is so far behind.
+const BEHIND_BYTES_MAX: u64 = 256 * 1024;
+
+#[derive(Default)]
+pub(super) struct Processes {
+    /// Oldest first.
+    all: Vec<Process>,
+    /// The keys of those that have left the table.
+    forgotten: VecDeque<u64>,
+    /// Pipes that the children of ended processes still have. Closing them would kill a child that prints.
+    unread: Vec<OwnedFd>,
+}
+
+impl Processes {
+    /// Starts a process, unless one was started for its key.
+    pub(super) fn start(
+        &mut self,
+        start: Start,
+        defaults: &Defaults,
+        groups: &Groups,
+        now_ms: u64,
+    ) -> Result<&Process, Failure> {
+        let key = start.key;
+        if self.forgotten.contains(&key) {
+            return Err(Cause::Other.because("the command has run, and its result is no longer kept"));
+        }
+        if self.get(key).is_none() {
+            if self.all.iter().filter(|it| it.is_running()).count() >= RUNNING_MAX {
+                return Err(Cause::TooMany.because(format!("a sandbox runs at most {RUNNING_MAX} commands at once")));
+            }
+            self.all.push(Process::start(start, defaults, groups, now_ms)?);
+        }
+        self.find(&Which::Key(key))
+    }
+
+    pub(super) fn get(&self, key: u64) -> Option<&Process> {
+        self.all.iter().rfind(|it| it.start.key == key)
+    }
+
+    pub(super) fn find(&self, which: &Which) -> Result<&Process, Failure> {
+        self.all.iter().rfind(|it| is_meant(it, which)).ok_or_else(|| not_found(which))
+    }
+
+    pub(super) fn running(&mut self, which: &Which) -> Result<&mut Process, Failure> {
+        self.all.iter_mut().rfind(|it| it.is_running() && is_meant(it, which)).ok_or_else(|| not_found(which))
+    }
+
+    pub(super) fn list(&self) -> Vec<Listed> {
+        self.all.iter().filter(|it| it.is_running()).map(|it| Listed { pid: it.pid, start: it.start.clone() }).collect()
+    }
+
+    pub(super) fn reaped(&mut self, pid: u32, status: Status) {
+        if let Some(process) = self.all.iter_mut().rfind(|it| it.is_running() && it.pid == pid) {
+            process.reaped(status);
+        }
+    }
+
+    pub(super) fn deadline_ms(&self) -> Option<u64> {
+        self.all.iter().filter_map(|it| it.kill_at_ms).min()
+    }
+
+    /// What to poll for. `slowest` says for a key how far the last follower of its process has come.
+    pub(super) fn interest(
+        &self,
+        slowest: impl Fn(u64) -> Option<u64>,
+    ) -> impl Iterator<Item = (BorrowedFd<'_>, PollFlags)> {
+        let has_room = move |it: &&Process| {
+            it.is_running()
+                && slowest(it.start.key).is_none_or(|at| it.history.end().saturating_sub(at) < BEHIND_BYTES_MAX)
+        };
+        let outputs = self.all.iter().filter(has_room).flat_map(Process::outputs);
+        outputs.chain(self.unread.iter().map(OwnedFd::as_fd)).map(|output| (output, PollFlags::IN))
+    }
+
+    /// Reads output, and ends what is due.
+    pub(super) fn advance(
+        &mut self,
+        ready: &Ready,
+        slowest: impl Fn(u64) -> Option<u64>,
+        (groups, now_ms): (&Groups, u64),
+        scratch: &mut [u8],
+    ) {
+        self.unread.retain(|pipe| {
+            !ready.has(pipe) || matches!(rustix::io::read(pipe, &mut *scratch), Ok(1..) | Err(Errno::AGAIN))
+        });
+        let mut has_ended = false;
+        for process in self.all.iter_mut().filter(|it| it.ended.is_none()) {
+            let needed = slowest(process.start.key);
+            process.read(|output| ready.has(output), 1, needed, scratch);
+            process.enforce_timeout(now_ms);
+            self.unread.extend(process.finish(groups, needed, scratch));
+            has_ended |= process.ended.is_some();
+        }
+        if has_ended {
+            self.forget_oldest(slowest);
+        }
+    }
+
+    fn forget_oldest(&mut self, slowest: impl Fn(u64) -> Option<u64>) {
+        let (mut count, mut bytes) = (0, 0);
+        for at in (0..self.all.len()).rev() {
+            let Process { ended: Some(_), start, history, .. } = &self.all[at] else { continue };
+            (count, bytes) = (count + 1, bytes + history.cost());
+            if (count > ENDED_MAX || bytes > ENDED_BYTES_MAX) && slowest(start.key).is_none() {
+                self.forgotten.push_back(self.all.remove(at).start.key);
+            }
+        }
+        self.forgotten.drain(..self.forgotten.len().saturating_sub(KEYS_MAX));
+    }
+}
+
+fn is_meant(process: &Process, which: &Which) -> bool {
+    match which {
+        Which::Key(key) => process.start.key == *key,
+        Which::Pid(pid) => process.pid == *pid,
+        Which::Tag(tag) => process.start.tag.as_ref() == Some(tag),
+    }
+}
+
+fn not_found(which: &Which) -> Failure {
+    Cause::NotFound.because(match which {
+        Which::Key(_) => "the process has ended".to_owned(),
+        Which::Pid(pid) => format!("process with pid {pid} not found"),
+        Which::Tag(tag) => format!("process with tag {tag} not found"),
+    })
+}

@@ -1,0 +1,154 @@
+//! The processes of the container, as `/proc` lists them, and signals to many of them.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::time::Duration;
+
+use longshore_supervisor::calls::{Cause, Failure};
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::sys;
+
+/// A process in the middle of a write to a slow disk stops when that returns.
+const STOP_LOOKS_MAX: usize = 1000;
+const STOP_PAUSE: Duration = Duration::from_millis(1);
+
+/// Each round stops all that the one before has missed, so a fork bomb takes a few.
+const ROUNDS_MAX: usize = 100;
+
+/// `USER_HZ` is 100 on every architecture that Longshore runs on.
+const TICK_MS: u64 = 10;
+
+/// One line of `/proc/PID/stat`.
+#[derive(Debug, PartialEq, Eq)]
+struct Stat {
+    /// In ticks since the host's start.
+    began: u64,
+    pid: u32,
+    parent: u32,
+    session: u32,
+    state: char,
+    /// Its own, and that of the children that it has waited for.
+    ticks: u64,
+}
+
+/// Parents before their children. Without the supervisor.
+fn all() -> Vec<Stat> {
+    let pids = fs::read_dir("/proc").into_iter().flatten().filter_map(|it| it.ok()?.file_name().to_str()?.parse().ok());
+    let mut all: Vec<Stat> = pids.filter(|pid| *pid != 1).filter_map(stat).collect();
+    all.sort_unstable_by_key(|it| (it.began, it.pid));
+    all
+}
+
+fn stat(pid: u32) -> Option<Stat> {
+    parse(pid, &String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/stat")).ok()?))
+}
+
+/// A process may give itself any name, also one with spaces and brackets.
+fn parse(pid: u32, line: &str) -> Option<Stat> {
+    let fields: Vec<&str> = line.rsplit_once(')')?.1.split_whitespace().collect();
+    let (id, number) =
+        (|at: usize| fields.get(at)?.parse::<u32>().ok(), |at: usize| fields.get(at)?.parse::<u64>().ok());
+    let (state, ticks) = (fields.first()?.chars().next()?, (11..=14).filter_map(number).sum());
+    Some(Stat { began: number(19)?, pid, parent: id(1)?, session: id(3)?, state, ticks })
+}
+
+/// A process, its session, and the descendants of both.
+fn family(first: u32, all: &[Stat]) -> BTreeSet<u32> {
+    let mut found: BTreeSet<u32> =
+        all.iter().filter(|it| it.session == first).map(|it| it.pid).chain([first]).collect();
+    loop {
+        let count = found.len();
+        for process in all {
+            if found.contains(&process.parent) {
+                found.insert(process.pid);
+            }
+        }
+        if found.len() == count {
+            return found;
+        }
+    }
+}
+
+/// It may have ended meanwhile.
+fn send(pid: u32, signal: Signal) {
+    if let Some(pid) = i32::try_from(pid).ok().and_then(Pid::from_raw) {
+        let _ = kill_process(pid, signal);
+    }
+}
+
+/// Signals a process and all that it has started.
+pub(super) fn signal(first: u32, number: u8) -> Result<(), Failure> {
+    let unknown = || Cause::Invalid.because(format!("there is no signal {number}"));
+    let signal = Signal::from_named_raw(number.into()).ok_or_else(unknown)?;
+    for pid in family(first, &all()) {
+        send(pid, signal);
+    }
+    Ok(())
+}
+
+/// Kills them. They are stopped first: the child of a killed process would be nobody's.
+pub(super) fn kill(first: u32) {
+    let mut stopped = BTreeSet::new();
+    for _ in 0..ROUNDS_MAX {
+        let new: Vec<u32> = family(first, &all()).difference(&stopped).copied().collect();
+        if new.is_empty() {
+            break;
+        }
+        stopped.extend(new.into_iter().inspect(|pid| send(*pid, Signal::STOP)));
+    }
+    for pid in stopped {
+        send(pid, Signal::KILL);
+    }
+}
+
+/// The processor time of all that runs or has run here.
+pub(super) fn cpu_ms() -> u64 {
+    all().into_iter().chain(stat(1)).map(|it| it.ticks * TICK_MS).sum()
+}
+
+/// All processes are stopped. The Engine's freezer would stop the supervisor too, and with it every deadline.
+pub(super) struct Stopped {
+    /// Those that somebody else had stopped.
+    before: BTreeSet<u32>,
+}
+
+impl Stopped {
+    /// Parents stop first and go on last, so that no shell sees its job stop.
+    pub(super) fn all() -> Self {
+        let found = all();
+        for it in &found {
+            send(it.pid, Signal::STOP);
+        }
+        sys::signal_all(libc::SIGSTOP);
+        for _ in 0..STOP_LOOKS_MAX {
+            if all().iter().all(|it| "TtZX".contains(it.state)) {
+                break;
+            }
+            std::thread::sleep(STOP_PAUSE);
+        }
+        Self { before: found.iter().filter(|it| it.state == 'T').map(|it| it.pid).collect() }
+    }
+
+    pub(super) fn resume(self) {
+        all().iter().rev().filter(|it| !self.before.contains(&it.pid)).for_each(|it| send(it.pid, Signal::CONT));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_cannot_pose_as_the_other_fields() {
+        let line = "7 (a) Z 9 9 9) S 3 7 5 0 -1 4194304 1 0 0 0 10 20 30 40 20 0 1 0 1234 0 0";
+        assert_eq!(parse(7, line), Some(Stat { began: 1234, pid: 7, parent: 3, session: 5, state: 'S', ticks: 100 }));
+    }
+
+    #[test]
+    fn a_family_has_its_session_and_all_descendants() {
+        let process = |pid, parent, session| Stat { began: 0, pid, parent, session, state: 'S', ticks: 0 };
+        let all = [process(9, 8, 9), process(5, 1, 5), process(6, 1, 5), process(7, 1, 7), process(8, 6, 8)];
+        assert_eq!(family(5, &all), [5, 6, 8, 9].into());
+    }
+}

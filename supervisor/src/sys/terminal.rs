@@ -1,0 +1,20 @@
+//! Pseudo-terminals.
+
+use std::io;
+use std::os::fd::{AsRawFd as _, OwnedFd};
+
+use rustix::fs::{Mode, OFlags, open};
+
+/// The supervisor's end, which does not block, and the end that a process gets.
+pub(crate) fn open_terminal() -> io::Result<(OwnedFd, OwnedFd)> {
+    let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC;
+    let own = open("/dev/ptmx", flags | OFlags::NONBLOCK, Mode::empty())?;
+    let mut number: libc::c_uint = 0;
+    // SAFETY: an open descriptor, and a pointer to the number that the request writes.
+    if unsafe {
+        libc::unlockpt(own.as_raw_fd()) < 0 || libc::ioctl(own.as_raw_fd(), libc::TIOCGPTN, &raw mut number) < 0
+    } {
+        return Err(io::Error::last_os_error());
+    }
+    Ok((own, open(format!("/dev/pts/{number}"), flags, Mode::empty())?))
+}

@@ -1,0 +1,76 @@
+//! The worker's [link](longshore_protocol::link) to the leader, through which its sandboxes get their [`orders`] (P34).
+
+mod orders;
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use longshore_engine::Engine;
+use longshore_protocol::http::first_cause;
+use longshore_protocol::link::{self, PROTOCOL};
+use longshore_protocol::pass::PASS_HEADER;
+use longshore_protocol::process::Tasks;
+use reqwest::header::{CONNECTION, UPGRADE};
+use reqwest::{StatusCode, Upgraded};
+use tokio::time::{sleep, timeout};
+
+use crate::config::Relay;
+use crate::remote::pass::Pass;
+use crate::state::context::Context;
+
+/// Calls wait while there is no link, so the pause between two tries stays short.
+const PAUSE_FIRST: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// A coordinator may wait 5 s until it leads.
+const ANSWER_MAX: Duration = Duration::from_secs(15);
+
+/// Keeps the link from the first sandbox on, until the worker has stopped.
+pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
+    let Some(relay) = &context.config.relay else { return };
+    let orders = Tasks::new();
+    let keep = async {
+        context.sandboxes.wanted.cancelled().await;
+        Box::pin(keep(&context, relay, &orders)).await;
+    };
+    context.shutdown.stopped.run_until_cancelled(keep).await;
+    orders.close();
+    orders.wait().await;
+}
+
+async fn keep<E: Engine>(context: &Arc<Context<E>>, relay: &Relay, orders: &Tasks) {
+    let mut pause = PAUSE_FIRST;
+    loop {
+        match connect(context, relay).await {
+            Ok(io) => {
+                let serve = |channel| {
+                    let served = orders::serve(Arc::clone(context), channel);
+                    drop(orders.spawn(context.shutdown.stopped.clone().run_until_cancelled_owned(served)));
+                };
+                let error = link::accept(io, serve).await;
+                tracing::info!(%error, "lost the link of sandboxes to the coordinator, and opens it again");
+                pause = PAUSE_FIRST;
+            }
+            Err(error) if pause < PAUSE_MAX && pause * 2 >= PAUSE_MAX => {
+                tracing::warn!(%error, "cannot open the link of sandboxes to the coordinator, and keeps trying");
+            }
+            Err(error) => tracing::debug!(%error, "cannot open the link of sandboxes"),
+        }
+        sleep(pause).await;
+        pause = (pause * 2).min(PAUSE_MAX);
+    }
+}
+
+async fn connect<E: Engine>(context: &Context<E>, relay: &Relay) -> io::Result<Upgraded> {
+    let mut request = relay.post(&relay.client()?, &format!("/v1/workers/{}/link", context.id));
+    if let Some(pass) = context.blobs.store.pass.as_ref().and_then(Pass::text) {
+        request = request.header(PASS_HEADER, pass.0);
+    }
+    let sent = request.header(CONNECTION, "upgrade").header(UPGRADE, PROTOCOL).send();
+    let answer = timeout(ANSWER_MAX, sent).await?.map_err(|error| io::Error::other(first_cause(&error)))?;
+    match answer.status() {
+        StatusCode::SWITCHING_PROTOCOLS => answer.upgrade().await.map_err(io::Error::other),
+        status => Err(io::Error::other(format!("it answers {status}; a proxy before it must pass on `Upgrade`"))),
+    }
+}

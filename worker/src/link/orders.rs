@@ -1,0 +1,105 @@
+//! Serves one channel: joins it to a sandbox's supervisor, or commits the sandbox's files.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use longshore_engine::{Engine, EngineError};
+use longshore_protocol::SnapshotId;
+use longshore_protocol::link::{Channel, Order, Reach};
+use longshore_supervisor::calls::{self, Cause, Failure, Reply};
+use tokio::io::{AsyncWriteExt as _, BufReader, copy_buf, sink};
+use tokio::net::UnixStream;
+use tokio::time::timeout;
+
+use crate::disk::records::AttemptKey;
+use crate::policy;
+use crate::state::context::Context;
+use crate::state::sandboxes::Served;
+use crate::workspace::commit;
+
+/// A supervisor has connections open in advance, unless it serves as many calls as it may.
+const CONNECTION_WAIT: Duration = Duration::from_secs(20);
+
+/// Of each direction of a call. A thousand commands that wait take 128 MiB only if they have printed as much.
+const BUFFER_BYTES: usize = 64 * 1024;
+
+pub(super) async fn serve<E: Engine>(context: Arc<Context<E>>, mut channel: Channel) {
+    let Ok(Order { claim, reach, commit }) = Order::read(&mut channel).await else { return };
+    let Some(sandbox) = context.sandboxes.find(AttemptKey::of(&claim)).await else {
+        return answer(channel, Err(Cause::Gone.because(format!("worker {} does not have it", context.id)))).await;
+    };
+    note_reach(&sandbox, reach);
+    if let Some(snapshot) = commit {
+        return answer(channel, Box::pin(commit_files(&context, &sandbox, &snapshot)).await).await;
+    }
+    let next = timeout(CONNECTION_WAIT, async { sandbox.calls.lock().await.next().await });
+    let next = tokio::select! {
+        biased;
+        next = next => next,
+        () = sandbox.ended.cancelled() => return answer(channel, Err(Cause::Gone.because("it has ended"))).await,
+    };
+    match next {
+        Ok(Some(Ok(supervisor))) => drop(join(channel, supervisor).await),
+        Ok(Some(Err(error))) => answer(channel, Err(Failure::of("the worker cannot reach the sandbox", error))).await,
+        Ok(None) | Err(_) => answer(channel, Err(Cause::TooMany.because("the sandbox takes no more calls"))).await,
+    }
+}
+
+fn note_reach(sandbox: &Served, reach: Reach) {
+    sandbox.reach.send_if_modified(|known| {
+        let is_newer = known.as_ref().is_none_or(|known| known.revision < reach.revision);
+        if is_newer {
+            *known = Some(reach);
+        }
+        is_newer
+    });
+}
+
+/// The reply has the size of the snapshot's own layer.
+async fn commit_files<E: Engine>(
+    context: &Context<E>,
+    sandbox: &Served,
+    snapshot: &SnapshotId,
+) -> Result<Reply, Failure> {
+    // The name comes from outside.
+    if !snapshot.owner().is_some_and(|owner| owner.eq_ignore_ascii_case(context.id.as_str())) {
+        return Err(Cause::Invalid.because(format!("{snapshot} is no name for a snapshot of this worker")));
+    }
+    match commit::commit(context, &sandbox.container, snapshot, policy::Cause::Sandbox).await {
+        Ok(committed) => Ok(Reply::Committed(committed.bytes.unwrap_or(0))),
+        Err(error @ EngineError::DiskFull { .. }) => Err(Cause::NoSpace.because(error.to_string())),
+        Err(error @ EngineError::ReservedNames { .. }) => Err(Cause::Invalid.because(error.to_string())),
+        Err(error) => Err(Cause::Other.because(error.to_string())),
+    }
+}
+
+/// Answers in the supervisor's place.
+async fn answer(mut channel: Channel, reply: Result<Reply, Failure>) {
+    let mut frame = Vec::new();
+    calls::message(&reply.unwrap_or_else(Reply::Failed), &mut frame);
+    if channel.write_all(&frame).await.is_ok() && channel.shutdown().await.is_ok() {
+        // It is dropped once the caller has read that, and left.
+        drop(tokio::io::copy(&mut channel, &mut sink()).await);
+    }
+}
+
+/// Passes bytes on until the caller has left, or both have ended. The supervisor's last words arrive also if it no longer reads.
+async fn join(channel: Channel, mut supervisor: UnixStream) -> io::Result<()> {
+    let ((from_caller, mut to_caller), (from_supervisor, mut to_supervisor)) =
+        (tokio::io::split(channel), supervisor.split());
+    let down = async {
+        let mut from_caller = BufReader::with_capacity(BUFFER_BYTES, from_caller);
+        if copy_buf(&mut from_caller, &mut to_supervisor).await.is_ok() {
+            drop(to_supervisor.shutdown().await);
+            return Ok(());
+        }
+        copy_buf(&mut from_caller, &mut sink()).await.and(Err(io::ErrorKind::BrokenPipe.into()))
+    };
+    let up = async {
+        drop(copy_buf(&mut BufReader::with_capacity(BUFFER_BYTES, from_supervisor), &mut to_caller).await);
+        to_caller.shutdown().await
+    };
+    tokio::try_join!(down, up).map(drop)
+}

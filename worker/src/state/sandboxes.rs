@@ -1,0 +1,67 @@
+//! The sandboxes that take calls (P34), and whether the worker needs its link for them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use longshore_engine::{Calls, ContainerName};
+use longshore_protocol::link::Reach;
+use longshore_protocol::process::watch;
+use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
+
+use crate::disk::records::AttemptKey;
+
+#[derive(Default)]
+pub(crate) struct Sandboxes {
+    /// `None` until it takes calls.
+    all: Mutex<BTreeMap<AttemptKey, Option<Arc<Served>>>>,
+    changed: watch::Sender<()>,
+    /// Cancelled by the first one. A worker that never has any opens no link.
+    pub(crate) wanted: CancellationToken,
+}
+
+/// A sandbox that takes calls.
+pub(crate) struct Served {
+    pub(crate) container: ContainerName,
+    pub(crate) calls: tokio::sync::Mutex<Calls>,
+    /// What the coordinator has said last. `None` until it has said anything to this incarnation.
+    pub(crate) reach: watch::Sender<Option<Reach>>,
+    /// Cancelled when it takes no more.
+    pub(crate) ended: CancellationToken,
+}
+
+impl Sandboxes {
+    /// From now on a call to this sandbox waits for it, until it is [removed](Self::remove).
+    pub(crate) fn expect(&self, key: AttemptKey) {
+        self.all.lock().insert(key, None);
+        self.wanted.cancel();
+    }
+
+    pub(crate) fn serve(&self, key: AttemptKey, served: Arc<Served>) {
+        self.all.lock().entry(key).and_modify(|entry| *entry = Some(served));
+        self.changed.send_replace(());
+    }
+
+    /// Waits while it is expected. `None`: it is not here.
+    pub(crate) async fn find(&self, key: AttemptKey) -> Option<Arc<Served>> {
+        let mut changed = self.changed.subscribe();
+        loop {
+            let found = self.all.lock().get(&key)?.clone();
+            if found.is_some() {
+                return found;
+            }
+            changed.changed().await.ok()?;
+        }
+    }
+
+    /// How many have given their slots back.
+    pub(crate) fn running(&self) -> usize {
+        self.all.lock().values().flatten().count()
+    }
+
+    /// It has ended, or is left to the next incarnation.
+    pub(crate) fn remove(&self, key: AttemptKey) {
+        self.all.lock().remove(&key).flatten().inspect(|served| served.ended.cancel());
+        self.changed.send_replace(());
+    }
+}

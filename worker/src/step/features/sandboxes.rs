@@ -1,0 +1,76 @@
+//! A step that is a sandbox (P34): it takes calls in place of running a command.
+
+use std::sync::Arc;
+
+use longshore_engine::{CommandSpec, Engine};
+use longshore_protocol::InfraStage;
+use longshore_protocol::features::Egress;
+use longshore_protocol::job::StepSpec;
+use longshore_protocol::process::watch;
+use tokio_util::sync::CancellationToken;
+
+use super::network::Proxy;
+use crate::state::context::Context;
+use crate::state::sandboxes::Served;
+use crate::state::stop::{Stop, StopReason};
+use crate::step::task::{End, Task};
+
+/// Its commands find none of a step's variables: `CI` alone changes what many tools do.
+pub(super) fn give(mut command: CommandSpec, spec: &StepSpec) -> CommandSpec {
+    if spec.features.sandbox.is_some() {
+        command.env.clear();
+        (command.provided.sandbox, command.provided.summary) = (true, false);
+    }
+    command
+}
+
+/// Listens for the supervisor's connections, if the step is a sandbox.
+pub(in crate::step) async fn open<E: Engine>(context: &Context<E>, task: &Task) -> Result<Option<Arc<Served>>, End> {
+    if task.job.spec.features.sandbox.is_none() {
+        return Ok(None);
+    }
+    let container = task.workspace.container().clone();
+    let calls = Box::pin(context.engine.calls(&container)).await;
+    let calls =
+        calls.map_err(|error| End { may_still_run: true, ..End::infra(InfraStage::Exec, error.to_string()) })?;
+    Ok(Some(Arc::new(Served {
+        container,
+        calls: calls.into(),
+        reach: watch::Sender::new(None),
+        ended: CancellationToken::new(),
+    })))
+}
+
+/// Serves its proxy by what the coordinator says now, which may be less than its job said. Until then it reaches nothing.
+/// Returns when the worker leaves it running.
+pub(in crate::step) async fn attend<E: Engine>(
+    context: &Context<E>,
+    served: &Served,
+    proxy: Option<&Proxy>,
+    stop: Stop,
+) {
+    let mut reach = served.reach.subscribe();
+    let serve = async {
+        loop {
+            let egress = reach.borrow_and_update().as_ref().and_then(|reach| reach.egress.clone());
+            proxy.inspect(|proxy| proxy.allow(egress.unwrap_or(Egress::Allow(Vec::new()))));
+            // A change ends the connections that are open.
+            tokio::select! {
+                biased;
+                _ = reach.changed() => {}
+                never = Proxy::serve(proxy) => never,
+            }
+        }
+    };
+    let leaves = async {
+        context.shutdown.leaving.cancelled().await;
+        if stop.reason().is_some_and(|reason| reason != StopReason::Shutdown) {
+            std::future::pending::<()>().await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = leaves => {}
+        () = serve => {}
+    }
+}
