@@ -1,7 +1,7 @@
 # The commands for developers. Each says what it installs first, can be repeated, and leaves nothing running.
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all test-chaos test-fleet test-web test-security fuzz test-charts test-cluster test-dashboards test-platforms test-kernel test-compose test-packages package test-sim test-released bench lint fmt clean-services
+.PHONY: help build demo test test-all test-chaos test-fleet test-web test-security test-sandboxes test-inspect fuzz test-charts test-cluster test-dashboards test-platforms test-kernel test-compose test-packages package test-sim test-released bench lint fmt clean-services
 
 help: ## this list
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -12,9 +12,10 @@ build: ## the binary as it ships, target/dist/longshore
 demo: ## builds zlib on a fleet of two workers and shows its output
 	@scripts/demo.sh
 
-test: ## all tests, with their own RabbitMQ, Postgres and Docker Engines; then test-charts
+test: ## all tests, with their own RabbitMQ, Postgres and Docker Engines; then test-charts and test-sandboxes
 	@scripts/test.sh
 	@scripts/test-charts.sh
+	@scripts/test-sandboxes.sh
 
 test-all: ## every suite in full, with a table; SUITES=chaos,fleet runs a part, SUITES=rest what has not passed yet
 	@scripts/suites.sh all $(SUITES)
@@ -30,6 +31,12 @@ test-web: ## the page in headless Chromium, `longshore up`, and the API; SCREENS
 
 test-security: ## tries each promise of docs/security.md, and prints a table of claim, try and result
 	@scripts/test-security.sh
+
+test-sandboxes: ## E2B's Python SDK, the oldest and the newest that is served, against a fleet that is killed in parts
+	@scripts/test-sandboxes.sh
+
+test-inspect: ## the provider for Inspect: its types, Inspect's own checks, and the example on two hosts
+	@scripts/test-sandboxes.sh inspect
 
 fuzz: ## ten minutes of libFuzzer for each of our parsers; FOR=60 TARGETS=proxy,rows runs less
 	@scripts/fuzz.sh $(or $(FOR),600) $(TARGETS)

@@ -12,6 +12,7 @@
 #   base-image.sh rabbitmq TAG, registry TAG, prometheus TAG
 #                                   this machine's, set up like the public images
 #   base-image.sh tools TAG         this machine's pip, npm, cargo, apt, git, curl and sudo
+#   base-image.sh sandbox TAG       this machine's programs, as examples/sandboxes/Dockerfile has them
 #   base-image.sh no-grafana TAG    a placeholder that passes Grafana's health check
 #   base-image.sh distroless TAG    this machine's glibc, without a shell
 #   base-image.sh rust TAG          debian-cc with this machine's Rust and our crates
@@ -156,6 +157,7 @@ case ${1:-} in
         host_image docker "${2:-docker:dind}" 'VOLUME /var/lib/docker' 'ENTRYPOINT ["entrypoint"]' 'CMD ["dockerd"]'
         ;;
     tools) host_image tools "${2:?a tag}" ;;
+    sandbox) host_image sandbox "${2:?a tag}" 'USER user' 'WORKDIR /home/user' ;;
     rabbitmq) host_image rabbitmq "${2:?a tag}" 'USER rabbitmq' 'ENTRYPOINT ["entrypoint"]' ;;
     registry) host_image registry "${2:?a tag}" 'ENTRYPOINT ["entrypoint"]' ;;
     prometheus) host_image prometheus "${2:?a tag}" 'USER nobody' 'ENTRYPOINT ["entrypoint"]' ;;

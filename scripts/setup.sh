@@ -12,6 +12,9 @@
 #   setup.sh web     what demo needs, Chromium, nginx, and the Python packages of tests/web
 #   setup.sh security
 #                    what demo needs, gVisor, the tools that fetch packages, and the Python packages of tests/security
+#   setup.sh sandboxes
+#                    what demo needs, what the image `base` is made of, and the Python packages of tests/sandboxes
+#   setup.sh inspect Inspect, mypy, and our provider
 #   setup.sh fuzz    a C++ compiler for libFuzzer
 #   setup.sh charts, setup.sh dashboards
 #                    what demo needs, postgres, prometheus, the Python packages of that suite, and helm and moto for charts
@@ -68,19 +71,20 @@ have curl           | curl
 END
     if [[ $1 =~ ^(test|chaos|fleet|charts|dashboards|compose)$ ]]; then echo 'have_postgres       | postgresql'; fi
     if [[ $1 =~ ^(test|fleet|bench|compose)$ ]]; then echo 'have docker-registry| docker-registry'; fi
-    if [[ $1 =~ ^(test|fleet|bench|web|security|charts|dashboards)$ ]]; then echo 'python_venv         | python3-venv'; fi
+    if [[ $1 =~ ^(test|fleet|bench|web|security|sandboxes|charts|dashboards)$ ]]; then echo 'python_venv         | python3-venv'; fi
     if [[ $1 =~ ^(bench|web)$ ]]; then echo 'have chromium       | chromium fonts-dejavu-core'; fi
     if [[ $1 =~ ^(bench|web)$ ]]; then echo 'have nginx          | nginx'; fi
     if [[ $1 =~ ^(test|bench|web|security|charts)$ ]]; then echo 'have openssl        | openssl'; fi
-    if [[ $1 =~ ^(test|bench|web|security)$ ]]; then echo 'have git            | git'; fi
+    if [[ $1 =~ ^(test|bench|web|security|sandboxes)$ ]]; then echo 'have git            | git'; fi
     if [[ $1 =~ ^(charts|dashboards|compose)$ ]]; then echo 'have prometheus     | prometheus'; fi
     if [ "$1" = packages ]; then echo 'have systemd-analyze| systemd'; fi
     if [ "$1" = kernel ]; then printf '%s\n' 'have qemu-system-x86_64 | qemu-system-x86' 'have mke2fs | e2fsprogs'; fi
     if [ "$1" = test ]; then echo 'have pgbouncer      | pgbouncer'; fi
+    if [ "$1" = sandboxes ]; then echo 'have pgrep          | procps'; fi
     if [ "$1" = security ]; then echo 'have mke2fs         | e2fsprogs'; fi
     if [[ $1 =~ ^(test|security)$ ]]; then echo 'have runsc          | runsc'; fi
-    if [[ $1 =~ ^(bench|security)$ ]]; then cat <<'END'
-have npm            | npm
+    if [[ $1 =~ ^(bench|security)$ ]]; then echo 'have npm            | npm'; fi
+    if [[ $1 =~ ^(bench|security|sandboxes)$ ]]; then cat <<'END'
 have sudo           | sudo
 ls /usr/share/python-wheels/pip-* | python3-venv
 END
@@ -313,9 +317,9 @@ install_human_eval() (
     fi
 )
 
-# install_python_packages SUITE
+# install_python_packages SUITE [VARIANT]
 install_python_packages() {
-    local venv=$cache/$1 wanted=$root/tests/$1/requirements.txt
+    local venv=$cache/$1${2:+-$2} wanted=$root/tests/$1/requirements${2:+-$2}.txt
     if cmp -s "$wanted" "$venv/wanted"; then return; fi
     say "installing the packages of $wanted from PyPI into $venv"
     python3 -m venv --clear "$venv"
@@ -343,7 +347,7 @@ take_turn "setup-${1:-}"
 # A daemon that a package starts may have inherited the lock.
 trap end_turn EXIT
 case ${1:-} in
-    demo | test | bench | chaos | fleet | web | security | charts | dashboards | compose | packages | kernel)
+    demo | test | bench | chaos | fleet | web | security | sandboxes | charts | dashboards | compose | packages | kernel)
         # shellcheck disable=SC2046  # a list of package names
         install_packages $(needs "$1" | missing_packages)
         if [ "$1" = test ]; then install_nextest; install_human_eval; fi
@@ -352,8 +356,14 @@ case ${1:-} in
         if [[ $1 =~ ^(bench|web)$ ]]; then install_python_packages web; fi
         if [[ $1 =~ ^(security|charts|dashboards)$ ]]; then install_python_packages "$1"; fi
         if [ "$1" = security ]; then install_human_eval; fi
+        if [ "$1" = sandboxes ]; then install_python_packages sandboxes; install_python_packages sandboxes oldest; fi
         if [ "$1" = compose ]; then install_docker_plugins; fi
         if [ "$1" = packages ]; then install_cargo_deb; fi
+        ;;
+    inspect)
+        install_python_packages sandboxes inspect
+        "$cache/sandboxes-inspect/bin/pip" install --quiet --disable-pip-version-check --no-deps --force-reinstall \
+            "$root/integrations/inspect"
         ;;
     cluster)
         install_kubernetes

@@ -21,7 +21,8 @@ short() {
 2 platforms-short  test-platforms ROWS=short
 2 fleet-short      test-fleet ROWS=short
 3 security         test-security
-3 sim-short        test-sim ROWS=short
+3 inspect          test-inspect
+4 sim-short        test-sim ROWS=short
 END
 }
 
@@ -31,6 +32,7 @@ all() {
 - test        test
 - web         test-web
 - security    test-security
+- inspect     test-inspect
 - dashboards  test-dashboards
 - released    test-released
 - cluster     test-cluster
@@ -101,7 +103,7 @@ interrupt() {
 # Mostly downloads, which need not wait for their suites. If one fails, its suite tries again and says so.
 install_ahead() {
     local profile
-    for profile in test charts dashboards web fleet; do scripts/setup.sh "$profile"; done
+    for profile in test charts sandboxes dashboards web fleet; do scripts/setup.sh "$profile"; done
     scripts/base-image.sh debian-cc-files
     scripts/debian-root.sh trixie true
 }

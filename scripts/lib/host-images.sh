@@ -147,23 +147,46 @@ rust_files() {
         >"$to/cargo/config.toml"
 }
 
+# sudo_for ROOT USER ID HOME SHELL: a user who may use sudo.
+sudo_for() {
+    local to=$1
+    copy "$to" /usr/bin/sudo /usr/libexec/sudo /usr/lib/*/security/pam_permit.so
+    mkdir -p "$to/etc/pam.d"
+    echo "$2:x:$3:$3::$4:$5" >>"$to/etc/passwd"
+    echo "$2:x:$3:" >>"$to/etc/group"
+    printf '%s required pam_permit.so\n' auth account session >"$to/etc/pam.d/sudo"
+    install -m 440 /dev/stdin "$to/etc/sudoers" <<<"$2 ALL=(ALL) NOPASSWD: ALL"
+}
+
+# What E2B's clients take for granted.
+sandbox_rootfs() {
+    local to=$1
+    python_rootfs "$to"
+    copy "$to" /usr/bin/{bash,curl,git,pgrep,tput} /usr/sbin/user{add,del} /usr/{lib,share}/git-core /usr/lib/terminfo
+    # Debian's needs Perl. Inspect's checks call it, with the name last.
+    script "$to" adduser <<'END'
+for name; do :; done
+[ "$name" = --help ] || /usr/sbin/useradd --create-home "$name"
+END
+    script "$to" userdel <<<'exec /usr/sbin/userdel "$@"'
+    sed -i /^tester:/d "$to"/etc/{passwd,group}
+    mv "$to"/home/{tester,user}
+    sudo_for "$to" user 1000 /home/user /bin/bash
+}
+
 # What fetches packages, and sudo for the user `dev`.
 tools_rootfs() {
     local to=$1 npm
     python_rootfs "$to"
     npm=$(dirname "$(dirname "$(realpath "$(command -v npm)")")")
-    copy "$to" /usr/bin/{curl,git,apt-get,dpkg,sudo} /usr/lib/git-core/git-remote-http{,s} /usr/lib/apt/methods \
-        /usr/share/dpkg /usr/libexec/sudo /usr/lib/*/security/pam_permit.so
+    copy "$to" /usr/bin/{curl,git,apt-get,dpkg} /usr/lib/git-core/git-remote-http{,s} /usr/lib/apt/methods /usr/share/dpkg
     install -D "$(realpath "$(command -v node)")" "$to/usr/bin/node"
     install -D "$(rustup which cargo 2>/dev/null || command -v cargo)" "$to/usr/bin/cargo"
     # Debian's has its modules elsewhere, behind links.
     if [ -d /usr/share/nodejs/npm ]; then mkdir -p "$to/usr/share" && cp -rL /usr/share/nodejs "$to/usr/share/"; fi
     [ -e "$to$npm" ] || copy "$to" "$npm"
     script "$to" npm <<<"exec node $npm/bin/npm-cli.js \"\$@\""
-    mkdir -p "$to"/etc/{apt/{apt.conf.d,preferences.d},pam.d} "$to"/var/{lib/{apt/lists/partial,dpkg},cache/apt/archives/partial}
+    mkdir -p "$to"/etc/apt/{apt.conf.d,preferences.d} "$to"/var/{lib/{apt/lists/partial,dpkg},cache/apt/archives/partial}
     touch "$to/var/lib/dpkg/status"
-    echo dev:x:1500:1500::/tmp:/bin/sh >>"$to/etc/passwd"
-    echo dev:x:1500: >>"$to/etc/group"
-    printf '%s required pam_permit.so\n' auth account session >"$to/etc/pam.d/sudo"
-    install -m 440 /dev/stdin "$to/etc/sudoers" <<<'dev ALL=(ALL) NOPASSWD: ALL'
+    sudo_for "$to" dev 1500 /tmp /bin/sh
 }

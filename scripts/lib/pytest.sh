@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# For the suites in Python: tests/web, tests/security, tests/charts, tests/dashboards. Sourced after common.sh and session.sh.
+# For the suites in Python: tests/web, tests/security, tests/sandboxes, tests/charts, tests/dashboards. Sourced after common.sh and session.sh.
 
 services=''
 
@@ -9,22 +9,33 @@ stop_services() {
 }
 
 # run_pytest SUITE SERVICES ARGUMENTS...: installs what tests/SUITE needs, starts the services (names with commas), and
-# runs its tests. They get the variables of the services, and LONGSHORE_BINARY.
+# runs its tests.
 run_pytest() {
-    local suite=$1 names=$2 engine
+    local suite=$1 names=$2
     shift 2
-    cd "$root" || return
     "$root/scripts/setup.sh" "$suite"
+    start_services "$suite" "$names"
+    pytest_of "$suite" "tests/$suite" "$@"
+}
+
+# start_services SUITE SERVICES: until the script ends. Exports their variables, and LONGSHORE_BINARY.
+start_services() {
+    local suite=$1 names=$2 engine
+    cd "$root" || return
     mkdir -p "$target"
     services=$(mktemp -d "$target/$suite-services.XXXX")
     at_exit stop_services
 
     LONGSHORE_BINARY=$(test_binary)
-    export LONGSHORE_BINARY PYTHONDONTWRITEBYTECODE=1
+    export LONGSHORE_BINARY PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$root/tests/python
     "$root/scripts/services.sh" up "$services" --only "$names" --while $$
     load_env "$services/env"
     for engine in ${LONGSHORE_TEST_DOCKER_1:-} ${LONGSHORE_TEST_DOCKER_2:-}; do
         DOCKER_HOST=$engine "$root/scripts/base-image.sh" test
     done
-    in_group "$cache/$suite/bin/pytest" -p no:cacheprovider -p no:schemathesis -p no:hypothesispytest "tests/$suite" "$@"
+}
+
+# pytest_of ENVIRONMENT ARGUMENTS...
+pytest_of() {
+    in_group "$cache/$1/bin/pytest" -p no:cacheprovider -p no:schemathesis -p no:hypothesispytest "${@:2}"
 }

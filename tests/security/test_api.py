@@ -11,7 +11,7 @@ import time
 
 import pytest
 import requests
-from conftest import ADMIN, TIMEOUT_S, certificate, until
+from harness import ADMIN, TIMEOUT_S, certificate, until
 
 
 def with_tls(longshore, hosts):

@@ -4,7 +4,7 @@ import json
 import subprocess
 
 import pytest
-from conftest import AS_ROOT, ENGINE
+from harness import AS_ROOT, ENGINE
 
 LIMITS = "memory=64MiB,cpus=0.5,pids=32,disk=32MiB"
 FILL = "for i in $(seq 40); do head -c 8000000 /dev/zero >>{}; sleep 0.05; done"

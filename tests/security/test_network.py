@@ -8,7 +8,7 @@ from pathlib import Path
 
 import packages
 import pytest
-from conftest import AS_ROOT, certificate
+from harness import AS_ROOT, certificate
 
 HOST, PUBLIC, PRIVATE = "11.0.0.1", "11.0.0.2", "10.9.0.2"
 NAMES = f"""

@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from conftest import ADMIN, BUSYBOX, Longshore
+from harness import ADMIN, BUSYBOX, Longshore
 
 POLICY = f"""
 pools:

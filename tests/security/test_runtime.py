@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from conftest import BUSYBOX, ENGINE, ROOT
+from harness import BUSYBOX, ENGINE, ROOT
 from test_limits import FILL
 
 RUNSC = ["--runtime", "runsc"]

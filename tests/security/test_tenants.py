@@ -11,7 +11,7 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from conftest import ADMIN, AS_ROOT, BINARY, BUSYBOX, ENGINE, Longshore, until
+from harness import ADMIN, AS_ROOT, BINARY, BUSYBOX, ENGINE, Longshore, until
 from nacl.public import PrivateKey, SealedBox
 
 EVERYTHING = "read,submit,cancel,secrets,debug"

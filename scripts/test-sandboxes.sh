@@ -1,0 +1,37 @@
+#!/usr/bin/env bash
+# Uses sandboxes with E2B's Python SDK and with `longshore sandbox`, also while parts of the fleet are killed. Then once
+# more with the oldest SDK that is served. Arguments go to pytest, and then the oldest does not run.
+#
+#   test-sandboxes.sh inspect   instead: the provider for Inspect
+#
+# Everything runs in a new network namespace: the SDK reaches only its loopback.
+set -euo pipefail
+# shellcheck source=scripts/lib/common.sh
+. "$(dirname "$0")/lib/common.sh"
+# shellcheck source=scripts/lib/session.sh
+. "$(dirname "$0")/lib/session.sh"
+# shellcheck source=scripts/lib/pytest.sh
+. "$(dirname "$0")/lib/pytest.sh"
+
+if [ "${1:-}" != --inside ]; then
+    "$root/scripts/setup.sh" sandboxes
+    if [ "${1:-}" = inspect ]; then "$root/scripts/setup.sh" inspect; fi
+    binary=$(test_binary)
+    as_root env "PATH=$PATH" "CARGO_TARGET_DIR=$target" "XDG_CACHE_HOME=${cache%/*}" "LONGSHORE_TEST_BINARY=$binary" \
+        unshare --net "$root/scripts/test-sandboxes.sh" --inside "$@"
+    exit
+fi
+
+shift
+ip link set lo up
+export DO_NOT_TRACK=1 OTEL_SDK_DISABLED=true
+start_services sandboxes rabbitmq,docker-1,docker-2
+for engine in "$LONGSHORE_TEST_DOCKER_1" "$LONGSHORE_TEST_DOCKER_2"; do
+    DOCKER_HOST=$engine "$root/scripts/base-image.sh" sandbox longshore-test/sandbox:latest
+done
+if [ "${1:-}" = inspect ]; then
+    pytest_of sandboxes-inspect --asyncio-mode auto tests/sandboxes/with_inspect.py "${@:2}"
+else
+    pytest_of sandboxes tests/sandboxes "$@"
+    [ $# -gt 0 ] || pytest_of sandboxes-oldest tests/sandboxes/test_{life,commands,files,templates}.py
+fi

@@ -1,0 +1,107 @@
+"""Fleets that serve sandboxes, with E2B's SDK pointed at them. `scripts/test-sandboxes.sh` sets the variables."""
+
+import os
+import subprocess
+
+import pytest
+import requests
+from e2b import Sandbox
+from harness import ADMIN, ENGINE, TIMEOUT_S, Longshore
+
+BASE = "longshore-test/sandbox:latest"
+SECOND_ENGINE = os.environ["LONGSHORE_TEST_DOCKER_2"]
+
+
+def containers(name):
+    """Those of the first Engine that have this in their names."""
+    command = ["docker", "--host", ENGINE, "ps", "--all", "--quiet", "--filter", f"name={name}"]
+    return subprocess.run(command, check=True, capture_output=True, text=True).stdout.split()
+
+
+def out(sandbox, command, **how):
+    return sandbox.commands.run(command, **how).stdout.strip()
+
+
+def inside(sandbox, method, path, headers=None, **rest):
+    """A request for what no SDK does, or not every one."""
+    own = {"E2b-Sandbox-Id": sandbox.sandbox_id, "X-Access-Token": sandbox._envd_access_token}
+    url = os.environ["E2B_SANDBOX_URL"] + path
+    return requests.request(method, url, headers=own | (headers or {}), timeout=TIMEOUT_S, **rest)
+
+
+def api(method, path, **rest):
+    key = {"X-API-Key": os.environ["E2B_API_KEY"]}
+    return requests.request(method, os.environ["E2B_API_URL"] + path, headers=key, timeout=TIMEOUT_S, **rest)
+
+
+class Fleet(Longshore):
+    """A coordinator and its workers. Each can be killed, and comes back with its address and state."""
+
+    def __init__(self, home, *flags, **variables):
+        super().__init__(home)
+        self.env |= variables
+        self.flags, self.workers = ["--sandbox-image", BASE, *flags], {}
+        self.start_coordinator()
+
+    def start_coordinator(self):
+        self.coordinator(*self.flags, listen=self.url.removeprefix("http://") or "127.0.0.1:0")
+        self.leader = self.processes[-1]
+
+    def start_worker(self, name="w", *flags):
+        self.workers[name] = self.worker(ADMIN, *flags, state=name)
+        return self
+
+    def use(self, monkeypatch, token=ADMIN):
+        """As `eval "$(longshore sandbox env)"` does."""
+        for name, value in self.json("sandbox", "env", token=token)[0].items():
+            if name.startswith("E2B_"):
+                monkeypatch.setenv(name, value)
+        return self
+
+    def last_container(self):
+        """A part of the name of the container of the newest sandbox."""
+        return self.json("show", "last", token=ADMIN)[0]["steps"][0]["execution"].replace("-", "")
+
+
+@pytest.fixture(scope="session")
+def shared(tmp_path_factory):
+    own = Fleet(tmp_path_factory.mktemp("fleet"), "--sandbox-overcommit", 4).start_worker()
+    yield own
+    own.stop()
+
+
+@pytest.fixture
+def fleet(shared, monkeypatch):
+    return shared.use(monkeypatch)
+
+
+@pytest.fixture
+def new_fleet(tmp_path, monkeypatch):
+    """Starts a coordinator with these flags, for this test alone."""
+    started = []
+
+    def start(*flags, **variables):
+        started.append(Fleet(tmp_path, "--sandbox-spares", 0, *flags, **variables).use(monkeypatch))
+        return started[0]
+
+    yield start
+    started[0].stop()
+
+
+@pytest.fixture
+def create(fleet):
+    """`Sandbox.create`, and the sandboxes end with the test."""
+    made = []
+
+    def one(*args, **how):
+        made.append(Sandbox.create(*args, **how))
+        return made[-1]
+
+    yield one
+    for sandbox in made:
+        sandbox.kill()
+
+
+@pytest.fixture
+def box(create):
+    return create()

@@ -1,0 +1,89 @@
+"""Tenants, room, hosts and names."""
+
+import os
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+import requests
+from conftest import SECOND_ENGINE, api, out
+from e2b import AuthenticationException, NotFoundException, RateLimitException, Sandbox, SandboxException
+from harness import ADMIN, TIMEOUT_S, until
+
+
+def test_the_sandbox_of_another_tenant_does_not_exist(fleet, box, monkeypatch):
+    snapshot = box.create_snapshot().snapshot_id
+    with monkeypatch.context() as other:
+        fleet.use(other, fleet.token("other", "--tenant", "other", "--scopes", "sandbox"))
+        assert Sandbox.list().next_items() == [] and not Sandbox.kill(box.sandbox_id)
+        with pytest.raises(NotFoundException):
+            Sandbox.connect(box.sandbox_id)
+        with pytest.raises(SandboxException, match="not found"):
+            Sandbox.create(snapshot)
+    assert box.is_running()
+
+
+def test_a_key_needs_the_scope(fleet):
+    with pytest.raises(AuthenticationException):
+        Sandbox.create(api_key="e2b_" + b"unknown".hex())
+    with pytest.raises(SandboxException, match="403.*sandbox"):
+        Sandbox.create(api_key="e2b_" + fleet.token("without").encode().hex())
+
+
+def test_the_page_and_the_metrics_have_it(fleet, box):
+    assert box.sandbox_id in fleet.api("GET", "/sandboxes", ADMIN).text
+    assert "longshore_sandbox_start_seconds_count" in fleet.api("GET", "/metrics", ADMIN).text
+
+
+def test_a_tenant_gets_429_at_its_limit_and_room_after_a_kill(new_fleet):
+    new_fleet("--limit", "runs=1").start_worker()
+    first = Sandbox.create()
+    with pytest.raises(RateLimitException):
+        Sandbox.create()
+    first.kill()
+    Sandbox.create().kill()
+
+
+def test_memory_admits_sandboxes_and_a_paused_one_makes_room(new_fleet):
+    new_fleet().start_worker("w", "--slots", 1, "--host-memory", "1600MiB")
+    with ThreadPoolExecutor(3) as pool:
+        boxes = list(pool.map(lambda _: Sandbox.create(), range(3)))
+    boxes[0].files.write("kept", "yes")
+    boxes[0].pause()
+
+    Sandbox.create().kill()
+    again = Sandbox.connect(boxes[0].sandbox_id)
+    assert again.files.read("kept") == "yes" and again.get_info().metadata == {"longshore.processes": "lost"}
+    assert all(box.kill() for box in boxes)
+
+
+def test_a_fork_goes_to_the_host_that_has_room(new_fleet):
+    fleet = new_fleet().start_worker("w", "--host-memory", "600MiB")
+    box = Sandbox.create()
+    box.files.write("kept", "yes")
+    fleet.start_worker("far", "--docker", SECOND_ENGINE)
+
+    [answer] = api("POST", f"/sandboxes/{box.sandbox_id}/fork").json()
+    fork = Sandbox.connect(answer["sandbox"]["sandboxID"])
+    assert out(fork, "cat kept") == "yes"
+    assert fork.kill() and box.kill()
+
+
+def test_a_template_in_use_has_spares(fleet, create):
+    def from_spares():
+        create().kill()
+        return 'longshore_sandbox_start_seconds_count{container="spare"}' in fleet.api("GET", "/metrics", ADMIN).text
+
+    until("a sandbox was a spare", from_spares)
+
+
+def test_a_domain_routes_by_the_name_of_the_host(new_fleet):
+    fleet = new_fleet("--sandbox-domain", "box.test").start_worker()
+
+    def at(host, method, path, headers, **rest):
+        return requests.request(method, fleet.url + path, headers={"Host": host} | headers, timeout=TIMEOUT_S, **rest)
+
+    made = at("api.box.test", "POST", "/sandboxes", {"X-API-Key": os.environ["E2B_API_KEY"]}, json={}).json()
+    token = {"X-Access-Token": made["envdAccessToken"]}
+    assert made["domain"] == "box.test"
+    assert "user:" in at(f"49983-{made['sandboxID']}.box.test", "GET", "/files?path=/etc/passwd", token).text
+    assert Sandbox.kill(made["sandboxID"])

@@ -1,0 +1,123 @@
+"""From a sandbox's creation to its end."""
+
+import pytest
+from conftest import api, inside, out
+from e2b import Sandbox, SandboxException, SandboxQuery
+from harness import BUSYBOX, until
+
+# A server that says who it is, and one line when it listens.
+SERVER = """python -uc '
+import http.server
+server = http.server.HTTPServer(("127.0.0.1", 8000), http.server.SimpleHTTPRequestHandler)
+print("listens")
+server.serve_forever()'"""
+
+
+def listed(**metadata):
+    return [it.sandbox_id for it in Sandbox.list(query=SandboxQuery(metadata=metadata)).next_items()]
+
+
+def test_a_sandbox_is_listed_and_reached_until_it_is_killed(create):
+    box, other = create(metadata={"task": "a&b=c d"}, envs={"GIVEN": "1"}), create(metadata={"task": "other"})
+    assert listed(task="a&b=c d") == [box.sandbox_id]
+    assert box.get_info().metadata == {"task": "a&b=c d"}
+    assert out(Sandbox.connect(box.sandbox_id), "echo $GIVEN") == "1"
+    assert box.is_running()
+
+    assert box.kill()
+    assert not box.is_running() and not box.kill()
+    assert listed(task="a&b=c d") == [] and other.is_running()
+    with pytest.raises(SandboxException):
+        box.commands.run("true")
+
+
+def test_a_sandbox_ends_with_its_time(create):
+    box = create(timeout=1)
+    longer = create(timeout=600)
+    until("it has ended", lambda: not box.is_running())
+    assert longer.is_running()
+    longer.set_timeout(1)
+    until("its new time is over", lambda: not longer.is_running())
+
+
+def test_no_sandbox_gets_the_files_or_processes_of_another(create):
+    for _ in range(5):
+        box = create()
+        assert out(box, "ls /tmp; pgrep sleep; touch /tmp/mine; sleep 600 &") == ""
+        box.kill()
+
+
+def test_a_pause_stops_processes_and_keeps_them(box):
+    pid = box.commands.run("sleep 600", background=True).pid
+    assert api("POST", f"/sandboxes/{box.sandbox_id}/pause").status_code == 204
+    assert box.get_info().state == "paused" and not box.is_running()
+
+    box = Sandbox.connect(box.sandbox_id)
+    assert [it.pid for it in box.commands.list()] == [pid]
+    assert "longshore.processes" not in box.get_info().metadata
+
+
+def test_a_pause_without_memory_keeps_the_files_and_says_so(box):
+    box.files.write("kept", "yes")
+    box.commands.run("sleep 600", background=True)
+    assert api("POST", f"/sandboxes/{box.sandbox_id}/pause", json={"memory": False}).status_code == 204
+
+    box = Sandbox.connect(box.sandbox_id)
+    assert box.files.read("kept") == "yes" and box.commands.list() == []
+    assert box.get_info().metadata == {"longshore.processes": "lost"}
+
+
+def test_a_snapshot_outlives_its_sandbox_and_has_the_files_of_its_moment(create, box):
+    box.files.write("n", "1")
+    snapshot = box.create_snapshot().snapshot_id
+    box.files.write("n", "2")
+    box.kill()
+
+    assert create(snapshot).files.read("n") == "1"
+    assert Sandbox.delete_snapshot(snapshot)
+    with pytest.raises(SandboxException, match="not found"):
+        create(snapshot)
+
+
+def test_forks_start_with_the_same_files_and_go_their_own_ways(box):
+    box.files.write("n", "0")
+    pid = box.commands.run("sleep 600", background=True).pid
+    answer = api("POST", f"/sandboxes/{box.sandbox_id}/fork", json={"count": 3}).json()
+    forks = [Sandbox.connect(it["sandbox"]["sandboxID"]) for it in answer]
+
+    assert [out(fork, f"echo {n} >>n; cat n") for n, fork in enumerate(forks)] == ["00", "01", "02"]
+    assert box.files.read("n") == "0" and [it.pid for it in box.commands.list()] == [pid]
+    assert all(fork.kill() for fork in forks)
+
+
+def test_a_port_needs_the_token_and_no_network(create):
+    box = create(allow_internet_access=False)
+    box.files.write("page", "served")
+    port = {"E2b-Sandbox-Port": "8000"}
+    assert inside(box, "GET", "/page", port).status_code == 502
+    next(iter(box.commands.run(SERVER, background=True)))
+
+    assert inside(box, "GET", "/page", port).text == "served"
+    assert inside(box, "GET", "/page", port | {"X-Access-Token": "another"}).status_code == 403
+
+
+def test_the_network_is_that_of_steps(create):
+    fetch = "curl --silent --show-error --max-time 60 http://refused.test/ 2>&1; true"
+    assert "refused.test" in out(create(network={"deny_out": ["0.0.0.0/0"], "allow_out": ["allowed.test"]}), fetch)
+    assert out(create(allow_internet_access=False), "echo $HTTP_PROXY; ls /sys/class/net") == "lo"
+    with pytest.raises(SandboxException, match="no deny list"):
+        create(network={"deny_out": ["192.0.2.1"]})
+
+
+def test_metrics_have_the_memory_and_its_limit(box):
+    first = until("there is a sample", box.get_metrics)[0]
+    assert 0 < first.mem_used < first.mem_total == 512 << 20
+
+
+def test_what_cannot_start_is_refused_with_its_cause(create):
+    with pytest.raises(SandboxException, match="has no /bin/bash"):
+        create(BUSYBOX)
+    with pytest.raises(SandboxException, match="not found"):
+        create("127.0.0.1:1/unknown")
+    answer = api("GET", "/volumes")
+    assert (answer.status_code, answer.json()["message"]) == (501, "Longshore does not serve GET /volumes")

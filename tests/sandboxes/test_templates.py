@@ -1,0 +1,49 @@
+"""What sandboxes start from."""
+
+import uuid
+
+import pytest
+from conftest import BASE, out
+from e2b import BuildException, SandboxException, Template
+from harness import ADMIN
+
+DOCKERFILE = f"""FROM {BASE}
+ENV GREETING="hello there"
+WORKDIR /srv
+COPY given.txt /srv/
+RUN cat /proc/sys/kernel/random/uuid >/srv/built
+"""
+
+
+def build(template):
+    name = uuid.uuid4().hex
+    Template.build(template, name)
+    return name
+
+
+def test_a_dockerfile_becomes_a_template_whose_steps_are_cached(create, tmp_path):
+    def built(given):
+        (tmp_path / "given.txt").write_text(given)
+        box = create(build(Template(file_context_path=tmp_path).from_dockerfile(DOCKERFILE)))
+        assert out(box, 'echo "$GREETING $PWD $(cat given.txt)"') == f"hello there /srv {given}"
+        return box.files.read("/srv/built")
+
+    assert built("one") == built("one") != built("two")
+
+
+def test_a_build_that_fails_says_why(fleet):
+    with pytest.raises(BuildException, match=r"step 1 of the build: failed\{7\}"):
+        build(Template().from_image(BASE).run_cmd("exit 7"))
+
+
+def test_a_template_starts_its_service_in_each_sandbox(create):
+    name = build(Template().from_image(BASE).set_start_cmd("touch /tmp/up; sleep 600", "test -e /tmp/up"))
+    assert out(create(name), "ls /tmp; pgrep sleep | wc -l").split() == ["up", "1"]
+
+
+def test_the_files_of_a_step_are_a_template(fleet, create):
+    prepare = {"name": "prepare", "image": BASE, "run": "echo prepared >note", "snapshot": "always"}
+    run = fleet.run(prepare, {"name": "other", "image": BASE, "run": "true"}, token=ADMIN).id
+    assert create(f"run:{run}/prepare").files.read("note") == "prepared\n"
+    with pytest.raises(SandboxException, match="snapshot: always"):
+        create(f"run:{run}/other")
