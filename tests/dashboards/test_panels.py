@@ -19,6 +19,8 @@ PANELS = [
 # Nothing in the scenario is sure to raise these. Every other panel must leave zero.
 MAY_STAY_AT_ZERO = {
     "Runs that the fleet failed",
+    "Sandboxes",
+    "Sandboxes that end per minute",
     "Snapshots moved between hosts",
     "Stale messages per minute",
 }

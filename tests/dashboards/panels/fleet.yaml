@@ -138,3 +138,16 @@ rows:
         queries:
           by the coordinator: 60 * sum(rate(longshore_fenced_total[$r]))
           by workers: 60 * sum(rate(longshore_worker_fenced_total[$r]))
+  Do sandboxes end as they should?:
+    - - title: Sandboxes
+        about: Spares are started in advance, and paused ones hold memory until another needs it.
+        unit: short
+        stacked: true
+        queries:
+          "{{state}}": max by (state) (leader(longshore_sandboxes))
+      - title: Sandboxes that end per minute
+        about: Those that are lost are the fleet's fault, and the failed ones have hit a limit.
+        unit: short
+        colors: {lost: red}
+        queries:
+          "{{cause}}": 60 * sum by (cause) (rate(longshore_sandboxes_ended_total[$r]))
