@@ -77,7 +77,7 @@ def test_a_dropped_connection_ends_nothing_and_loses_no_output(box):
 
     again = box.commands.connect(command.pid)
     box.commands.send_stdin(command.pid, "\n")
-    assert again.wait().stdout.endswith("unseen\nlast\n")
+    assert again.wait().stdout == "first\nunseen\nlast\n"
 
 
 def test_much_output_arrives_whole_and_in_order(box):
@@ -90,3 +90,11 @@ def test_a_reader_that_stops_holds_up_only_its_own_command(box):
     with ThreadPoolExecutor(8) as pool:
         assert list(pool.map(lambda n: out(box, f"echo {n}"), range(40))) == [str(n) for n in range(40)]
     assert flood.kill()
+
+
+def test_a_process_that_stops_all_others_cannot_stop_the_sandbox(box):
+    stopper = box.commands.run("while :; do kill -STOP -1; done", background=True, user="root")
+    for _ in range(5):
+        box.commands.run("true", background=True).disconnect()
+    assert stopper.kill()
+    assert out(box, "echo alive") == "alive"

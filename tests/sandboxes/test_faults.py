@@ -67,7 +67,7 @@ def test_a_command_outlives_the_coordinator(new_fleet):
     box = Sandbox.connect(box.sandbox_id)
     again = box.commands.connect(pid)
     box.commands.send_stdin(pid, "\n")
-    assert again.wait().stdout.split()[-1000:] == LINES[-1000:]
+    assert again.wait().stdout.split() == LINES
     assert out(box, "cat starts") == "ran" and box.kill()
 
 

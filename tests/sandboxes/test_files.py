@@ -1,12 +1,15 @@
 """Files in a sandbox."""
 
 import hashlib
+import os
 import random
 
 import pytest
+import requests
 from conftest import inside, out
 from e2b import FileType, NotFoundException, SandboxException
-from harness import until
+from e2b.sandbox.signature import get_signature
+from harness import TIMEOUT_S, until
 
 
 def test_files_are_written_listed_moved_and_removed(box):
@@ -58,3 +61,15 @@ def test_files_need_the_token_of_their_sandbox(create):
     box.files.write("mine", "text")
     assert inside(box, "GET", "/files?path=mine").text == "text"
     assert inside(box, "GET", "/files?path=mine", {"X-Access-Token": other._envd_access_token}).status_code == 401
+
+
+def test_a_signed_address_serves_its_file_as_its_user(box):
+    signature = get_signature("signed", "write", None, box._envd_access_token)["signature"]
+    url = os.environ["E2B_SANDBOX_URL"] + "/files"
+
+    def write(path):
+        query = {"path": path, "signature": signature}
+        return requests.post(url, "text", params=query, auth=("root", ""), timeout=TIMEOUT_S).status_code
+
+    assert (write("signed"), write("other")) == (200, 401)
+    assert box.files.get_info("signed").owner == "user"

@@ -87,3 +87,21 @@ def test_a_domain_routes_by_the_name_of_the_host(new_fleet):
     assert made["domain"] == "box.test"
     assert "user:" in at(f"49983-{made['sandboxID']}.box.test", "GET", "/files?path=/etc/passwd", token).text
     assert Sandbox.kill(made["sandboxID"])
+
+
+def test_a_tenant_gets_no_link_of_a_worker(new_fleet, tmp_path):
+    (tmp_path / "tokens").write_text("of-red red\n")
+    fleet = new_fleet("--tokens", "tokens")
+    assert fleet.api("GET", "/v1/workers/w/link", "of-red").status_code == 403
+    assert fleet.api("GET", "/v1/workers/w/link", fleet.token("w", "--scopes", "worker")).status_code == 426
+
+
+def test_a_worker_is_drained_only_without_its_sandboxes(new_fleet):
+    fleet = new_fleet().start_worker()
+    box = Sandbox.create()
+    [worker] = fleet.json("workers", token=ADMIN)
+    fleet.ok("drain", worker["worker"], token=ADMIN)
+    listed = until("it has heard", lambda: "drain" in (text := fleet.ok("workers", token=ADMIN)) and text)
+    assert worker["sandboxes"] == 1 and "drained" not in listed
+    box.kill()
+    assert "is drained" in fleet.ok("drain", worker["worker"], "--wait", token=ADMIN)

@@ -47,12 +47,16 @@ def test_no_sandbox_gets_the_files_or_processes_of_another(create):
         box.kill()
 
 
-def test_a_pause_stops_processes_and_keeps_them(box):
-    pid = box.commands.run("sleep 600", background=True).pid
+def test_a_pause_stops_processes_and_keeps_them(create, box):
+    pid = box.commands.run("echo 0 >n; while :; do echo x >>n; done", background=True).pid
+    until("it writes", lambda: box.files.exists("n"))
     assert api("POST", f"/sandboxes/{box.sandbox_id}/pause").status_code == 204
     assert box.get_info().state == "paused" and not box.is_running()
+    sizes = {create(box.create_snapshot().snapshot_id).files.get_info("n").size for _ in range(2)}
+    assert len(sizes) == 1
 
     box = Sandbox.connect(box.sandbox_id)
+    until("it writes again", lambda: box.files.get_info("n").size > max(sizes))
     assert [it.pid for it in box.commands.list()] == [pid]
     assert "longshore.processes" not in box.get_info().metadata
 
@@ -102,8 +106,14 @@ def test_a_port_needs_the_token_and_no_network(create):
 
 
 def test_the_network_is_that_of_steps(create):
-    fetch = "curl --silent --show-error --max-time 60 http://refused.test/ 2>&1; true"
-    assert "refused.test" in out(create(network={"deny_out": ["0.0.0.0/0"], "allow_out": ["allowed.test"]}), fetch)
+    def refused(box):
+        fetch = "curl --silent --max-time 60 http://{}.test/"
+        return [name for name in "ab" if f"refused {name}.test" in out(box, fetch.format(name))]
+
+    box = create(network={"deny_out": ["0.0.0.0/0"], "allow_out": ["a.test"]})
+    assert refused(box) == ["b"]
+    api("PUT", f"/sandboxes/{box.sandbox_id}/network", json={"denyOut": ["0.0.0.0/0"], "allowOut": ["b.test"]})
+    assert refused(box) == ["a"]
     assert out(create(allow_internet_access=False), "echo $HTTP_PROXY; ls /sys/class/net") == "lo"
     with pytest.raises(SandboxException, match="no deny list"):
         create(network={"deny_out": ["192.0.2.1"]})

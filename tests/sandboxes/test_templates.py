@@ -47,3 +47,8 @@ def test_the_files_of_a_step_are_a_template(fleet, create):
     assert create(f"run:{run}/prepare").files.read("note") == "prepared\n"
     with pytest.raises(SandboxException, match="snapshot: always"):
         create(f"run:{run}/other")
+
+
+def test_a_template_that_is_too_large_is_refused(fleet):
+    with pytest.raises(BuildException, match="at most 32768 bytes"):
+        build(Template().from_image(BASE).set_envs({"A": "x" * 500_000}))

@@ -25,7 +25,7 @@ use sha2::{Digest as _, Sha256};
 use super::error::Refusal;
 use super::filesystem::{METADATA_PREFIX, metadata_of, name_of};
 use super::gzip::{self, Is};
-use super::inside::{Address, Inside, header, is_same};
+use super::inside::{Address, Inside, header};
 use crate::sandboxes::{Sandbox, SandboxError, Sandboxes};
 
 /// Of one form.
@@ -55,9 +55,12 @@ pub(super) async fn signed(
     let (path, user) = (path.unwrap_or_default(), username.unwrap_or_default());
     let operation = if method == Method::GET { "read" } else { "write" };
     let until = signature_expiration.map(|until| format!(":{until}")).unwrap_or_default();
+    // Once: anybody may send them, and they may be long.
+    let (common, given) =
+        (Sha256::new_with_prefix(format!("{path}:{operation}:{user}:")), blake3::hash(signature.as_bytes()));
     let has_signed = |sandbox: &Arc<Sandbox>| {
-        let hash = Sha256::digest(format!("{path}:{operation}:{user}:{}{until}", sandbox.record().token));
-        is_same(&signature, &format!("v1_{}", STANDARD_NO_PAD.encode(hash)))
+        let hash = common.clone().chain_update(&sandbox.record().token).chain_update(&until).finalize();
+        blake3::hash(format!("v1_{}", STANDARD_NO_PAD.encode(hash)).as_bytes()) == given
     };
     let candidates = match address {
         Some(address) => vec![service.find(&address.id).await?],

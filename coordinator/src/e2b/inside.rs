@@ -83,7 +83,8 @@ async fn serve_own(service: &Arc<Sandboxes>, address: Option<Address>, request: 
         (address, None) if path == "/files" => files::signed(service, address, &method, request.uri()).await?,
         _ => return Err(Refusal::unauthorized("the request lacks E2b-Sandbox-Id or X-Access-Token")),
     };
-    let inside = Inside { service: Arc::clone(service), sandbox, user: user(request.headers()) };
+    // A signature covers only the user in its query.
+    let inside = Inside { service: Arc::clone(service), sandbox, user: token.and(user(request.headers())) };
     match (&method, path.as_str(), path[1..].split_once('/')) {
         (&Method::GET, "/health", _) => health(&inside).await,
         (&Method::GET, "/files", _) => files::download(inside, request.uri()).await,

@@ -19,7 +19,13 @@ use crate::sandboxes::Sandboxes;
 
 /// P33: whoever has a link gets all calls to that worker's sandboxes. With `--strict-workers` only the worker itself does.
 pub(super) async fn check(api: &ApiState, request: &Parts, worker: &str) -> Result<(), Refusal> {
-    api.caller(request).await?.require(Scope::Worker)?;
+    let caller = api.caller(request).await?;
+    caller.require(Scope::Worker)?;
+    // The tokens of `--tokens` have both scopes, and belong to tenants.
+    if caller.grant.allows(Scope::Submit) && !caller.grant.allows(Scope::Admin) {
+        let reason = "a tenant's token serves no sandboxes; give workers one of `token add --scopes worker`";
+        return Err(Refusal::new(StatusCode::FORBIDDEN, reason));
+    }
     match api.require_pass(&request.headers).await? {
         Some(pass) if pass.worker.as_str() != worker => Err(ApiError::NoPass.into()),
         Some(_) | None => Ok(()),

@@ -10,11 +10,11 @@ use longshore_supervisor::calls::Settings;
 use serde::{Deserialize, Serialize};
 
 use super::launch::pipeline;
-use super::recipe::{LAST_STEP, is_variable, value_name};
+use super::recipe::{LAST_STEP, value_name};
 use super::record::{Container, Service};
 use super::table::{id_part, read_pages};
 use super::templates::{Source, is_base, not_found};
-use super::{Action, Recipe, SandboxError, Sandboxes, Template, TemplateName};
+use super::{Recipe, SandboxError, Sandboxes, Template, TemplateName};
 use crate::api::ApiError;
 use crate::api::auth::Caller;
 use crate::blobs::BlobKind;
@@ -143,11 +143,7 @@ impl Sandboxes {
         if self.api.store.summary(run).await?.is_some() {
             return Err(SandboxError::Invalid(format!("build {run} was started before")));
         }
-        let mut variables =
-            recipe.instructions.iter().flat_map(|it| if let Action::Env(all) = &it.action { &all[..] } else { &[] });
-        if let Some((name, _)) = variables.find(|(name, _)| !is_variable(name)) {
-            return Err(SandboxError::Invalid(format!("`{name}` is no name for a variable")));
-        }
+        recipe.check().map_err(SandboxError::Invalid)?;
         let (mut steps, settings) = self.steps_of(&recipe, self.api.policy().await?.of(&self.config.pool));
         if let Some(wrong) = settings.workdir.iter().find(|path| path.contains('$')) {
             return Err(SandboxError::Invalid(format!(

@@ -39,6 +39,9 @@ const READY_PAUSE: Duration = Duration::from_millis(100);
 /// How often a sandbox that has not started asks whether it waits for memory.
 const ROOM_PAUSE: Duration = Duration::from_secs(1);
 
+/// A spare may have begun its wait for room long ago. If that ends so soon, the client has time for a wait of its own.
+const SPARE_WAIT_MAX: Duration = Duration::from_secs(10);
+
 /// What somebody wants of a new sandbox.
 #[derive(Clone)]
 pub(crate) struct Wanted {
@@ -107,7 +110,8 @@ impl Sandboxes {
             let run = self.submit_launch(by, &launch, 0).await?;
             self.claim(run, &mut record).await?;
         }
-        let sandbox = self.insert(record).await?;
+        let place = record.place().cloned();
+        let sandbox = self.or_cancel(place, self.insert(record).await).await?;
         if takes_spares {
             self.restock(&launch);
         }
@@ -130,14 +134,24 @@ impl Sandboxes {
     ) -> Result<bool, SandboxError> {
         // The policy may have changed since it was started, and the audit log does not have it yet.
         self.api.check_policy(&launch.tenant, &self.pipeline_of(launch, 0).await?, by_step).await?;
+        let began = Instant::now();
         match self.claim(run, record).await {
             Ok(()) if by.holder().is_some() => {
                 let (deed, changes) = ((Action::Submit, Some(run), "sandbox".to_owned()), DocumentChanges::new());
-                Ok(self.api.audited(by, deed, |reply| Request::Documents { changes, reply }).await.map(|()| true)?)
+                let noted = self.api.audited(by, deed, |reply| Request::Documents { changes, reply }).await;
+                self.or_cancel(record.place().cloned(), noted.map(|()| true).map_err(SandboxError::from)).await
             }
-            Err(error @ SandboxError::NoRoom(_)) => Err(error),
+            Err(error @ SandboxError::NoRoom(_)) if began.elapsed() > SPARE_WAIT_MAX => Err(error),
             claimed => Ok(claimed.is_ok()),
         }
+    }
+
+    /// Ends a sandbox that was claimed and could not be stored: nobody would find it.
+    async fn or_cancel<T>(&self, place: Option<Place>, stored: Result<T, SandboxError>) -> Result<T, SandboxError> {
+        if let (Some(place), Err(_)) = (place, &stored) {
+            drop(self.cancel(place.claim.run).await);
+        }
+        stored
     }
 
     /// Waits for a run's start, and makes it the record's.
@@ -223,7 +237,8 @@ impl Sandboxes {
                 next.reach.egress.clone_from(&launch.egress);
                 let run = self.submit_launch(&Caller::acting_for(&next.tenant), &launch, 0).await?;
                 self.claim(run, &mut next).await?;
-                self.update(sandbox, next, unwanted(files, 0)).await?;
+                let place = next.place().cloned();
+                self.or_cancel(place, self.update(sandbox, next, unwanted(files, 0)).await).await?;
                 drop(turn);
                 Box::pin(self.start_service(sandbox)).await.map(|()| true)
             }

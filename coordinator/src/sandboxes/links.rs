@@ -15,8 +15,8 @@ use super::{SandboxError, Sandboxes};
 
 #[derive(Default)]
 pub(super) struct Links {
-    /// Each with its number: a worker may open a new one before the end of the last shows here.
-    all: Mutex<HashMap<WorkerId, (u64, Opener)>>,
+    /// Oldest first, each with its number: a worker may open a new one before the end of the last shows here.
+    all: Mutex<HashMap<WorkerId, Vec<(u64, Opener)>>>,
     last: AtomicU64,
     opened: watch::Sender<()>,
 }
@@ -26,7 +26,7 @@ impl Links {
     pub(super) async fn of(&self, worker: &WorkerId) -> Opener {
         let mut opened = self.opened.subscribe();
         loop {
-            let found = self.all.lock().get(worker).map(|(_, opener)| opener.clone());
+            let found = self.all.lock().get(worker).and_then(|own| own.last()).map(|(_, opener)| opener.clone());
             match found {
                 Some(opener) => return opener,
                 // Cannot fail: `self` holds the sender.
@@ -46,7 +46,7 @@ impl Sandboxes {
     pub(crate) async fn carry_link(&self, worker: WorkerId, io: impl AsyncRead + AsyncWrite + Unpin) {
         let Ok((opener, carried)) = Opener::new(io).await else { return };
         let (links, number) = (&self.links, self.links.last.fetch_add(1, Ordering::Relaxed));
-        links.all.lock().insert(worker.clone(), (number, opener));
+        links.all.lock().entry(worker.clone()).or_default().push((number, opener));
         links.opened.send_replace(());
         let greeted = async {
             self.greet(&worker).await;
@@ -56,7 +56,10 @@ impl Sandboxes {
             error = carried => tracing::debug!(%worker, %error, "the link of a worker has ended"),
             () = greeted => {}
         }
-        links.all.lock().retain(|other, (its, _)| *other != worker || *its != number);
+        links.all.lock().retain(|_, own| {
+            own.retain(|(its, _)| *its != number);
+            !own.is_empty()
+        });
     }
 
     /// Any call tells a restarted worker what a sandbox may reach.

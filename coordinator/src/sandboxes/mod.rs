@@ -56,6 +56,8 @@ pub(crate) struct Sandboxes {
     spares: Spares,
     /// Held while tags change.
     naming: Mutex<()>,
+    /// Held while a paused sandbox gives its memory back. The next one does only if that was not enough.
+    making_room: Mutex<()>,
 }
 
 impl Sandboxes {
@@ -67,6 +69,7 @@ impl Sandboxes {
             links: Links::default(),
             spares: Spares::default(),
             naming: Mutex::default(),
+            making_room: Mutex::default(),
         }
     }
 }

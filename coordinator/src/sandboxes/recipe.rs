@@ -19,6 +19,11 @@ pub(super) const LAST_STEP: &str = "finalize";
 
 const STEP_MS_MAX: u64 = 60 * 60 * 1000;
 
+const INSTRUCTIONS_MAX: usize = 256;
+
+/// Each step's script sets them all, and a script has at most 128 KiB.
+const VARIABLES_BYTES_MAX: usize = 32 * 1024;
+
 /// Where a step gets the files to copy.
 const STAGE: &str = "/tmp/.longshore-copy";
 
@@ -86,6 +91,22 @@ pub(crate) enum Action {
     User(String),
 }
 
+impl Recipe {
+    /// Call before [`steps_of`](Sandboxes::steps_of), which copies all variables into each step.
+    pub(super) fn check(&self) -> Result<(), String> {
+        if self.instructions.len() > INSTRUCTIONS_MAX {
+            return Err(format!("a template has at most {INSTRUCTIONS_MAX} instructions"));
+        }
+        let mut variables =
+            self.instructions.iter().flat_map(|it| if let Action::Env(all) = &it.action { &all[..] } else { &[] });
+        if variables.clone().map(|(name, value)| name.len() + value.len()).sum::<usize>() > VARIABLES_BYTES_MAX {
+            return Err(format!("the variables of a template have at most {VARIABLES_BYTES_MAX} bytes"));
+        }
+        let wrong = variables.find(|(name, _)| !is_variable(name));
+        wrong.map_or(Ok(()), |(name, _)| Err(format!("`{name}` is no name for a variable")))
+    }
+}
+
 /// What the instructions so far have set.
 struct Context {
     user: Option<String>,
@@ -124,7 +145,7 @@ impl Sandboxes {
                     add(&name, "/bin/bash", context.exports() + script, &context, &|step| {
                         step.spec.user = Some(owner(user.as_ref()));
                         step.spec.features.shape.sudo = script.contains("sudo") && rules.is_none_or(|rules| rules.sudo);
-                    })
+                    });
                 }
                 Action::Copy { files, from, to, owner: given, mode } => {
                     let script = format!("set -e\n{}export LONGSHORE_TO={}\n{COPY}", context.exports(), expanding(to));
@@ -177,9 +198,8 @@ impl Sandboxes {
 impl Context {
     /// On one line, so that errors have the script's own line numbers.
     fn exports(&self) -> String {
-        self.env
-            .iter()
-            .fold("unset CI; ".to_owned(), |all, (name, value)| format!("{all}export {name}={}; ", expanding(value)))
+        let exports = self.env.iter().map(|(name, value)| format!("export {name}={}; ", expanding(value)));
+        std::iter::once("unset CI; ".to_owned()).chain(exports).collect()
     }
 }
 
@@ -189,7 +209,7 @@ pub(super) fn value_name(variable: &str) -> String {
 }
 
 /// Whether a shell can set a variable of this name.
-pub(super) fn is_variable(name: &str) -> bool {
+fn is_variable(name: &str) -> bool {
     name.starts_with(|first: char| !first.is_ascii_digit())
         && name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'_')
 }

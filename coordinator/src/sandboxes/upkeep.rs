@@ -35,7 +35,7 @@ impl Sandboxes {
         let _term = Term(&self);
         while leading.wait_for(|leading| *leading).await.is_ok() {
             tokio::select! {
-                () = async { drop(leading.changed().await) } => {}
+                _ = leading.changed() => {}
                 () = self.lead() => {}
             }
             drop(Term(&self));
@@ -102,6 +102,7 @@ impl Sandboxes {
     fn in_background(self: &Arc<Self>, sandbox: Arc<Sandbox>, needs_room: bool) {
         let service = Arc::clone(self);
         spawn(async move {
+            let Ok(_alone) = needs_room.then(|| service.making_room.try_lock()).transpose() else { return };
             let Ok(_turn) = sandbox.turn.try_lock() else { return };
             if let Err(error) = service.catch_up(&sandbox, needs_room).await {
                 tracing::debug!(sandbox = sandbox.record().id, %error, "cannot look after a sandbox now");

@@ -42,7 +42,7 @@ async fn until_drained(client: &Client, mut worker: WorkerView) -> Result<Worker
             Some(_) if !worker.alive => {
                 return Err(Failure::infra(format!("worker {id} was lost, and its commands may still run")));
             }
-            Some(0) if worker.draining => return Ok(worker),
+            Some(0) if worker.draining && worker.sandboxes.is_none() => return Ok(worker),
             // Also after a change of leader, until the worker's next heartbeat.
             Some(_) => tokio::time::sleep(ASK_EVERY).await,
         }

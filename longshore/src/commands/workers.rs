@@ -40,7 +40,9 @@ fn table(workers: &[WorkerView], style: Style) -> String {
             style.paint(Colour::Yellow, "disk nearly full")
         } else if worker.alive && worker.draining {
             let state = match worker.running {
-                Some(0) => "drained".to_owned(),
+                Some(0) => worker
+                    .sandboxes
+                    .map_or_else(|| "drained".to_owned(), |count| format!("draining, sandboxes: {count}")),
                 Some(steps) => format!("draining, {} left", counted(steps.into(), "step")),
                 None => "draining".to_owned(),
             };

@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 use std::os::fd::AsFd as _;
+use std::rc::Rc;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -133,10 +134,14 @@ impl Sandbox {
     }
 
     fn watcher(&self, watch: &Watch) -> Result<Watcher, Failure> {
-        if self.watchers.len() >= WATCHERS_MAX {
+        if Rc::strong_count(&self.watching) > WATCHERS_MAX {
             return Err(Cause::TooMany.because(format!("a sandbox has at most {WATCHERS_MAX} watchers")));
         }
-        Watcher::new(self.defaults.view(watch.place.user.as_deref())?.path(&watch.place.path), watch)
+        Watcher::new(
+            self.defaults.view(watch.place.user.as_deref())?.path(&watch.place.path),
+            watch,
+            Rc::clone(&self.watching),
+        )
     }
 
     /// Adds to what a caller is sent. Returns whether more is ready.

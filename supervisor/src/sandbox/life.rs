@@ -3,6 +3,7 @@
 use longshore_supervisor::calls::UNCLAIMED_MS;
 
 use super::tree::Stopped;
+use crate::sys;
 
 pub(super) struct Life {
     /// `None` while it is paused.
@@ -43,6 +44,10 @@ impl Life {
     pub(super) fn advance(&mut self, now_ms: u64) {
         if self.pauses && self.until_ms.is_some_and(|until| now_ms >= until) {
             self.pause();
+        }
+        // A timer of its own may have woken a process.
+        if self.is_stopped() {
+            sys::signal_all(libc::SIGSTOP);
         }
     }
 

@@ -21,6 +21,7 @@ mod watcher;
 use std::collections::BTreeMap;
 use std::os::fd::{AsFd as _, BorrowedFd};
 use std::path::PathBuf;
+use std::rc::Rc;
 
 use longshore_supervisor::calls::SOCKET;
 use longshore_supervisor::wire::{StartCommand, Status};
@@ -63,6 +64,8 @@ pub(crate) struct Sandbox {
     /// Those that collect changes between calls.
     watchers: BTreeMap<u32, Watcher>,
     last_watcher: u32,
+    /// Each watcher has a copy, also one whose caller waits for its changes.
+    watching: Rc<()>,
     usage: Usage,
     /// When nothing ran at the last turn: the time of that.
     idle_at_ms: Option<u64>,
@@ -81,6 +84,7 @@ impl Sandbox {
             processes: Processes::default(),
             watchers: BTreeMap::new(),
             last_watcher: 0,
+            watching: Rc::default(),
             usage: Usage::new(groups, now_ms),
             idle_at_ms: None,
         }

@@ -28,7 +28,7 @@ const BEHIND_BYTES_MAX: u64 = 256 * 1024;
 
 #[derive(Default)]
 pub(super) struct Processes {
-    /// Oldest first.
+    /// By their starts, and those that have ended by their ends.
     all: Vec<Process>,
     /// The keys of those that have left the table.
     forgotten: VecDeque<u64>,
@@ -108,15 +108,19 @@ impl Processes {
         self.unread.retain(|pipe| {
             !ready.has(pipe) || matches!(rustix::io::read(pipe, &mut *scratch), Ok(1..) | Err(Errno::AGAIN))
         });
-        let mut has_ended = false;
-        for process in self.all.iter_mut().filter(|it| it.ended.is_none()) {
+        let has_ended = |process: &mut Process| {
+            if process.ended.is_some() {
+                return false;
+            }
             let needed = slowest(process.start.key);
             process.read(|output| ready.has(output), 1, needed, scratch);
             process.enforce_timeout(now_ms);
             self.unread.extend(process.finish(groups, needed, scratch));
-            has_ended |= process.ended.is_some();
-        }
-        if has_ended {
+            process.ended.is_some()
+        };
+        let ended: Vec<Process> = self.all.extract_if(.., has_ended).collect();
+        if !ended.is_empty() {
+            self.all.extend(ended);
             self.forget_oldest(slowest);
         }
     }

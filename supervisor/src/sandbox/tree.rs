@@ -7,10 +7,10 @@ use std::time::Duration;
 use longshore_supervisor::calls::{Cause, Failure};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::sys;
+use crate::{clock, sys};
 
 /// A process in the middle of a write to a slow disk stops when that returns.
-const STOP_LOOKS_MAX: usize = 1000;
+const STOP_MS_MAX: u64 = 2000;
 const STOP_PAUSE: Duration = Duration::from_millis(1);
 
 /// Each round stops all that the one before has missed, so a fork bomb takes a few.
@@ -121,10 +121,8 @@ impl Stopped {
             send(it.pid, Signal::STOP);
         }
         sys::signal_all(libc::SIGSTOP);
-        for _ in 0..STOP_LOOKS_MAX {
-            if all().iter().all(|it| "TtZX".contains(it.state)) {
-                break;
-            }
+        let give_up_ms = clock::boot_ms() + STOP_MS_MAX;
+        while !all().iter().all(|it| "TtZX".contains(it.state)) && clock::boot_ms() < give_up_ms {
             std::thread::sleep(STOP_PAUSE);
         }
         Self { before: found.iter().filter(|it| it.state == 'T').map(|it| it.pid).collect() }

@@ -7,6 +7,7 @@ use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
 use longshore_supervisor::calls::{Cause, Change, ChangeKind, Failure, Watch};
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
@@ -42,10 +43,11 @@ pub(super) struct Watcher {
     changes: Vec<(PathBuf, ChangeKind)>,
     /// Why changes are missing.
     failure: Option<Failure>,
+    _counted: Rc<()>,
 }
 
 impl Watcher {
-    pub(super) fn new(root: PathBuf, watch: &Watch) -> Result<Self, Failure> {
+    pub(super) fn new(root: PathBuf, watch: &Watch, counted: Rc<()>) -> Result<Self, Failure> {
         let events = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK);
         let mut watcher = Self {
             events: events
@@ -56,6 +58,7 @@ impl Watcher {
             directories: BTreeMap::new(),
             changes: Vec::new(),
             failure: None,
+            _counted: counted,
         };
         watcher.add(PathBuf::new(), false).map(|()| watcher)
     }

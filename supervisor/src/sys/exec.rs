@@ -6,6 +6,10 @@ use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::ptr;
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::Errno;
+use rustix::process::{Pid, Signal, kill_process};
+
 use super::process::wait_for;
 
 /// A program, ready to be executed.
@@ -75,6 +79,7 @@ pub(crate) fn spawn(plan: &ExecPlan, stdio: [BorrowedFd<'_>; 3]) -> Result<u32, 
     }
     let Ok(pid) = u32::try_from(pid) else { return Err(SpawnError::Fork(io::Error::last_os_error())) };
     drop(writer);
+    await_exec(&reader, pid);
     let mut said = [0; 8];
     let mut filled = 0;
     while let Ok(read @ 1..) = rustix::io::retry_on_intr(|| rustix::io::read(&reader, &mut said[filled..])) {
@@ -92,6 +97,19 @@ pub(crate) fn spawn(plan: &ExecPlan, stdio: [BorrowedFd<'_>; 3]) -> Result<u32, 
         AT_EXEC => SpawnError::Exec(error),
         _ => SpawnError::Setup(error),
     })
+}
+
+/// Waits until the pipe for errors can be read. Another process of a sandbox may stop the child before its exec. That child
+/// is killed, or the supervisor would wait for good, and keep no limit.
+fn await_exec(errors: &OwnedFd, pid: u32) {
+    let look_after = Timespec { tv_sec: 0, tv_nsec: 200_000_000 };
+    while matches!(poll(&mut [PollFd::new(errors, PollFlags::IN)], Some(&look_after)), Ok(0) | Err(Errno::INTR)) {
+        let stat = std::fs::read(format!("/proc/{pid}/stat")).unwrap_or_default();
+        let is_stopped = matches!(stat.rsplit(|byte| *byte == b')').next(), Some([b' ', b'T' | b't', ..]));
+        if let Some(pid) = i32::try_from(pid).ok().and_then(Pid::from_raw).filter(|_| is_stopped) {
+            let _ = kill_process(pid, Signal::KILL);
+        }
+    }
 }
 
 fn close_on_exec_pipe() -> io::Result<(OwnedFd, OwnedFd)> {

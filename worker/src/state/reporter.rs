@@ -13,6 +13,10 @@ use crate::disk::records::Records;
 /// How many answers to transfer orders may be unconfirmed. Others wait, which takes milliseconds while there is a broker.
 pub(crate) const ANSWERS_MAX: usize = 8;
 
+/// Each sandbox may add its `started` and `finished`, and holds no slot. No host has half as many, and a place that is
+/// not used takes no memory.
+const SANDBOX_EVENTS_MAX: usize = 1 << 20;
+
 /// The sending end of the queue.
 #[derive(Clone, Debug)]
 pub(crate) struct Reporter {
@@ -59,7 +63,8 @@ pub(crate) fn queue(slots: u32, adopted: &Records) -> (Reporter, EventQueue) {
     // and, if the worker is stopped meanwhile, `finished` of the next one. When that `accepted` is confirmed, all
     // events before it have left. Answers to orders have places of their own.
     let concurrent = slots as usize + adopted.unfinished().count();
-    let (sender, events) = mpsc::channel(1 + adopted.finished().count() + 1 + 4 * concurrent + ANSWERS_MAX);
+    let (sender, events) =
+        mpsc::channel(1 + adopted.finished().count() + 1 + 4 * concurrent + ANSWERS_MAX + SANDBOX_EVENTS_MAX);
     let shared = Arc::default();
     (Reporter { queue: sender, shared: Arc::clone(&shared) }, EventQueue { events, shared })
 }

@@ -76,7 +76,7 @@ impl Core {
             Entry::RunSettled { run, .. } => self.run_settled(*run),
             Entry::LogClosed { run, execution, attempt, .. } => self.log_closed(self.key(*run, execution, *attempt)),
             Entry::RebuildStarted { run, rebuild, .. } => self.step_changed(*run, rebuild),
-            Entry::Started { run, execution, attempt, .. } => self.started(self.key(*run, execution, *attempt)),
+            Entry::Started { run, execution, attempt, .. } => self.started(self.key(*run, execution, *attempt), at),
             Entry::FilesLost { run, execution, .. } => self.shown(*run, self.state.runs[run].index(execution)),
             Entry::ImageResolved { run, found, row, .. } => {
                 if let Some(found) = found {
@@ -306,9 +306,11 @@ impl Core {
         self.shown(key.run, key.step)
     }
 
-    fn started(&mut self, key: AttemptKey) -> Shown {
+    fn started(&mut self, key: AttemptKey, at: Millis) -> Shown {
         if let Some(owner) = self.is_live_sandbox(key).then(|| self.state.attempt(key).owner.clone()).flatten() {
-            self.update_slots(&owner); // P34
+            // P34: its tenant no longer pays for a slot either.
+            self.shares.ended((key.run, key.step), at);
+            self.update_slots(&owner);
         }
         self.shown(key.run, key.step)
     }

@@ -225,6 +225,9 @@ pub struct WorkerView {
     /// How many attempts it has claimed and not finished. `None` from older coordinators.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub running: Option<u32>,
+    /// How many sandboxes it has beside those, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sandboxes: Option<std::num::NonZeroUsize>,
     /// Whether its lease holds.
     pub alive: bool,
     /// Seconds since its last heartbeat (P8).

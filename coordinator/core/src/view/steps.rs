@@ -57,6 +57,7 @@ impl Core {
                 capacity: worker.hello.capacity,
                 slots_free: status.and_then(|status| status.slots_free).unwrap_or(0),
                 running: u32::try_from(worker.owned.len() - self.live_sandboxes(id)).ok(),
+                sandboxes: std::num::NonZeroUsize::new(self.live_sandboxes(id)),
                 alive: worker.alive,
                 silent_ticks: u32::try_from(self.fleet.silence(id)).unwrap_or(u32::MAX),
                 snapshots: status.map_or(0, |status| u32::try_from(status.snapshots.len()).unwrap_or(u32::MAX)),
