@@ -174,7 +174,7 @@ mod tests {
         let own = Capabilities::of_this_version();
         assert_eq!(
             serde_json::to_string(&own).unwrap(),
-            r#"["transfers","features","chained_builds","rows","fresh","gpus","guards"]"#
+            r#"["transfers","features","chained_builds","rows","fresh","gpus","guards","sandboxes"]"#
         );
         assert!(own.covers(read(r#"["chained_builds"]"#)));
         assert!(!own.covers(read(r#"["chained_builds", "teleport"]"#)));
