@@ -99,7 +99,7 @@ def test_a_tenant_gets_no_link_of_a_worker(new_fleet, tmp_path):
 def test_a_worker_is_drained_only_without_its_sandboxes(new_fleet):
     fleet = new_fleet().start_worker()
     box = Sandbox.create()
-    [worker] = fleet.json("workers", token=ADMIN)
+    [worker] = until("the list has it", lambda: [it for it in fleet.json("workers", token=ADMIN) if "sandboxes" in it])
     fleet.ok("drain", worker["worker"], token=ADMIN)
     listed = until("it has heard", lambda: "drain" in (text := fleet.ok("workers", token=ADMIN)) and text)
     assert worker["sandboxes"] == 1 and "drained" not in listed

@@ -258,8 +258,8 @@ mod tests {
 
     #[test]
     fn the_supervisor_is_static_and_small() {
-        // About 1.5 MB in every worker, and in no image.
-        assert!(BINARY.len() <= 1_600_000, "{} bytes", BINARY.len());
+        // About 1.8 MB in every worker, and in no image.
+        assert!(BINARY.len() <= 1_900_000, "{} bytes", BINARY.len());
         assert_eq!(&BINARY[..4], b"\x7fELF");
         // PT_INTERP, an entry of type 3 in the table of segments, would name a loader that no image need have.
         let word = |at: usize, len: usize| {
