@@ -14,8 +14,7 @@ demo: ## builds zlib on a fleet of two workers and shows its output
 
 test: ## all tests, with their own RabbitMQ, Postgres and Docker Engines; then test-charts and test-sandboxes
 	@scripts/test.sh
-	@scripts/test-charts.sh
-	@scripts/test-sandboxes.sh
+	@$(MAKE) --no-print-directory --jobs 2 --output-sync test-charts test-sandboxes
 
 test-all: ## every suite in full, with a table; SUITES=chaos,fleet runs a part, SUITES=rest what has not passed yet
 	@scripts/suites.sh all $(SUITES)

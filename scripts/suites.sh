@@ -103,7 +103,7 @@ interrupt() {
 # Mostly downloads, which need not wait for their suites. If one fails, its suite tries again and says so.
 install_ahead() {
     local profile
-    for profile in test charts sandboxes dashboards web fleet; do scripts/setup.sh "$profile"; done
+    for profile in test charts sandboxes inspect dashboards web fleet; do scripts/setup.sh "$profile"; done
     scripts/base-image.sh debian-cc-files
     scripts/debian-root.sh trixie true
 }
