@@ -216,6 +216,7 @@ impl Supervisor {
             clean: self.clean,
             provides: true,
             guards: true,
+            sandboxes: true,
         }
     }
 

@@ -22,7 +22,7 @@ def with_tls(longshore, hosts):
 
 
 def test_tls_serves_a_fleet_and_takes_a_new_certificate(longshore):
-    """TLS, renewed without a restart | a run with a source; no authority; plain HTTP; a new pair, file by file"""
+    """TLS, renewed without a restart | a run; `debug`; no authority; plain HTTP; a new pair, file by file"""
     home = longshore.home
     longshore.coordinator(*with_tls(longshore, "IP:127.0.0.1"))
     assert "SSL_CERT_FILE" in longshore.refused("ls", token=ADMIN)
@@ -35,6 +35,7 @@ def test_tls_serves_a_fleet_and_takes_a_new_certificate(longshore):
             longshore.run({"run": "ls /s", "sources": [{"path": "src", "target": "/s"}]}, token=ADMIN).outcome()
             == "passed"
         )
+        assert longshore.ok("debug", "last", "s", "--", "echo", "attached", token=ADMIN).endswith("attached\n")
     plain = longshore.url.replace("https", "http")
     assert "use https://" in longshore.refused("ls", "--coordinator", plain, token=ADMIN)
     longshore.ok("health", plain.removeprefix("http://"))

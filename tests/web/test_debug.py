@@ -85,6 +85,7 @@ def test_pipes_carry_any_bytes_and_nothing_is_kept(up, failed):
     assert said.endswith("oops\n")
     assert debug(up, failed, "test", "cat core")[0] == b"core\n"
     assert on_engine() <= before
+    assert "nothing" in up.cli("debug", failed, "test", "--", "nothing", code=127)
 
     session = started(up, failed, "test", "trap 'exit 9' INT; echo waiting; while :; do sleep 0.1; done")
     session.send_signal(signal.SIGINT)
@@ -134,6 +135,11 @@ def test_after_a_run_on_this_machine_the_parents_files_are_rebuilt(tmp_path):
     assert session.wait(TIMEOUT_S) == 143
     assert on_engine() <= before
     assert len(here.cli("ls").splitlines()) == 2
+
+
+def test_a_session_is_a_process_of_the_supervisor_in_the_directory_of_its_step(up, failed):
+    assert up.cli("debug", failed, "test", "--", "env").count("PWD=/src\n") == 1
+    assert debug(up, failed, "build", "echo $PPID $PWD; sleep 999 &")[0] == b"1 /\n"
 
 
 @pytest.mark.parametrize("flags", [[], ["--direct"]])

@@ -31,6 +31,8 @@ pub struct Start {
     pub terminal: Option<Size>,
     /// After this it is killed, with all that it has started.
     pub timeout_ms: Option<u64>,
+    /// Whether it starts exactly as the sandbox's step would, with `env` on top.
+    pub as_step: bool,
 }
 
 /// The size of a terminal, in characters.

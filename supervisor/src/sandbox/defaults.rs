@@ -53,6 +53,11 @@ impl Defaults {
 
     /// A caller's process as a command.
     pub(super) fn command(&self, start: &Start) -> Result<StartCommand, Failure> {
+        if start.as_step {
+            let StartCommand { mut env, workdir, user, .. } = self.image.clone();
+            env.extend(start.env.clone());
+            return Ok(StartCommand { argv: start.argv.clone(), env, workdir, user, ..StartCommand::default() });
+        }
         let view = self.view(start.user.as_deref())?;
         let workdir = view.path(start.workdir.as_deref().unwrap_or_default());
         if start.workdir.is_some() && !workdir.is_dir() {

@@ -42,7 +42,7 @@ impl Process {
     pub(super) fn start(start: Start, defaults: &Defaults, groups: &Groups, now_ms: u64) -> Result<Self, Failure> {
         let command = defaults.command(&start)?;
         let mut plan = prepare::prepare(&command).map_err(refusal)?;
-        (plan.has_terminal, plan.keeps_orphans) = (start.terminal.is_some(), true);
+        (plan.has_terminal, plan.keeps_orphans) = (start.terminal.is_some(), !start.as_step);
         let (streams, theirs) = Streams::open(&start, plan.uid).map_err(|error| Failure::of("its streams", error))?;
         let oom_kills_before = groups.oom_kills();
         let pid = sys::spawn(&plan, theirs.each_ref().map(AsFd::as_fd));

@@ -31,7 +31,7 @@ pub struct Guards {
     /// Whether it finds a proxy at [`PROXY_PORT`].
     pub proxy: bool,
     /// Whether it is a sandbox: no program is started, and the supervisor takes [calls](crate::calls) until its time is over.
-    /// No hello need announce this: a sandbox gets a new container, and so the supervisor of its own worker.
+    /// Only one that says `sandboxes` in its hello may get it.
     pub sandbox: bool,
 }
 

@@ -252,6 +252,7 @@ pub struct Clean {
 
 /// [`FromSupervisor::Hello`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "each release adds what it provides")]
 pub struct SupervisorHello {
     /// [`VERSION`].
     pub version: u32,
@@ -268,6 +269,9 @@ pub struct SupervisorHello {
     /// Whether it knows a command's [`Guards`].
     #[serde(default)]
     pub guards: bool,
+    /// Whether it has a table of processes, and so can be a [sandbox](Guards::sandbox).
+    #[serde(default)]
+    pub sandboxes: bool,
 }
 
 /// [`SupervisorHello::state`].

@@ -81,6 +81,7 @@ fn frames_are_decoded_however_they_are_cut() {
             clean: true,
             provides: true,
             guards: false,
+            sandboxes: false,
         }),
         FromSupervisor::Started(Started { id: "a\"b".to_owned(), pid: 7 }),
         FromSupervisor::Output(Output {

@@ -1,4 +1,4 @@
-//! The trait [`Shells`], by the Engine's `exec`: it has terminals, and works with and without a supervisor.
+//! The trait [`Shells`], by the Engine's `exec`.
 
 use std::time::Duration;
 
@@ -31,17 +31,14 @@ impl Shells for DockerEngine {
         terminal: Option<&Terminal>,
     ) -> Result<Shell, EngineError> {
         let api = &self.parts.api;
-        // A supervisor's container has another user and directory than its image.
-        let image = api.inspect(container.as_str()).await?.image.unwrap_or_default();
-        let image = api.inspect_image(&image).await?.and_then(|image| image.config).unwrap_or_default();
         let given = |setting: &Option<String>| setting.clone().filter(|text| !text.is_empty());
         let env = self.parts.proxies.without_passwords().below(&command.env);
         let env = env.into_iter().chain(terminal.map(|terminal| ("TERM".to_owned(), terminal.name.clone())));
         let config = ExecConfig {
             cmd: Some(wrapped(&command.argv, terminal)),
             env: Some(env.map(|(name, value)| format!("{name}={value}")).collect()),
-            user: given(&command.user).or(image.user),
-            working_dir: given(&command.workdir).or(image.working_dir),
+            user: given(&command.user),
+            working_dir: given(&command.workdir),
             tty: Some(terminal.is_some()),
             attach_stdin: Some(true),
             // Otherwise the Engine holds back Ctrl-P, which may begin its sequence for detaching.
@@ -78,7 +75,7 @@ impl Shells for DockerEngine {
     }
 }
 
-/// The process inherits the supervisor's protection from the OOM killer, and gives it up. Its terminal gets its size here,
+/// The OOM killer is to take the process first, as it does a step's. Its terminal gets its size here,
 /// because an Engine before 23 can only change that after the start.
 fn wrapped(argv: &[String], terminal: Option<&Terminal>) -> Vec<String> {
     let size = terminal.map(|Terminal { size, .. }| format!("stty rows {} cols {};", size.rows, size.columns));

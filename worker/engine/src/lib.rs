@@ -42,7 +42,7 @@ pub use self::images::Images;
 pub use self::layers::Layers;
 pub use self::reuse::{Cleaned, Reset, Reuse};
 pub use self::running::{Exit, ExitStatus, OUTPUT_PIECES_MAX, Piece, Running};
-pub use self::sandboxes::{Calls, Sandboxes};
+pub use self::sandboxes::{Calls, Sandboxes, read_frame};
 pub use self::services::{Probed, ServiceExit, Services};
 pub use self::shell::{Shell, Shells};
 pub use self::snapshots::Snapshots;
@@ -54,10 +54,10 @@ pub use self::snapshots::Snapshots;
 /// | [`Host`] | the worker's process |
 /// | [`Containers`], [`Reuse`], [`Snapshots`] | workspaces |
 /// | [`Commands`], [`Images`], [`Services`] | steps |
-/// | [`Sandboxes`] | steps that take calls |
+/// | [`Sandboxes`] | steps and debug sessions that take calls |
 /// | [`Layers`] | transfers |
 /// | [`HostCaches`] | the cleanup of the disk |
-/// | [`Shells`] | debug sessions |
+/// | [`Shells`] | debug sessions; their shells only without supervisors |
 ///
 /// Every method may run at the same time as any other. For one container the order is
 /// create → (inject* → start → stop*)+ → commit* → destroy, with a [`clean`](Reuse::clean) between two commands and

@@ -17,7 +17,7 @@ pub trait Shells {
     /// destroyed; after an error only destroyed.
     fn retire(&self, container: &ContainerName) -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// Starts one more process beside the running command of a container that has `/bin/sh`. Only the `argv`, `env`,
+    /// Starts one more process beside the running command of a container that has `/bin/sh` and no supervisor. Only the `argv`, `env`,
     /// `workdir` and `user` of `command` count. It ends with that container's command at the latest.
     fn open_shell(
         &self,

@@ -1,10 +1,12 @@
 //! Debug sessions (P31): a shell among the files of a past step. Nothing of one is recorded, reported or kept.
 //!
-//! [`restore`] gets the files together in a [`scratch`] container, and [`shell`] runs the command of the [`user`] there. On a fleet,
-//! [`relay`] connects that user through the coordinator.
+//! [`restore`] gets the files together in a [`scratch`] container, and [`shell`] runs the command of the [`user`] there: in a
+//! [`sandbox`], or by [`exec`]. On a fleet, [`relay`] connects that user through the coordinator.
 
+mod exec;
 pub(crate) mod relay;
 mod restore;
+mod sandbox;
 mod scratch;
 mod shell;
 mod user;

@@ -96,7 +96,8 @@ impl Supervisors {
         let (supervised, begun) = (self.require(container).await?, self.begun()?);
         let listener = begun.listen(container.as_str(), Files::listen_for_calls).await?;
         let door = begun.door(container.as_str(), supervised.pid, listener);
-        Ok(stream::unfold(door, async |mut door| Some((door.supervisor().await, door))).boxed())
+        let sockets = stream::unfold(door, async |mut door| Some((door.supervisor().await, door)));
+        Ok(sockets.map(|socket| Ok(Box::new(socket?) as _)).boxed())
     }
 
     /// Whether a command runs. `None`: the container has no supervisor.
@@ -108,6 +109,9 @@ impl Supervisors {
 
 /// The image's settings, then the user's proxies, and then the step's settings, which replace both.
 fn run_of(image: &ImageDefaults, command: &CommandSpec, proxies: &ProxyEnvironment) -> StartCommand {
+    // A sandbox's user can read its environment.
+    let without_passwords = command.provided.sandbox.then(|| proxies.without_passwords());
+    let proxies = without_passwords.as_ref().unwrap_or(proxies);
     StartCommand {
         id: command.attempt.clone(),
         argv: command.argv.clone(),

@@ -47,6 +47,7 @@ pub(super) struct Task {
     /// As in the supervisor's hello.
     pub(super) provides: bool,
     pub(super) guards: bool,
+    pub(super) sandboxes: bool,
     pub(super) command: Option<Command>,
     /// P18: the end of the command's lease, as it was extended last.
     extended: Option<BootTime>,
@@ -82,6 +83,7 @@ impl Task {
             away_since: Instant::now(),
             opening: Some(opening),
             provides: false,
+            sandboxes: false,
             guards: false,
             command: None,
             extended: None,
@@ -192,6 +194,9 @@ impl Task {
             }
             Request::Start(run, answer) if !run.guards.is_empty() && !self.guards => {
                 let _ = answer.send(Err(self.broken("its supervisor is of a version without a proxy and `disk`")));
+            }
+            Request::Start(run, answer) if run.guards.sandbox && !self.sandboxes => {
+                let _ = answer.send(Err(self.broken("its supervisor is of a version without sandboxes")));
             }
             Request::Start(mut run, answer) => {
                 if run.summary && !self.provides {

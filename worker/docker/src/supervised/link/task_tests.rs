@@ -63,6 +63,7 @@ impl Rig {
                 state,
                 clean: true,
                 provides: false,
+                sandboxes: false,
             }))
             .await;
         assert!(matches!(supervisor.receive().await, ToSupervisor::Hello(hello) if hello.orphan_ms == 600_000));
@@ -271,8 +272,15 @@ async fn a_supervisor_of_another_version_is_an_error() {
     let (answer, opened) = oneshot::channel();
     let rig = Rig::new(Opening::New(answer));
     let mut supervisor = rig.connect_silently().await;
-    let hello =
-        SupervisorHello { version: VERSION + 1, pid: 1, state: State::Idle, clean: true, provides: true, guards: true };
+    let hello = SupervisorHello {
+        version: VERSION + 1,
+        pid: 1,
+        state: State::Idle,
+        clean: true,
+        provides: true,
+        guards: true,
+        sandboxes: true,
+    };
     supervisor.send(FromSupervisor::Hello(hello)).await;
     assert!(opened.await.unwrap().unwrap_err().to_string().contains("version"));
     supervisor.until_left().await;

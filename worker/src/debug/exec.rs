@@ -1,0 +1,54 @@
+//! The user's command in a container without a supervisor: the Engine runs it beside the container's own.
+
+use std::pin::Pin;
+
+use futures_util::TryStreamExt as _;
+use longshore_engine::{CommandSpec, ContainerName, Engine, Shell};
+use longshore_protocol::debug::{DebugInput, DebugOutput, Terminal};
+use tokio::io::{AsyncWrite, AsyncWriteExt as _};
+use tokio::sync::mpsc;
+
+use super::user::{Failed, User};
+
+/// Returns the exit code.
+pub(super) async fn run<E: Engine>(
+    engine: &E,
+    (container, own): (&ContainerName, CommandSpec),
+    (argv, terminal): (Vec<String>, Option<&Terminal>),
+    user: &User,
+    inputs: mpsc::Receiver<DebugInput>,
+) -> Result<u8, Failed> {
+    let unusable = |error| Failed(format!("a session needs /bin/sh, env and sleep in the image: {error}"));
+    let _waiting = engine.start(container, &own).await.map_err(unusable)?;
+    let Shell { id, stdin, mut output } = engine.open_shell(container, &CommandSpec { argv, ..own }, terminal).await?;
+    user.send(DebugOutput::Ready).await;
+    let shown = async {
+        while let Some((stream, bytes)) = output.try_next().await? {
+            user.print(stream, &bytes).await;
+        }
+        engine.shell_exit(&id).await
+    };
+    tokio::select! {
+        code = user.waits_for(shown) => code,
+        never = forward(engine, container, &id, stdin, inputs) => never,
+    }
+}
+
+/// Never returns. An input fails when the command has ended or has closed its input, and the output shows that.
+async fn forward<E: Engine, Never>(
+    engine: &E,
+    container: &ContainerName,
+    shell: &str,
+    mut stdin: Pin<Box<dyn AsyncWrite + Send>>,
+    mut inputs: mpsc::Receiver<DebugInput>,
+) -> Never {
+    while let Some(input) = inputs.recv().await {
+        match input {
+            DebugInput::Stdin { data } => drop(stdin.write_all(&data.0).await),
+            DebugInput::StdinEnd => drop(stdin.shutdown().await),
+            DebugInput::Resize(size) => drop(engine.resize_shell(shell, size).await),
+            DebugInput::Interrupt => drop(engine.interrupt_shell(container).await),
+        }
+    }
+    std::future::pending().await
+}
