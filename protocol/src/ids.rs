@@ -144,7 +144,7 @@ ordered_as_number!(RunId);
 impl RunId {
     /// A new id, ordered by time.
     pub fn new() -> Self {
-        Self(Uuid::now_v7())
+        Self(crate::process::ordered_id())
     }
 }
 

@@ -110,7 +110,7 @@ class Longshore:
         log = self.home / f"{len(self.processes)}.log"
         env = self.env | ({"LONGSHORE_TOKEN": token} if token else {})
         with log.open("w") as out:
-            process = subprocess.Popen([self.binary, *map(str, args)], env=env, cwd=self.home, stderr=out)
+            process = subprocess.Popen([self.binary, *map(str, args)], env=env, cwd=self.home, stdout=out, stderr=out)
         self.processes.append(process)
 
         def line():

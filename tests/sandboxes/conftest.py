@@ -62,6 +62,12 @@ class Fleet(Longshore):
         """A part of the name of the container of the newest sandbox."""
         return self.json("show", "last", token=ADMIN)[0]["steps"][0]["execution"].replace("-", "")
 
+    def hosts_of_sandboxes(self):
+        """How many workers have run one of the last ones."""
+        runs = [run["run"] for run in self.json("ls", token=ADMIN) if run["name"] == "sandbox"]
+        steps = [self.json("show", run, token=ADMIN)[0]["steps"][0] for run in runs]
+        return len({step["attempts"][-1]["worker"] for step in steps})
+
 
 @pytest.fixture(scope="session")
 def shared(tmp_path_factory):
@@ -80,12 +86,22 @@ def new_fleet(tmp_path, monkeypatch):
     """Starts a coordinator with these flags, for this test alone."""
     started = []
 
-    def start(*flags, **variables):
-        started.append(Fleet(tmp_path, "--sandbox-spares", 0, *flags, **variables).use(monkeypatch))
+    def start(*flags, spares=0, **variables):
+        started.append(Fleet(tmp_path, "--sandbox-spares", spares, *flags, **variables).use(monkeypatch))
         return started[0]
 
     yield start
     started[0].stop()
+
+
+@pytest.fixture
+def two_hosts(new_fleet):
+    """For the examples: room for 32 sandboxes of 1 GiB, and their image."""
+    fleet = new_fleet("--sandbox-overcommit", 4)
+    for name, engine in [("near", ENGINE), ("far", SECOND_ENGINE)]:
+        subprocess.run(["docker", "--host", engine, "tag", BASE, "python:3.11-slim"], check=True)
+        fleet.start_worker(name, "--docker", engine, "--host-memory", "4GiB")
+    return fleet
 
 
 @pytest.fixture

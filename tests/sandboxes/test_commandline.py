@@ -1,6 +1,10 @@
 """`longshore sandbox`."""
 
-from harness import ADMIN
+import subprocess
+import sys
+
+from conftest import BASE
+from harness import ADMIN, Longshore
 
 
 def test_a_person_creates_uses_forks_and_removes_a_sandbox(fleet):
@@ -26,3 +30,14 @@ def test_a_file_that_is_missing_replaces_nothing(fleet, box):
     (fleet.home / "kept").write_text("old")
     assert "does not exist" in fleet.refused("sandbox", "cp", f"{box.sandbox_id}:nothing", "kept", token=ADMIN)
     assert (fleet.home / "kept").read_text() == "old"
+
+
+def test_the_readme_works_with_up(tmp_path):
+    here = Longshore(tmp_path)
+    here.start("http://", "up", "--listen", "127.0.0.1:0", "--sandbox-image", BASE, token=None)
+    python = "from e2b import Sandbox; print(Sandbox.create().commands.run('echo hello').stdout)"
+    script = ["sh", "-ec", 'eval "$("$0" sandbox env)"; "$1" -c "$2"', here.binary, sys.executable, python]
+    try:
+        assert subprocess.run(script, env=here.env, stdout=subprocess.PIPE, check=True).stdout == b"hello\n\n"
+    finally:
+        here.stop()

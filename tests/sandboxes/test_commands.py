@@ -4,7 +4,7 @@ import itertools
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from conftest import out
+from conftest import inside, out
 from e2b import CommandExitException, PtySize, SandboxException, TimeoutException
 from harness import until
 
@@ -82,6 +82,31 @@ def test_a_dropped_connection_ends_nothing_and_loses_no_output(box):
 
 def test_much_output_arrives_whole_and_in_order(box):
     assert out(box, "seq 500000").split() == [str(n) for n in range(1, 500_001)]
+
+
+def test_a_flood_is_ended_with_its_limit(box):
+    with pytest.raises(SandboxException, match="more than 128 MiB"):
+        box.commands.run("exec yes", timeout=0)
+    assert out(box, "pgrep -x yes; true") == ""
+
+
+def test_a_late_connect_is_told_what_it_has_missed_and_ends_with_its_own_timeout(box):
+    command = box.commands.run("read _; seq 500000; touch printed; exec sleep 600", background=True, stdin=True)
+    command.disconnect()
+    box.commands.send_stdin(command.pid, "\n")
+    until("it has printed", lambda: box.files.exists("printed"))
+    with pytest.raises(TimeoutException):
+        box.commands.connect(command.pid, timeout=1).wait()
+
+    again = box.commands.connect(command.pid)
+    stop = {"process": {"pid": command.pid}, "signal": "SIGNAL_SIGTERM"}
+    assert inside(box, "POST", "/process.Process/SendSignal", json=stop).ok
+    with pytest.raises(CommandExitException) as ended:
+        again.wait()
+    assert ended.value.exit_code == 143 and ended.value.stdout.endswith("500000\n")
+    assert int(ended.value.stderr.split()[1]) + len(ended.value.stdout) == len(
+        "".join(f"{n}\n" for n in range(1, 500001))
+    )
 
 
 def test_a_reader_that_stops_holds_up_only_its_own_command(box):

@@ -5,8 +5,17 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import requests
-from conftest import SECOND_ENGINE, api, out
-from e2b import AuthenticationException, NotFoundException, RateLimitException, Sandbox, SandboxException
+from conftest import BASE, SECOND_ENGINE, api, out
+from e2b import (
+    AuthenticationException,
+    NotFoundException,
+    PtySize,
+    RateLimitException,
+    Sandbox,
+    SandboxException,
+    Template,
+    TimeoutException,
+)
 from harness import ADMIN, TIMEOUT_S, until
 
 
@@ -56,6 +65,26 @@ def test_memory_admits_sandboxes_and_a_paused_one_makes_room(new_fleet):
     assert all(box.kill() for box in boxes)
 
 
+def test_a_paused_sandbox_keeps_its_processes_on_a_host_that_is_too_small_for_who_waits(new_fleet):
+    fleet = new_fleet().start_worker("small", "--host-memory", "600MiB")
+    first = Sandbox.create()
+    first.pause()
+    fleet.start_worker("large", "--docker", SECOND_ENGINE, "--host-memory", "1100MiB")
+    Template.build(Template().from_image(BASE), "large", memory_mb=1024, cpu_count=1)
+    second = Sandbox.create("large")
+    second.pause()
+
+    assert Sandbox.create("large").kill()
+    assert [bool(box.get_info().metadata) for box in (first, second)] == [False, True]
+    assert first.kill() and second.kill()
+
+
+def test_a_sandbox_that_writes_beyond_its_disk_ends_with_that_limit(new_fleet):
+    new_fleet().start_worker("w", "--max-limits", "disk=20MiB")
+    with pytest.raises(SandboxException, match="disk"):
+        Sandbox.create().commands.run("head -c 30000000 /dev/zero >large; sleep 600", timeout=0)
+
+
 def test_a_fork_goes_to_the_host_that_has_room(new_fleet):
     fleet = new_fleet().start_worker("w", "--host-memory", "600MiB")
     box = Sandbox.create()
@@ -65,6 +94,25 @@ def test_a_fork_goes_to_the_host_that_has_room(new_fleet):
     [answer] = api("POST", f"/sandboxes/{box.sandbox_id}/fork").json()
     fork = Sandbox.connect(answer["sandbox"]["sandboxID"])
     assert out(fork, "cat kept") == "yes"
+    assert fork.kill() and box.kill()
+
+
+def test_under_gvisor_commands_end_and_files_are_forked(new_fleet):
+    new_fleet().start_worker("w", "--runtime", "runsc")
+    box = Sandbox.create()
+    box.files.write("kept", "yes")
+    with pytest.raises(TimeoutException):
+        box.commands.run("sleep 600 & sleep 600", timeout=1)
+    until("its processes are gone", lambda: out(box, "pgrep -c -x sleep || true") == "0")
+    shell, seen = box.pty.create(PtySize(rows=24, cols=80)), []
+    box.pty.send_stdin(shell.pid, b"stty size; exit\n")
+    shell.wait(on_pty=seen.append)
+    assert b"24 80" in b"".join(seen)
+    box.pause()
+
+    [answer] = api("POST", f"/sandboxes/{Sandbox.connect(box.sandbox_id).sandbox_id}/fork").json()
+    fork = Sandbox.connect(answer["sandbox"]["sandboxID"])
+    assert out(fork, "dmesg | grep -q gVisor && cat kept") == "yes"
     assert fork.kill() and box.kill()
 
 

@@ -71,6 +71,33 @@ def test_a_pause_without_memory_keeps_the_files_and_says_so(box):
     assert box.get_info().metadata == {"longshore.processes": "lost"}
 
 
+@pytest.mark.parametrize(
+    ("asked", "keeps_processes"),
+    [({}, True), ({"autoPauseMemory": False}, False), ({"autoResume": {"enabled": True}}, True)],
+)
+def test_a_sandbox_that_pauses_at_its_timeout_is_not_taken_for_dead(fleet, asked, keeps_processes):
+    box = Sandbox.connect(api("POST", "/sandboxes", json={"autoPause": True} | asked).json()["sandboxID"])
+    box.commands.run("echo yes >kept; exec sleep 600", background=True).disconnect()
+    until("it has written", lambda: box.files.exists("kept"))
+    box.set_timeout(1)
+    until("it is paused", lambda: (info := box.get_info()).state == "paused" and bool(info.metadata) != keeps_processes)
+
+    if "autoResume" not in asked:
+        box = Sandbox.connect(box.sandbox_id)
+    assert len(box.commands.list()) == keeps_processes
+    assert box.kill()
+
+
+def test_a_list_has_pages_and_filters(create):
+    ids = [create(metadata={"of": "pages"}).sandbox_id for _ in range(3)]
+    api("POST", f"/sandboxes/{ids[0]}/pause")
+    pages = Sandbox.list(query=SandboxQuery(metadata={"of": "pages"}), limit=2)
+    assert [[it.sandbox_id for it in pages.next_items()] for _ in range(2)] == [[ids[2], ids[1]], [ids[0]]]
+    assert not pages.has_next
+    paused = api("GET", "/v2/sandboxes?state=paused&metadata=of%3Dpages").json()
+    assert [it["sandboxID"] for it in paused] == ids[:1]
+
+
 def test_a_snapshot_outlives_its_sandbox_and_has_the_files_of_its_moment(create, box):
     box.files.write("n", "1")
     snapshot = box.create_snapshot().snapshot_id

@@ -4,11 +4,14 @@ use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use longshore_engine::HostCache;
 use longshore_protocol::http::{for_address, is_loopback};
 use longshore_protocol::job::StepSpec;
+use longshore_protocol::link::Socket;
 use longshore_protocol::secret::SecretValue;
 use longshore_protocol::{PoolName, WorkerId};
 use metrics_exporter_prometheus::PrometheusHandle;
@@ -137,6 +140,8 @@ pub struct Config {
     pub failed_for: Duration,
     /// P31: the coordinator that relays debug sessions. Without one the worker ignores them.
     pub relay: Option<Relay>,
+    /// P34: opens the link of sandboxes, in place of a request to `relay`.
+    pub dial: Option<Dial>,
     /// Use no supervisors, even where they would work: every command is its container's first process, and nothing is
     /// parked or adopted.
     pub direct: bool,
@@ -190,6 +195,7 @@ impl Config {
             parked_for: PARKED_FOR,
             failed_for: Duration::ZERO,
             relay: None,
+            dial: None,
             direct: false,
             orphan: ORPHAN,
             drain: DRAIN,
@@ -240,6 +246,18 @@ impl Relay {
             Some(token) => request.bearer_auth(&token.0),
             None => request,
         }
+    }
+}
+
+/// Connects to a coordinator that has no port.
+#[derive(Clone)]
+pub struct Dial(pub Arc<dyn Fn() -> Dialing + Send + Sync>);
+
+type Dialing = BoxFuture<'static, io::Result<Box<dyn Socket>>>;
+
+impl fmt::Debug for Dial {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Dial")
     }
 }
 

@@ -59,7 +59,7 @@ pub use deferred::{Axis, ComputedMatrix, Deferred, Known, Part, Template};
 pub use diagnostic::{Diagnostic, PipelineErrors};
 pub use file::json_schema;
 pub use labels::check_labels;
-pub use limits::{FILE_BYTES_MAX, STEPS_MAX, TEXT_BYTES_MAX};
+pub use limits::{FILE_BYTES_MAX, STEPS_MAX, TEXT_BYTES_MAX, TIMEOUT_MS_MAX};
 pub use matrix::{Values, instance_dir, instance_target};
 pub use model::{
     CacheRule, Concurrency, Parent, Pipeline, PlannedInput, PlannedStep, RunGroup, SnapshotRule, SourceDir, When,

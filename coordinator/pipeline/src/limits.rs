@@ -43,7 +43,7 @@ const ARG_BYTES_MAX: usize = 128 * 1024 - 1;
 pub(super) const ARGS_BYTES_MAX: usize = 1024 * 1024;
 
 /// A week. What runs longer is a service.
-const TIMEOUT_MS_MAX: u64 = 7 * 24 * 3600 * 1000;
+pub const TIMEOUT_MS_MAX: u64 = 7 * 24 * 3600 * 1000;
 
 /// As in the schema: enough levels of urgency, and no race for the largest number.
 const PRIORITY: std::ops::RangeInclusive<i32> = -100..=100;

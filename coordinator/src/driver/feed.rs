@@ -37,8 +37,10 @@ impl Feed {
     /// counts as a change.
     pub(crate) fn subscribe(&self, run: RunId) -> watch::Receiver<()> {
         let mut runs = self.runs.lock();
-        // Otherwise the entries of runs that no longer change would stay for ever.
-        runs.retain(|_, sender| !sender.is_closed());
+        // Otherwise the entries of runs that no longer change would stay for ever. Not each time: every sandbox has one.
+        if runs.len() == runs.capacity() {
+            runs.retain(|_, sender| !sender.is_closed());
+        }
         runs.entry(run).or_insert_with(|| watch::Sender::new(())).subscribe()
     }
 

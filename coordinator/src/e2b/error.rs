@@ -87,6 +87,7 @@ impl From<SandboxError> for Refusal {
             SandboxError::Unknown(_)
             | SandboxError::Ended(..)
             | SandboxError::Paused(_)
+            | SandboxError::FilesLost(_)
             | SandboxError::NotFound(_) => StatusCode::NOT_FOUND,
             SandboxError::Invalid(_) => StatusCode::BAD_REQUEST,
             SandboxError::NoRoom(_) => StatusCode::TOO_MANY_REQUESTS,

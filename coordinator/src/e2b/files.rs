@@ -95,6 +95,8 @@ pub(super) async fn upload(inside: Inside, request: Request) -> Result<Response,
         let entry = service.write(sandbox, (place, action), declared, pieces.map_err(unreadable)).await?;
         return Ok(Json([written(&entry)]).into_response());
     };
+    // With a path the form has one file, and little else.
+    let declared = if path.is_some() { declared.saturating_sub(HEADERS_BYTES_MAX as u64) } else { 0 };
     let unread = Unread::default();
     let (mut form, mut all) = (Multipart::new(unread.counting(pieces), boundary), Vec::new());
     while let Some(field) = form.next_field().await.map_err(unreadable)? {
@@ -104,7 +106,7 @@ pub(super) async fn upload(inside: Inside, request: Request) -> Result<Response,
         unread.reset();
         let name = path.as_deref().or(field.file_name()).ok_or_else(no_path)?.to_owned();
         let pieces = field.inspect_ok(|_| unread.reset()).map_err(unreadable);
-        all.push(written(&service.write(sandbox, (inside.place(name), action.clone()), 0, pieces).await?));
+        all.push(written(&service.write(sandbox, (inside.place(name), action.clone()), declared, pieces).await?));
     }
     Ok(Json(all).into_response())
 }

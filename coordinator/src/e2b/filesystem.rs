@@ -51,7 +51,8 @@ pub(super) async fn serve(inside: Inside, name: &str, rpc: Rpc) -> Result<Respon
         "WatchDir" => {
             let events = service.watch(sandbox, watch(place)).await.map(|changes| {
                 let each = changes.map_ok(|all| stream::iter(all).map(|it| Ok(json!({ "filesystem": event(&it) }))));
-                stream::iter([Ok(json!({ "start": {} }))]).chain(each.map_err(Refusal::from).try_flatten())
+                let all = stream::iter([Ok(json!({ "start": {} }))]).chain(each.map_err(Refusal::from).try_flatten());
+                rpc::within(rpc.timeout_ms, all)
             });
             return Ok(rpc::stream(events.map_err(Refusal::from), json!({ "keepalive": {} })));
         }

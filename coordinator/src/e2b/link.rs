@@ -40,11 +40,11 @@ pub(super) async fn accept(service: &Arc<Sandboxes>, worker: &str, request: Requ
     if let Some(pass) = service.api.require_pass(request.headers()).await? {
         service.api.check_current(&pass).await?;
     }
-    service.may_link().await?;
+    let term = service.term().await?;
     let (service, upgraded) = (Arc::clone(service), hyper::upgrade::on(request));
     spawn(async move {
         if let Ok(connection) = upgraded.await {
-            service.carry_link(worker, TokioIo::new(connection)).await;
+            service.carry_link(term, worker, TokioIo::new(connection)).await;
         }
     });
     Ok((StatusCode::SWITCHING_PROTOCOLS, [(CONNECTION, "upgrade"), (UPGRADE, PROTOCOL)]).into_response())

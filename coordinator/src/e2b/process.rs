@@ -28,6 +28,9 @@ struct Message {
     stdin: Option<bool>,
     input: Input,
     signal: Value,
+    /// Our own: the client does not keep the output in memory.
+    #[serde(rename = "unlimitedOutput")]
+    unlimited_output: bool,
 }
 
 /// What to start, or which one is meant.
@@ -56,12 +59,13 @@ struct Input {
 }
 
 pub(super) async fn serve(inside: Inside, name: &str, rpc: Rpc) -> Result<Response, Refusal> {
-    let (Inside { service, sandbox, user }, Message { process, pty, tag, stdin, input, signal }) =
+    let (Inside { service, sandbox, user }, Message { process, pty, tag, stdin, input, signal, unlimited_output }) =
         (inside, rpc.parse()?);
     let memory_bytes = sandbox.record().container.memory_bytes;
-    let follow = |following: Result<Following, SandboxError>| {
+    let follow = |following: Result<Following, SandboxError>, timeout_ms| {
+        let limited = following.map(|it| if unlimited_output { it.without_limit() } else { it });
         rpc::stream(
-            following.map(|it| events(it, memory_bytes)).map_err(Refusal::from),
+            limited.map(|it| rpc::within(timeout_ms, events(it, memory_bytes))).map_err(Refusal::from),
             json!({ "event": { "keepalive": {} } }),
         )
     };
@@ -78,11 +82,12 @@ pub(super) async fn serve(inside: Inside, name: &str, rpc: Rpc) -> Result<Respon
         "Start" => {
             let (argv, env) = ([process.cmd].into_iter().chain(process.args).collect(), process.envs);
             let (workdir, input) = (process.cwd.filter(|cwd| !cwd.is_empty()), stdin != Some(false));
-            let start =
-                Start { key: 0, argv, env, user, workdir, tag, input, terminal: size, timeout_ms: rpc.timeout_ms };
-            return Ok(follow(service.start(sandbox, start).await));
+            let (terminal, timeout_ms) = (size, rpc.timeout_ms);
+            let start = Start { argv, env, user, workdir, tag, input, terminal, timeout_ms, ..Start::default() };
+            // The supervisor ends the command, and with it the stream.
+            return Ok(follow(service.start(sandbox, start).await, None));
         }
-        "Connect" => return Ok(follow(service.attach(sandbox, which?).await)),
+        "Connect" => return Ok(follow(service.attach(sandbox, which?).await, rpc.timeout_ms)),
         "List" => Call::Processes,
         "SendInput" => Call::Input { process: which?, data: input.stdin },
         "CloseStdin" => Call::CloseInput(which?),

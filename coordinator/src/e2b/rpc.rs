@@ -12,7 +12,7 @@ use axum::response::{IntoResponse as _, Response};
 use futures_util::{Stream, StreamExt as _, stream};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::error::Refusal;
 use super::inside::header;
@@ -57,6 +57,22 @@ impl Rpc {
 
 pub(super) fn answer(message: Value) -> Response {
     Json(message).into_response()
+}
+
+/// Ends a stream when its client's time is over. Older SDKs leave that to the server.
+pub(super) fn within(
+    timeout_ms: Option<u64>,
+    messages: impl Stream<Item = Result<Value, Refusal>> + Send + 'static,
+) -> impl Stream<Item = Result<Value, Refusal>> + Send {
+    let deadline = Box::pin(sleep(timeout_ms.map_or(Duration::MAX, Duration::from_millis)));
+    stream::unfold((messages.boxed(), deadline), async |(mut messages, mut deadline)| {
+        let next = tokio::select! {
+            biased;
+            () = &mut deadline => Err(Refusal::new(StatusCode::GATEWAY_TIMEOUT, "the request has timed out")),
+            next = messages.next() => next?,
+        };
+        Some((next, (messages, deadline)))
+    })
 }
 
 /// Sends messages until they end or one fails, and `keep_alive` while there is none. Clients read the error of a stream only

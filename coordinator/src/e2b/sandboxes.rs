@@ -21,7 +21,7 @@ use super::error::Refusal;
 use super::network::{Network, refuse_if_set};
 use super::{parse, timestamp};
 use crate::api::auth::Caller;
-use crate::sandboxes::{OnTimeout, Phase, Record, Sandbox, SandboxError, Sandboxes, Wanted, to_its_end};
+use crate::sandboxes::{OnTimeout, Phase, Record, Sandbox, SandboxError, Sandboxes, Wanted};
 
 /// Clients choose their features by it.
 const ENVD_VERSION: &str = "0.6.4";
@@ -113,7 +113,7 @@ pub(super) async fn create(
         ports: network.ports(),
     };
     let (creating, template) = (Arc::clone(&service), new.template.unwrap_or_else(|| "base".to_owned()));
-    let sandbox = to_its_end(async move { creating.create(&by, &template, wanted).await }).await?;
+    let sandbox = service.term().await?.finish(async move { creating.create(&by, &template, wanted).await }).await?;
     Ok((StatusCode::CREATED, Json(described(&service, &sandbox.record()))))
 }
 
@@ -179,7 +179,7 @@ pub(super) async fn kill(
     Path(id): Path<String>,
 ) -> Result<StatusCode, Refusal> {
     let sandbox = service.find_of(&by.own_tenant()?, &id).await?;
-    match to_its_end(async move { service.kill(&by, &sandbox).await }).await {
+    match sandbox.term().finish(async move { service.kill(&by, &sandbox).await }).await {
         Err(error @ SandboxError::Ended(..)) => Err(Refusal::new(StatusCode::NOT_FOUND, error.to_string())),
         killed => Ok(killed.map(|()| StatusCode::NO_CONTENT)?),
     }
@@ -192,7 +192,9 @@ pub(super) async fn set_timeout(
     body: Bytes,
 ) -> Result<StatusCode, Refusal> {
     let (sandbox, timeout_ms) = (existing(&service, &by, &id).await?, millis(parse::<Options>(&body)?.timeout));
-    Ok(to_its_end(async move { service.set_timeout(&sandbox, timeout_ms).await })
+    Ok(sandbox
+        .term()
+        .finish(async move { service.set_timeout(&sandbox, timeout_ms).await })
         .await
         .map(|()| StatusCode::NO_CONTENT)?)
 }
@@ -205,7 +207,7 @@ pub(super) async fn pause(
 ) -> Result<StatusCode, Refusal> {
     let (sandbox, keeps_processes) =
         (existing(&service, &by, &id).await?, parse::<Options>(&body)?.memory != Some(false));
-    let is_new = to_its_end(async move { service.pause(&sandbox, keeps_processes).await }).await?;
+    let is_new = sandbox.term().finish(async move { service.pause(&sandbox, keeps_processes).await }).await?;
     if is_new {
         Ok(StatusCode::NO_CONTENT)
     } else {
@@ -222,7 +224,7 @@ pub(super) async fn connect(
 ) -> Result<(StatusCode, Json<Value>), Refusal> {
     let (sandbox, timeout_ms) = (existing(&service, &by, &id).await?, millis(parse::<Options>(&body)?.timeout));
     let (resuming, resumed) = (Arc::clone(&service), Arc::clone(&sandbox));
-    let was_paused = to_its_end(async move { resuming.resume(&resumed, timeout_ms).await }).await?;
+    let was_paused = sandbox.term().finish(async move { resuming.resume(&resumed, timeout_ms).await }).await?;
     Ok((if was_paused { StatusCode::CREATED } else { StatusCode::OK }, Json(described(&service, &sandbox.record()))))
 }
 
@@ -233,7 +235,11 @@ pub(super) async fn set_network(
     body: Bytes,
 ) -> Result<StatusCode, Refusal> {
     let (sandbox, egress) = (existing(&service, &by, &id).await?, parse::<Network>(&body)?.egress(None)?);
-    Ok(to_its_end(async move { service.set_egress(&sandbox, egress).await }).await.map(|()| StatusCode::NO_CONTENT)?)
+    Ok(sandbox
+        .term()
+        .finish(async move { service.set_egress(&sandbox, egress).await })
+        .await
+        .map(|()| StatusCode::NO_CONTENT)?)
 }
 
 pub(super) async fn fork(
@@ -246,7 +252,7 @@ pub(super) async fn fork(
     let count = Some(count.unwrap_or(1)).filter(|count| (1..=COUNT_MAX).contains(count));
     let wanted = (count.ok_or_else(|| Refusal::invalid(format!("`count` is 1 to {COUNT_MAX}")))?, millis(timeout));
     let forking = Arc::clone(&service);
-    let forks = to_its_end(async move { forking.fork(&by, &sandbox, wanted).await }).await?;
+    let forks = sandbox.term().finish(async move { forking.fork(&by, &sandbox, wanted).await }).await?;
     let result = |fork: Result<Arc<Sandbox>, SandboxError>| match fork {
         Ok(sandbox) => json!({ "sandbox": described(&service, &sandbox.record()) }),
         Err(error) => json!({ "error": Refusal::from(error).json() }),

@@ -19,9 +19,7 @@ use super::network::refuse_if_set;
 use super::sandboxes::{By, Page, Service, existing};
 use super::{gzip, parse, timestamp};
 use crate::api::port::Peer;
-use crate::sandboxes::{
-    Action, BuildOrder, BuildState, Instruction, Recipe, Sandboxes, Template, TemplateName, to_its_end,
-};
+use crate::sandboxes::{Action, BuildOrder, BuildState, Instruction, Recipe, Sandboxes, Template, TemplateName};
 
 /// What SDKs build from unless they are told otherwise. Here it is the template `base`.
 const BASE_IMAGES: [&str; 2] = ["e2bdev/base", "e2bdev/base:latest"];
@@ -162,7 +160,10 @@ pub(super) async fn start(
     let only_sleeps = |text: &String| text.strip_prefix("sleep ").is_some_and(|seconds| seconds.parse::<f64>().is_ok());
     let background =
         start.start_cmd.filter(|it| !it.is_empty()).map(|it| (it, start.ready_cmd.filter(|it| !only_sleeps(it))));
-    Ok(to_its_end(async move { service.start_build(&by, build, recipe, background).await })
+    Ok(service
+        .term()
+        .await?
+        .finish(async move { service.start_build(&by, build, recipe, background).await })
         .await
         .map(|()| StatusCode::ACCEPTED)?)
 }
@@ -196,7 +197,7 @@ pub(super) async fn status(
 ) -> Result<Json<Value>, Refusal> {
     let (Path((name, build)), Query(Offset { logs_offset }), tenant) = (path?, offset?, by.own_tenant()?);
     let asking = Arc::clone(&service);
-    let state = to_its_end(async move { asking.build_state(&tenant, build).await }).await?;
+    let state = service.term().await?.finish(async move { asking.build_state(&tenant, build).await }).await?;
     let lines = service.build_log(build, logs_offset).await?.into_iter().map(|line| {
         json!({ "timestamp": timestamp(line.at_ms), "level": "info", "step": line.step, "message": String::from_utf8_lossy(&line.data.0) })
     });
@@ -245,7 +246,7 @@ pub(super) async fn add_tags(
     let template =
         service.stored_template(&by.own_tenant()?, named.text()).await?.ok_or_else(|| not_found(named.text()))?;
     let tagged: Vec<Template> = named.tagged(&template.name)?.into_iter().map(|name| template.named(name)).collect();
-    to_its_end(async move { service.set_templates(&tagged, [].into()).await }).await?;
+    service.term().await?.finish(async move { service.set_templates(&tagged, [].into()).await }).await?;
     Ok((StatusCode::CREATED, Json(json!({ "tags": named.tags.unwrap_or_default(), "buildID": template.run() }))))
 }
 
@@ -276,7 +277,11 @@ async fn remove_some(
     tags: Option<Vec<String>>,
 ) -> Result<StatusCode, Refusal> {
     let unknown = not_found(&name);
-    let existed = to_its_end(async move { service.remove_templates(&tenant, &name, tags.as_deref()).await }).await?;
+    let existed = service
+        .term()
+        .await?
+        .finish(async move { service.remove_templates(&tenant, &name, tags.as_deref()).await })
+        .await?;
     existed.then_some(StatusCode::NO_CONTENT).ok_or(unknown)
 }
 
@@ -288,7 +293,7 @@ pub(super) async fn snapshot(
 ) -> Result<(StatusCode, Json<Value>), Refusal> {
     let sandbox = existing(&service, &by, &id).await?;
     let name = parse::<Named>(&body)?.name.filter(|name| !name.is_empty()).map(|name| name.parse()).transpose()?;
-    let template = to_its_end(async move { service.snapshot(&sandbox, name).await }).await?;
+    let template = sandbox.term().finish(async move { service.snapshot(&sandbox, name).await }).await?;
     Ok((StatusCode::CREATED, Json(as_snapshot(&template))))
 }
 

@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, Jo
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::record::{OnTimeout, Phase, Place, Record};
-use super::{Sandbox, SandboxError, Sandboxes, to_its_end};
+use super::{Sandbox, SandboxError, Sandboxes};
 
 /// How long a call waits for its worker's link: a restart takes seconds, and clients wait for a minute.
 pub(super) const AWAY_MAX: Duration = Duration::from_secs(45);
@@ -124,15 +124,32 @@ impl Sandboxes {
         }
     }
 
-    /// One try, whatever a record says. With the first reply.
+    /// Whatever a record says. With the first reply. Only for calls that [may be repeated](may_repeat).
     pub(super) async fn ask_at(
         &self,
         place: &Place,
         reach: &Reach,
         call: &Call,
     ) -> Result<(Reply, Connection), CallError> {
+        let give_up = Instant::now() + AWAY_MAX;
+        loop {
+            match self.ask_until(give_up, place, reach, call).await {
+                Err(CallError::BrokeOff(_)) if Instant::now() < give_up => sleep(PAUSE).await,
+                answer => return answer,
+            }
+        }
+    }
+
+    /// One try. `give_up` bounds only the wait for the link.
+    async fn ask_until(
+        &self,
+        give_up: Instant,
+        place: &Place,
+        reach: &Reach,
+        call: &Call,
+    ) -> Result<(Reply, Connection), CallError> {
         let order = Order { claim: place.claim.clone(), reach: reach.clone(), commit: None };
-        let opened = timeout(AWAY_MAX, self.open_at(place, &order, Some(call))).await;
+        let opened = timeout_at(give_up, self.open_at(place, &order, Some(call))).await;
         let mut connection = opened.map_err(io::Error::from)??;
         Ok((connection.reply().await?, connection))
     }
@@ -148,15 +165,9 @@ impl Sandboxes {
         loop {
             let record = self.awake(sandbox).await?;
             let place = record.place().ok_or_else(|| SandboxError::unusable(&record))?;
-            let order = Order { claim: place.claim.clone(), reach: record.reach.clone(), commit: None };
-            let asked = async {
-                let opened = timeout_at(give_up, self.open_at(place, &order, Some(call))).await;
-                let mut connection = opened.map_err(io::Error::from)??;
-                Ok((connection.reply().await?, connection))
-            };
             let error = tokio::select! {
                 biased;
-                asked = asked => match asked {
+                asked = self.ask_until(give_up, place, &record.reach, call) => match asked {
                     Ok(answered) => return Ok(answered),
                     Err(error) => error,
                 },
@@ -229,7 +240,7 @@ impl Sandboxes {
 
 /// Boxed, because resuming makes calls too.
 fn wake(service: Arc<Sandboxes>, sandbox: Arc<Sandbox>) -> BoxFuture<'static, Result<bool, SandboxError>> {
-    Box::pin(to_its_end(async move { service.resume(&sandbox, sandbox.record().timeout_ms).await }))
+    Box::pin(sandbox.term().finish(async move { service.resume(&sandbox, sandbox.record().timeout_ms).await }))
 }
 
 /// Whether a call that arrives twice does what it does once. A start has its key for that.

@@ -3,11 +3,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use longshore_protocol::process::random;
 use longshore_supervisor::calls::{Call, Ended, Kind, Reply, Start, Which};
 
 use super::call::{CallError, Connection, Frame};
 use super::{Sandbox, SandboxError, Sandboxes};
-use crate::random;
+
+/// Of one command without a terminal. The SDKs keep all of it in memory.
+const OUTPUT_BYTES_MAX: u64 = 128 << 20;
+
+const SIGKILL: u8 = 9;
 
 pub(crate) struct Following {
     service: Arc<Sandboxes>,
@@ -17,6 +22,8 @@ pub(crate) struct Following {
     connection: Connection,
     /// How many bytes of its output have passed.
     at: u64,
+    /// The process is killed when this many more have been sent.
+    bytes_left: u64,
 }
 
 pub(crate) enum Output {
@@ -35,7 +42,7 @@ impl Sandboxes {
         sandbox: Arc<Sandbox>,
         start: Start,
     ) -> Result<Following, SandboxError> {
-        self.follow(sandbox, &Call::Start(Start { key: u64::from_le_bytes(random::bytes()), ..start })).await
+        self.follow(sandbox, &Call::Start(Start { key: random(), ..start })).await
     }
 
     /// Follows a process from the first byte on that is still kept.
@@ -51,11 +58,17 @@ impl Sandboxes {
         let (Reply::Started { pid, has_terminal }, connection) = self.ask(&sandbox, call).await? else {
             return Err(SandboxError::unexpected());
         };
-        Ok(Following { service: Arc::clone(self), sandbox, pid, has_terminal, connection, at: 0 })
+        let bytes_left = if has_terminal { u64::MAX } else { OUTPUT_BYTES_MAX };
+        Ok(Following { service: Arc::clone(self), sandbox, pid, has_terminal, connection, at: 0, bytes_left })
     }
 }
 
 impl Following {
+    /// For a client that passes the output on.
+    pub(crate) fn without_limit(self) -> Self {
+        Self { bytes_left: u64::MAX, ..self }
+    }
+
     /// Waits for a worker that restarts.
     pub(crate) async fn next(&mut self) -> Result<Output, SandboxError> {
         loop {
@@ -73,8 +86,19 @@ impl Following {
                 Err(error) => return Err(self.service.explain(&self.sandbox, error).await),
             };
             self.at = self.at.saturating_add(bytes);
+            if !matches!(output, Output::Gap(_)) {
+                let Some(left) = self.bytes_left.checked_sub(bytes) else { return Err(self.end_flood().await) };
+                self.bytes_left = left;
+            }
             return Ok(output);
         }
+    }
+
+    async fn end_flood(&mut self) -> SandboxError {
+        // It may have ended by itself.
+        drop(self.service.call(&self.sandbox, &Call::Signal(Which::Pid(self.pid), SIGKILL)).await);
+        let limit = OUTPUT_BYTES_MAX >> 20;
+        SandboxError::Invalid(format!("the command was killed: it printed more than {limit} MiB; write that to a file"))
     }
 
     /// Passes over all output.

@@ -21,6 +21,8 @@ pub(crate) enum SandboxError {
     /// A template, a snapshot or a build.
     #[error("{0}")]
     NotFound(String),
+    #[error("template '{0}' not found on any host: its files were lost; make it again")]
+    FilesLost(String),
     #[error("{0}")]
     Invalid(String),
     /// The tenant or the fleet has no room for another one now.

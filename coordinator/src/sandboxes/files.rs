@@ -84,6 +84,7 @@ impl Sandboxes {
             std::future::pending::<Result<Entry, SandboxError>>().await
         };
         let reply: Result<Reply, CallError> = tokio::select! {
+            biased;
             reply = replies.reply() => reply,
             failed = send => return failed,
         };

@@ -1,26 +1,28 @@
 //! The run of a sandbox: submits it, waits until it has started, and learns how it has ended.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use longshore_core::view::StepView;
-use longshore_pipeline::{Parent, Pipeline, PlannedStep, Retry, SnapshotRule, When};
+use longshore_pipeline::{Parent, Pipeline, PlannedStep, Retry, SnapshotRule, TIMEOUT_MS_MAX, When};
 use longshore_protocol::event::AttemptId;
-use longshore_protocol::features::{Egress, Features, Sandbox, Shape};
+use longshore_protocol::features::{Egress, Features, Sandbox as Feature, Shape};
 use longshore_protocol::job::{Command, Network, Resources, StepSpec};
 use longshore_protocol::outcome::{CancelledBy, InfraCause};
 use longshore_protocol::{InfraStage, Outcome, RunId, StepName};
 use tokio::time::timeout;
 
 use super::record::{Container, Ending, Place};
-use super::{SandboxError, Sandboxes};
+use super::{Sandbox, SandboxError, Sandboxes};
 use crate::api::ApiError;
 use crate::api::auth::Caller;
 use crate::api::submit::{Ticket, hash};
 use crate::api::types::SANDBOX_LABEL;
 use crate::driver::request::Request;
+use crate::store::runs::{RunFilter, RunPhase};
 
-/// The longest that any step may run. A sandbox's own time is its supervisor's business.
-pub(super) const LIFE_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1000;
+/// Of the run of each sandbox.
+const NAME: &str = "sandbox";
 
 /// Clients wait for a minute.
 const QUEUE_MS_MAX: u64 = 45_000;
@@ -62,7 +64,7 @@ impl Sandboxes {
     pub(super) async fn pipeline_of(&self, launch: &Launch, priority: i32) -> Result<Pipeline, SandboxError> {
         let Container { image, files, memory_bytes, cpus } = launch.container.clone();
         let mut step = self.step("sandbox", Parent::Image(image), Command::Argv(vec!["sandbox".to_owned()]));
-        let sandbox = Sandbox { reserved_bytes: memory_bytes / u64::from(self.config.overcommit.max(1)), files };
+        let sandbox = Feature { reserved_bytes: self.reserved_bytes(&launch.container), files };
         let sudo = self.api.policy().await?.of(&self.config.pool).is_none_or(|rules| rules.sudo);
         (step.priority, step.queue_timeout_ms) = (priority, Some(QUEUE_MS_MAX));
         step.spec.resources = Resources { memory_bytes: Some(memory_bytes), cpus, pids: None };
@@ -72,7 +74,7 @@ impl Sandboxes {
             shape: Shape { sudo, ..Shape::default() },
             ..Features::default()
         };
-        Ok(pipeline("sandbox", (SANDBOX_LABEL, &launch.template), vec![step]))
+        Ok(pipeline(NAME, (SANDBOX_LABEL, &launch.template), vec![step]))
     }
 
     /// A step in the pool of sandboxes that has nothing but its command.
@@ -83,7 +85,7 @@ impl Sandboxes {
             workdir: None,
             user: None,
             sources: Vec::new(),
-            timeout_ms: LIFE_MS_MAX,
+            timeout_ms: TIMEOUT_MS_MAX, // a sandbox's own time is its supervisor's business
             grace_ms: 1000,
             output_max: None,
             exclusive: false,
@@ -131,25 +133,33 @@ impl Sandboxes {
     }
 
     /// `None` while it has not ended.
-    pub(super) async fn ending(&self, place: &Place) -> Result<Option<Ending>, SandboxError> {
-        let Some(run) = self.api.store.run(place.claim.run).await? else {
+    pub(super) async fn ending(&self, sandbox: &Sandbox, run: RunId) -> Result<Option<Ending>, SandboxError> {
+        let saved = self.api.live.as_ref().ok_or(ApiError::ReadOnly)?.feed.subscribe(run);
+        let Some(state) = self.api.store.run(run).await? else {
             return Ok(Some(Ending::Lost("its run is no longer known".to_owned())));
         };
-        Ok(run.view.steps.first().and_then(|step| step.outcome.as_ref()).map(ending_of))
+        let ending = state.view.steps.first().and_then(|step| step.outcome.as_ref()).map(ending_of);
+        *sandbox.watched.lock() = ending.is_none().then_some((run, saved));
+        Ok(ending)
     }
 
     async fn wait_for<T>(&self, run: RunId, find: impl Fn(&StepView) -> Option<T>) -> Result<T, SandboxError> {
+        let term = self.table.term().ok_or(ApiError::NotLeading)?;
         let mut saved = self.api.live.as_ref().ok_or(ApiError::ReadOnly)?.feed.subscribe(run);
         loop {
             let state = self.api.store.run(run).await?.ok_or(ApiError::NotFound("run"))?;
             if let Some(found) = state.view.steps.first().and_then(&find) {
                 return Ok(found);
             }
-            tokio::select! {
-                _ = saved.changed() => {}
-                () = self.table.unloaded() => return Err(ApiError::NotLeading.into()),
-            }
+            term.clone().within(saved.changed()).await.ok_or(ApiError::NotLeading).map(drop)?;
         }
+    }
+
+    /// Those of spares too.
+    pub(super) async fn open_runs(&self) -> Result<BTreeSet<RunId>, SandboxError> {
+        let filter = RunFilter { name: Some(NAME.to_owned()), state: Some(RunPhase::Open), ..RunFilter::default() };
+        let runs = self.api.store.list_runs(&filter, u32::MAX).await?;
+        Ok(runs.into_iter().filter(|run| run.labels.contains_key(SANDBOX_LABEL)).map(|run| run.run).collect())
     }
 
     /// Ends a sandbox's run. Unless its worker is away, nothing of it runs when this returns, and its quota is free.
@@ -170,9 +180,7 @@ fn not_started(outcome: &Outcome, template: &str) -> SandboxError {
         (Some(InfraCause::ImageMissing), Outcome::Infra { reason, .. }) => SandboxError::NotFound(format!(
             "template '{template}' not found, and no image of that name either: {reason}"
         )),
-        (Some(InfraCause::SnapshotLost), _) => SandboxError::NotFound(format!(
-            "template '{template}' not found on any host: its files were lost; make it again"
-        )),
+        (Some(InfraCause::SnapshotLost), _) => SandboxError::FilesLost(template.to_owned()),
         (_, Outcome::Infra { stage: InfraStage::Queue, reason, .. }) => SandboxError::NoRoom(reason.clone()),
         (_, Outcome::Error { reason }) => SandboxError::Invalid(reason.clone()),
         (_, other) => SandboxError::NotStarted(other.to_string()),

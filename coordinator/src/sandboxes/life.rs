@@ -1,24 +1,26 @@
-//! A sandbox from its creation to its end. Callers run these futures [`to_its_end`](super::to_its_end).
+//! A sandbox from its creation to its end. Callers let the term [`finish`](super::term::Term::finish) these futures.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use longshore_core::journal::Millis;
+use longshore_pipeline::TIMEOUT_MS_MAX;
 use longshore_protocol::RunId;
 use longshore_protocol::features::Egress;
 use longshore_protocol::link::Reach;
 use longshore_protocol::outcome::CancelledBy;
-use longshore_protocol::process::wall_ms;
+use longshore_protocol::process::{ordered_id, wall_ms};
 use longshore_supervisor::calls::{Call, Cause, FileAction, Place as FilePlace, Settings, Start};
 use longshore_supervisor::wire::Status;
 use tokio::time::{Instant, sleep};
 
 use super::call::CallError;
-use super::launch::{LIFE_MS_MAX, Launch};
+use super::launch::Launch;
 use super::record::{Ending, OnTimeout, Phase, Place, Ports, Record, Service, State};
 use super::snapshots::unwanted;
-use super::{Sandbox, SandboxError, Sandboxes, Template};
+use super::templates::Source;
+use super::{Sandbox, SandboxError, Sandboxes, Template, TemplateName};
 use crate::accounts::Action;
 use crate::api::auth::Caller;
 use crate::api::policy::by_step;
@@ -35,9 +37,6 @@ const TEXT_BYTES_MAX: usize = 256 * 1024;
 /// How long a template's service may take to get ready, and how often it is asked.
 const READY_MAX: Duration = Duration::from_secs(50);
 const READY_PAUSE: Duration = Duration::from_millis(100);
-
-/// How often a sandbox that has not started asks whether it waits for memory.
-const ROOM_PAUSE: Duration = Duration::from_secs(1);
 
 /// A spare may have begun its wait for room long ago. If that ends so soon, the client has time for a wait of its own.
 const SPARE_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -61,9 +60,14 @@ impl Sandboxes {
         name: &str,
         wanted: Wanted,
     ) -> Result<Arc<Sandbox>, SandboxError> {
-        self.table.loaded().await?;
         let template = self.template(by, name).await?;
-        self.create_from(by, (name, &template), wanted, true).await
+        let created = self.create_from(by, (name, &template), wanted, true).await;
+        if let (Err(SandboxError::FilesLost(_)), Source::Build(..)) = (&created, &template.source) {
+            // Clients build a template only if it has no name.
+            let TemplateName { name, tag } = template.name;
+            self.remove_templates(&template.tenant, &name, Some(&[tag])).await?;
+        }
+        created
     }
 
     /// `takes_spares`: whether more are likely to start from the same.
@@ -82,7 +86,7 @@ impl Sandboxes {
         let mut settings = template.settings.clone();
         settings.env.extend(env);
         let mut record = Record {
-            id: RunId::new().0.simple().to_string(),
+            id: ordered_id().simple().to_string(),
             tenant: by.own_tenant()?,
             template: name.to_owned(),
             container: template.container.clone(),
@@ -101,7 +105,7 @@ impl Sandboxes {
         };
         let launch = launch_of(&record);
         record.reach.egress.clone_from(&launch.egress);
-        let spare = takes_spares.then(|| self.spares.take(&launch)).flatten();
+        let spare = takes_spares.then(|| self.take_spare(&launch)).flatten();
         let claimed = match spare {
             Some(run) => self.claim_spare(by, run, &launch, &mut record).await?,
             None => false,
@@ -159,7 +163,7 @@ impl Sandboxes {
         let place = tokio::select! {
             biased;
             started = self.wait_for_start(run, &record.template) => started?,
-            never = self.keep_making_room(run) => never,
+            never = self.keep_making_room(run, &record.container) => never,
         };
         (record.until_ms, record.state) = (wall_ms() + record.timeout_ms, State::Running(place.clone()));
         let shell = Call::File(FilePlace { user: Some("0".to_owned()), path: SHELL.to_owned() }, FileAction::Stat);
@@ -178,16 +182,6 @@ impl Sandboxes {
         };
         drop(self.cancel(run).await);
         Err(error)
-    }
-
-    async fn keep_making_room<Never>(self: &Arc<Self>, run: RunId) -> Never {
-        loop {
-            sleep(ROOM_PAUSE).await;
-            if self.lacks_room(run).await.unwrap_or(false) {
-                // A cancel that is dropped half-way leaves a spare, which ends by itself.
-                self.make_room().await;
-            }
-        }
     }
 
     async fn start_service(self: &Arc<Self>, sandbox: &Arc<Sandbox>) -> Result<(), SandboxError> {
@@ -267,11 +261,10 @@ impl Sandboxes {
             (Phase::Paused, _) => return Ok(false),
             _ => return Err(SandboxError::unusable(&record)),
         };
-        // The record first: after a crash in between, the sandbox still ends with its time, or is resumed.
+        // The record first: if the call is lost, the worker's next link gets it again.
         let next = Record { until_ms: wall_ms(), state: State::Stopped(place.clone()), ..Record::clone(&record) };
         self.update(sandbox, next, DocumentChanges::new()).await?;
         if let Err(error) = self.ask_at(place, &record.reach, &Call::Pause).await {
-            self.update(sandbox, Record::clone(&record), DocumentChanges::new()).await?;
             return Err(self.explain(sandbox, error).await);
         }
         if keeps_processes { Ok(true) } else { self.store(sandbox).await.map(|()| true) }
@@ -361,6 +354,6 @@ fn script(text: &str, timeout_ms: Option<u64>) -> Start {
 }
 
 fn check_timeout(timeout_ms: Millis) -> Result<(), SandboxError> {
-    let too_long = || SandboxError::Invalid(format!("a sandbox runs for at most {} s", LIFE_MS_MAX / 1000));
-    if timeout_ms > LIFE_MS_MAX { Err(too_long()) } else { Ok(()) }
+    let too_long = || SandboxError::Invalid(format!("a sandbox runs for at most {} s", TIMEOUT_MS_MAX / 1000));
+    if timeout_ms > TIMEOUT_MS_MAX { Err(too_long()) } else { Ok(()) }
 }

@@ -9,9 +9,9 @@
 //! | [`commands`], [`files`] | run and follow processes; read and write files |
 //! | [`builds`], [`recipe`], [`templates`] | build templates as cached steps; find what a name stands for |
 //! | [`upkeep`] | does what is due, and notices what has ended |
-//! | [`launch`], [`spares`] | start the run of a sandbox, on demand or in advance |
+//! | [`launch`], [`spares`], [`room`] | start the run of a sandbox, on demand or in advance, and find memory for it |
 //! | [`call`], [`links`] | reach a sandbox's supervisor through its worker |
-//! | [`table`], [`record`], [`config`], [`error`] | what all of these share |
+//! | [`table`], [`term`], [`record`], [`config`], [`error`] | what all of these share |
 
 mod builds;
 mod call;
@@ -24,13 +24,14 @@ mod life;
 mod links;
 mod recipe;
 mod record;
+mod room;
 mod snapshots;
 mod spares;
 mod table;
 mod templates;
+mod term;
 mod upkeep;
 
-use longshore_protocol::process::spawn;
 use tokio::sync::Mutex;
 
 pub(crate) use self::builds::{BuildOrder, BuildState};
@@ -45,7 +46,7 @@ use self::spares::Spares;
 use self::table::Table;
 pub(crate) use self::table::{Sandbox, stored};
 pub(crate) use self::templates::{Template, TemplateName};
-use crate::api::{ApiError, ApiState};
+use crate::api::ApiState;
 
 /// The service.
 pub(crate) struct Sandboxes {
@@ -56,7 +57,7 @@ pub(crate) struct Sandboxes {
     spares: Spares,
     /// Held while tags change.
     naming: Mutex<()>,
-    /// Held while a paused sandbox gives its memory back. The next one does only if that was not enough.
+    /// Held while a paused sandbox gives its memory back.
     making_room: Mutex<()>,
 }
 
@@ -72,11 +73,4 @@ impl Sandboxes {
             making_room: Mutex::default(),
         }
     }
-}
-
-/// Goes on with a change of a sandbox although whoever has asked for it leaves.
-pub(crate) async fn to_its_end<T: Send + 'static>(
-    change: impl Future<Output = Result<T, SandboxError>> + Send + 'static,
-) -> Result<T, SandboxError> {
-    spawn(change).await.map_err(|panic| ApiError::Internal(panic.to_string()))?
 }

@@ -7,11 +7,10 @@ use longshore_core::journal::Millis;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::features::KeptFiles;
 use longshore_protocol::link::Order;
-use longshore_protocol::process::wall_ms;
+use longshore_protocol::process::{ordered_id, wall_ms};
 use longshore_protocol::{Attempt, EngineId, ExecutionId, Fence, SnapshotId};
 use longshore_supervisor::calls::{Call, Reply};
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
 
 use super::call::CallError;
 use super::record::{Container, Phase, Record, State};
@@ -93,7 +92,7 @@ impl Sandboxes {
         let worker = self.api.workers().into_iter().find(|view| view.worker == place.worker);
         let unknown =
             || SandboxError::Unreachable(record.id.clone(), format!("worker {} is not known yet", place.worker));
-        let made_by = AttemptId { run: place.claim.run, execution: ExecutionId(Uuid::new_v4()), attempt: Attempt(1) };
+        let made_by = AttemptId { run: place.claim.run, execution: ExecutionId(ordered_id()), attempt: Attempt(1) };
         let fence = Fence { execution: made_by.execution, attempt: made_by.attempt, owner: place.worker.clone() };
         let (snapshot, engine) = (SnapshotId::ephemeral(&fence), worker.ok_or_else(unknown)?.engine);
         let (image, below) = record.container.files.as_ref().map_or((None, 0), |files| (files.image, files.bytes));

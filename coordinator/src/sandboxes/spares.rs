@@ -26,7 +26,7 @@ const TEMPLATES_MAX: usize = 32;
 const PRIORITY: i32 = -1;
 
 #[derive(Default)]
-pub(super) struct Spares(Mutex<VecDeque<Stock>>);
+pub(super) struct Spares(Mutex<Vec<Stock>>);
 
 struct Stock {
     launch: Launch,
@@ -40,18 +40,21 @@ struct Stock {
 }
 
 impl Spares {
-    /// Notes a use, and takes the oldest spare.
-    pub(super) fn take(&self, launch: &Launch) -> Option<RunId> {
+    /// Notes a use, and takes the oldest spare. Also returns those that are no longer wanted.
+    fn take(&self, launch: &Launch) -> (Option<RunId>, Vec<RunId>) {
         let (mut all, now) = (self.0.lock(), Instant::now());
-        all.retain(|stock| stock.used_at + FRESH > now);
-        let known = all.iter().position(|stock| stock.launch == *launch).and_then(|at| all.remove(at));
+        let mut unused: Vec<_> = all.extract_if(.., |stock| stock.used_at + FRESH <= now).collect();
+        let known = all.iter().position(|stock| stock.launch == *launch).map(|at| all.remove(at));
         let new = || Stock { launch: launch.clone(), used_at: now, is_in_use: false, runs: VecDeque::new(), coming: 0 };
         let mut stock = known.map_or_else(new, |known| Stock { used_at: now, is_in_use: true, ..known });
-        stock.runs.retain(|(since, _)| *since + FRESH > now);
+        let (fresh, stale) = stock.runs.drain(..).partition(|(since, _)| *since + FRESH > now);
+        stock.runs = fresh;
         let taken = stock.runs.pop_front();
-        all.truncate(TEMPLATES_MAX - 1);
-        all.push_front(stock);
-        taken.map(|(_, run)| run)
+        all.insert(0, stock);
+        let kept = all.len().min(TEMPLATES_MAX);
+        unused.extend(all.drain(kept..));
+        let unwanted = unused.into_iter().flat_map(|stock| stock.runs).chain(stale);
+        (taken.map(|(_, run)| run), unwanted.map(|(_, run)| run).collect())
     }
 
     pub(super) fn count(&self) -> usize {
@@ -74,6 +77,20 @@ impl Spares {
 }
 
 impl Sandboxes {
+    pub(super) fn take_spare(self: &Arc<Self>, launch: &Launch) -> Option<RunId> {
+        let (taken, unwanted) = self.spares.take(launch);
+        self.cancel_in_background(unwanted);
+        taken
+    }
+
+    /// If that fails, the term has ended, and the next leader does it.
+    pub(super) fn cancel_in_background(self: &Arc<Self>, runs: Vec<RunId>) {
+        for run in runs {
+            let service = Arc::clone(self);
+            spawn(async move { drop(service.cancel(run).await) });
+        }
+    }
+
     /// Starts what a template lacks, in the background. Not for a tenant whose limits they would use up.
     pub(super) fn restock(self: &Arc<Self>, launch: &Launch) {
         let limits = self.api.limits.of(&launch.tenant);
@@ -96,9 +113,9 @@ impl Sandboxes {
         }
     }
 
-    /// Gives the memory of some back.
-    pub(super) async fn drop_spares(&self, is_meant: impl Fn(&Launch) -> bool) {
+    /// Gives the memory of some back. Returns whether there were any.
+    pub(super) async fn drop_spares(&self, is_meant: impl Fn(&Launch) -> bool) -> bool {
         // If that fails, they end by themselves.
-        join_all(self.spares.remove(is_meant).into_iter().map(|run| self.cancel(run))).await;
+        !join_all(self.spares.remove(is_meant).into_iter().map(|run| self.cancel(run))).await.is_empty()
     }
 }

@@ -2,14 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
+use longshore_protocol::RunId;
 use longshore_protocol::process::{wall_ms, watch};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use super::record::{ENDED_MS, Phase, Record, State};
+use super::term::Term;
 use super::{SandboxError, Sandboxes};
 use crate::api::ApiError;
 use crate::store::documents::{Document, DocumentChanges, DocumentRange, Kind};
@@ -23,19 +26,42 @@ const PAGE: u32 = 1000;
 #[derive(Default)]
 pub(super) struct Table {
     all: Mutex<BTreeMap<String, Arc<Sandbox>>>,
-    /// Whether `all` is of this term.
-    is_loaded: watch::Sender<bool>,
+    /// Set while `all` is of this term.
+    term: watch::Sender<Option<Term>>,
 }
 
 pub(crate) struct Sandbox {
     record: watch::Sender<Arc<Record>>,
+    term: Term,
     /// Held while its record changes, and with it what its supervisor knows.
     pub(super) turn: tokio::sync::Mutex<()>,
+    /// A run of it that had not ended, and the changes of that run since then.
+    pub(super) watched: Mutex<Option<(RunId, watch::Receiver<()>)>>,
+    /// How often it could not give its memory back. Others are asked first then.
+    pub(super) failed_stores: AtomicU32,
 }
 
 impl Sandbox {
-    fn new(record: Record) -> Arc<Self> {
-        Arc::new(Self { record: watch::Sender::new(Arc::new(record)), turn: tokio::sync::Mutex::default() })
+    fn new(record: Record, term: Term) -> Arc<Self> {
+        let record = watch::Sender::new(Arc::new(record));
+        Arc::new(Self {
+            record,
+            term,
+            turn: tokio::sync::Mutex::default(),
+            watched: Mutex::default(),
+            failed_stores: AtomicU32::new(0),
+        })
+    }
+
+    /// Whether it has a run that may have ended. Asks no store.
+    pub(super) fn has_news(&self) -> bool {
+        let Some(run) = self.record().place().map(|place| place.claim.run) else { return false };
+        !matches!(&*self.watched.lock(), Some((its, saved)) if *its == run && matches!(saved.has_changed(), Ok(false)))
+    }
+
+    /// In which its record was read. All its changes belong there.
+    pub(crate) fn term(&self) -> Term {
+        self.term.clone()
     }
 
     pub(crate) fn record(&self) -> Arc<Record> {
@@ -61,27 +87,23 @@ impl Sandbox {
 }
 
 impl Table {
-    pub(super) async fn load(&self, store: &dyn Store) -> Result<(), StoreError> {
-        let records = stored(store).await?;
-        *self.all.lock() = records.into_iter().map(|record| (record.id.clone(), Sandbox::new(record))).collect();
-        self.is_loaded.send_replace(true);
-        Ok(())
+    /// A term has begun.
+    pub(super) fn load(&self, records: Vec<Record>) {
+        let term = Term::default();
+        let entry = |record: Record| (record.id.clone(), Sandbox::new(record, term.clone()));
+        *self.all.lock() = records.into_iter().map(entry).collect();
+        self.term.send_replace(Some(term));
     }
 
-    /// The term has ended.
+    /// It has ended.
     pub(super) fn unload(&self) {
-        self.is_loaded.send_replace(false);
+        self.term.send_replace(None).inspect(Term::end);
         self.all.lock().clear();
     }
 
-    pub(super) async fn loaded(&self) -> Result<(), ApiError> {
-        let mut is_loaded = self.is_loaded.subscribe();
-        timeout(LOAD_WAIT, async { drop(is_loaded.wait_for(|it| *it).await) }).await.map_err(|_| ApiError::NotLeading)
-    }
-
-    /// Waits until the term has ended.
-    pub(super) async fn unloaded(&self) {
-        drop(self.is_loaded.subscribe().wait_for(|it| !*it).await);
+    /// `None` between two.
+    pub(super) fn term(&self) -> Option<Term> {
+        self.term.borrow().clone()
     }
 
     /// Oldest first.
@@ -96,9 +118,16 @@ impl Table {
 }
 
 impl Sandboxes {
+    /// Waits a little for one.
+    pub(crate) async fn term(&self) -> Result<Term, SandboxError> {
+        let mut term = self.table.term.subscribe();
+        drop(timeout(LOAD_WAIT, async { drop(term.wait_for(Option::is_some).await) }).await);
+        Ok(self.table.term().ok_or(ApiError::NotLeading)?)
+    }
+
     /// Whoever its tenant is. It may have ended.
     pub(crate) async fn find(&self, id: &str) -> Result<Arc<Sandbox>, SandboxError> {
-        self.table.loaded().await?;
+        self.term().await?;
         self.table.all.lock().get(id).cloned().ok_or_else(|| SandboxError::Unknown(id.to_owned()))
     }
 
@@ -111,13 +140,14 @@ impl Sandboxes {
 
     /// Of all tenants, oldest first.
     pub(crate) async fn all(&self) -> Result<Vec<Arc<Sandbox>>, SandboxError> {
-        self.table.loaded().await?;
+        self.term().await?;
         Ok(self.table.all())
     }
 
     pub(super) async fn insert(&self, record: Record) -> Result<Arc<Sandbox>, SandboxError> {
+        let term = self.term().await?;
         self.api.save(document(&record)).await?;
-        let (id, sandbox) = (record.id.clone(), Sandbox::new(record));
+        let (id, sandbox) = (record.id.clone(), Sandbox::new(record, term));
         self.table.all.lock().insert(id, Arc::clone(&sandbox));
         Ok(sandbox)
     }
@@ -131,6 +161,7 @@ impl Sandboxes {
     ) -> Result<(), SandboxError> {
         also.extend(document(&record));
         self.api.save(also).await?;
+        sandbox.watched.lock().take_if(|_| record.place().is_none());
         sandbox.record.send_replace(Arc::new(record));
         Ok(())
     }

@@ -5,20 +5,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use longshore_core::journal::Millis;
-use longshore_core::view::WaitsFor;
-use longshore_protocol::process::{spawn, wall_ms};
+use longshore_protocol::process::wall_ms;
 use tokio::time::sleep;
 
 use super::record::{Ending, OnTimeout, Phase, Record, State};
 use super::snapshots::{Unwanted, wanted};
-use super::table::{id_part, read_pages};
+use super::table::{id_part, read_pages, stored};
 use super::{Sandbox, SandboxError, Sandboxes};
 use crate::driver::request::Request;
 use crate::store::documents::{DocumentChanges, Kind};
 
 const TURN: Duration = Duration::from_millis(500);
 
-/// Every so many turns the store is asked which sandboxes have ended, and what else is due.
+/// Every so many turns it looks after what can wait: long pauses, snapshots and builds.
 const TURNS_PER_LOOK: u32 = 10;
 
 /// How late a supervisor may be with ending its sandbox.
@@ -32,18 +31,19 @@ impl Sandboxes {
     pub(crate) async fn run(self: Arc<Self>) {
         let Some(mut leading) = self.api.live.as_ref().map(|live| live.leading.clone()) else { return };
         // Also when this is dropped: links end with the term.
-        let _term = Term(&self);
+        let _leading = Leading(&self);
         while leading.wait_for(|leading| *leading).await.is_ok() {
             tokio::select! {
+                biased;
                 _ = leading.changed() => {}
                 () = self.lead() => {}
             }
-            drop(Term(&self));
+            drop(Leading(&self));
         }
     }
 
     async fn lead(self: &Arc<Self>) {
-        while let Err(error) = self.table.load(&*self.api.store).await {
+        while let Err(error) = self.take_over().await {
             tracing::warn!(%error, "cannot read the sandboxes, and tries again");
             sleep(TURN).await;
         }
@@ -58,7 +58,18 @@ impl Sandboxes {
         }
     }
 
-    fn turn(self: &Arc<Self>, asks_store: bool) {
+    /// Ends the runs that no record names: the spares of the leader before, and what it was about to create or to end.
+    async fn take_over(self: &Arc<Self>) -> Result<(), SandboxError> {
+        let (records, mut unnamed) = (stored(&*self.api.store).await?, self.open_runs().await?);
+        for place in records.iter().filter_map(Record::place) {
+            unnamed.remove(&place.claim.run);
+        }
+        self.table.load(records);
+        self.cancel_in_background(unnamed.into_iter().collect());
+        Ok(())
+    }
+
+    fn turn(self: &Arc<Self>, looks: bool) {
         let (all, now) = (self.table.all(), wall_ms());
         let count = |phase| all.iter().filter(|sandbox| sandbox.record().phase(now) == phase).count();
         for (state, count) in
@@ -68,53 +79,36 @@ impl Sandboxes {
         }
         for sandbox in all {
             let record = sandbox.record();
-            let is_due = matches!(record.state, State::Running(_)) && now >= record.until_ms;
+            let is_due = match record.state {
+                State::Running(_) => now >= record.until_ms,
+                State::Stopped(_) => looks && now >= record.until_ms + STOPPED_MS_MAX,
+                State::Stored(_) => looks && now >= record.expires_at_ms(),
+                State::Ended(_) => false,
+            };
             if record.is_forgotten(now) {
                 self.table.forget(&record.id);
-            } else if is_due || (asks_store && record.ending().is_none()) {
-                self.in_background(sandbox, false);
+            } else if is_due || sandbox.has_news() {
+                self.in_background(sandbox);
             }
         }
     }
 
-    /// Somebody waits for memory: spares give theirs back, and then the sandbox that was paused longest ago.
-    pub(super) async fn make_room(self: &Arc<Self>) {
-        if self.spares.count() > 0 {
-            return self.drop_spares(|_| true).await;
-        }
-        let stopped = self.table.all().into_iter().filter(|it| matches!(it.record().state, State::Stopped(_)));
-        if let Some(oldest) = stopped.filter(|it| it.turn.try_lock().is_ok()).min_by_key(|it| it.record().until_ms) {
-            self.in_background(oldest, true);
-        }
-    }
-
-    /// Whether the step of a run waits for memory.
-    pub(super) async fn lacks_room(&self, run: longshore_protocol::RunId) -> Result<bool, SandboxError> {
-        let state = self.api.store.run(run).await?;
-        let Some(execution) = state.and_then(|state| state.view.steps.first().map(|step| step.execution)) else {
-            return Ok(false);
-        };
-        let live = self.api.command(|reply| Request::LiveStep { run, execution, reply }).await?;
-        Ok(live.is_some_and(|live| live.needs_room || matches!(live.waits, Some(WaitsFor::Room { .. }))))
-    }
-
     /// Unless somebody else is changing it: a worker that is away holds up no other's sandboxes.
-    fn in_background(self: &Arc<Self>, sandbox: Arc<Sandbox>, needs_room: bool) {
+    fn in_background(self: &Arc<Self>, sandbox: Arc<Sandbox>) {
         let service = Arc::clone(self);
-        spawn(async move {
-            let Ok(_alone) = needs_room.then(|| service.making_room.try_lock()).transpose() else { return };
+        sandbox.term().in_background(async move {
             let Ok(_turn) = sandbox.turn.try_lock() else { return };
-            if let Err(error) = service.catch_up(&sandbox, needs_room).await {
+            if let Err(error) = service.catch_up(&sandbox).await {
                 tracing::debug!(sandbox = sandbox.record().id, %error, "cannot look after a sandbox now");
             }
         });
     }
 
     /// Makes a record say what has happened, and does what is due.
-    async fn catch_up(&self, sandbox: &Sandbox, needs_room: bool) -> Result<(), SandboxError> {
+    async fn catch_up(&self, sandbox: &Sandbox) -> Result<(), SandboxError> {
         let (record, now) = (sandbox.record(), wall_ms());
         if let Some(place) = record.place()
-            && let Some(ending) = self.ending(place).await?
+            && let Some(ending) = self.ending(sandbox, place.claim.run).await?
         {
             return self.end_in_turn(sandbox, ending).await;
         }
@@ -131,9 +125,7 @@ impl Sandboxes {
             (State::Stopped(_) | State::Stored(_), _) if now >= record.expires_at_ms() => {
                 self.end_in_turn(sandbox, Ending::TimedOut).await
             }
-            (State::Stopped(_), _) if needs_room || now >= record.until_ms + STOPPED_MS_MAX => {
-                self.store(sandbox).await
-            }
+            (State::Stopped(_), _) if now >= record.until_ms + STOPPED_MS_MAX => self.store(sandbox).await,
             _ => Ok(()),
         }
     }
@@ -161,9 +153,9 @@ impl Sandboxes {
 }
 
 /// Forgets what was the leader's when it is dropped.
-struct Term<'a>(&'a Sandboxes);
+struct Leading<'a>(&'a Sandboxes);
 
-impl Drop for Term<'_> {
+impl Drop for Leading<'_> {
     fn drop(&mut self) {
         self.0.table.unload();
         self.0.spares.remove(|_| true);

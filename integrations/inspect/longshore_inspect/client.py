@@ -1,7 +1,9 @@
 """One sandbox, by E2B's protocol."""
 
 import contextlib
+import functools
 import json
+import logging
 import os
 import threading
 from base64 import b64decode, b64encode
@@ -18,6 +20,11 @@ LIFE_S = 600
 ANSWER_S = 120
 INPUT_BYTES = 1 << 20
 HEADER_BYTES = 5
+
+
+@functools.lru_cache(maxsize=32)
+def say_once(reason: str) -> None:
+    logging.getLogger(__name__).warning("samples wait for a sandbox: %s", reason)
 
 
 class Refused(RuntimeError):
@@ -74,6 +81,7 @@ class Sandbox:
         async with contextlib.AsyncExitStack() as unless_made:
             unless_made.push_async_callback(http.aclose)
             while (answer := await http.post(url, json=wanted | {"timeout": LIFE_S}, headers=key)).status_code == 429:
+                say_once(answer.json()["message"])
                 await anyio.sleep(1)
             made = cls(http, checked(answer).json())
             unless_made.pop_all()

@@ -31,6 +31,7 @@ const FRAME_BYTES_MAX: u32 = 16 << 20;
 
 const SIGINT: u8 = 2;
 const SIGHUP: u8 = 1;
+const SIGKILL: u8 = 9;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Sandbox {
@@ -137,18 +138,23 @@ impl Client {
         drop(outputs.send(DebugOutput::Ready).await);
         tokio::select! {
             received = receive(frames, &outputs) => received,
-            never = self.send_inputs_to(sandbox, &pid, inputs) => never,
+            error = self.send_inputs_to(sandbox, &pid, inputs) => {
+                // It must not go on with a hole in its input.
+                drop(self.tell(sandbox, "SendSignal", &pid, json!({ "signal": SIGKILL })).await);
+                Err(ClientError::InSandbox { reason: format!("a part of the input may be lost: {error}"), is_users: false })
+            }
             () = outputs.closed() => self.tell(sandbox, "SendSignal", &pid, json!({ "signal": SIGHUP })).await.or(Ok(())),
         }
     }
 
-    /// An input fails when the command has ended or has closed its input, and the output shows that.
-    async fn send_inputs_to<Never>(
+    /// Returns only if the fleet fails. An input is refused when the command has ended or has closed its input, and the output
+    /// shows that.
+    async fn send_inputs_to(
         &self,
         sandbox: &Sandbox,
         pid: &Value,
         mut inputs: mpsc::Receiver<DebugInput>,
-    ) -> Never {
+    ) -> ClientError {
         while let Some(input) = inputs.recv().await {
             let (name, message) = match input {
                 DebugInput::Stdin { data } => ("SendInput", json!({ "input": { "stdin": STANDARD.encode(data.0) } })),
@@ -156,7 +162,10 @@ impl Client {
                 DebugInput::Resize(size) => ("Update", json!({ "pty": pty(size) })),
                 DebugInput::Interrupt => ("SendSignal", json!({ "signal": SIGINT })),
             };
-            drop(self.tell(sandbox, name, pid, message).await);
+            match self.tell(sandbox, name, pid, message).await {
+                Err(error) if !error.is_users_fault() => return error,
+                Ok(()) | Err(_) => {}
+            }
         }
         std::future::pending().await
     }
@@ -180,9 +189,8 @@ impl Sandbox {
 fn start(exec: &Exec) -> Request {
     let envs: Value = exec.terminal.iter().map(|terminal| ("TERM", terminal.name.as_str())).collect();
     let process = json!({ "cmd": exec.argv.first(), "args": exec.argv.get(1..), "cwd": exec.workdir, "envs": envs });
-    let message =
-        json!({ "process": process, "stdin": true, "pty": exec.terminal.as_ref().map(|terminal| pty(terminal.size)) })
-            .to_string();
+    let pty = exec.terminal.as_ref().map(|terminal| pty(terminal.size));
+    let message = json!({ "process": process, "stdin": true, "pty": pty, "unlimitedOutput": true }).to_string();
     let length = u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes();
     let request = Request::new(Method::POST, format!("{E2B_SANDBOX_PATH}/process.Process/Start"))
         .header(CONTENT_TYPE, HeaderValue::from_static("application/connect+json"))

@@ -40,6 +40,11 @@ const FRAME_BYTES: u32 = 128 * 1024;
 /// An order has an allow list at most.
 const ORDER_BYTES_MAX: u32 = 256 * 1024;
 
+/// What carries a link or a call.
+pub trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
+
 /// What a channel begins with. The answers are those of a supervisor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Order {
@@ -84,6 +89,7 @@ impl Opener {
         let pings = connection.ping_pong();
         let carried = async move {
             tokio::select! {
+                biased;
                 ended = connection => ended.map_or_else(io::Error::other, |()| closed()),
                 silent = ping(pings) => silent,
             }
@@ -131,6 +137,7 @@ pub async fn accept<T: AsyncRead + AsyncWrite + Unpin>(io: T, mut serve: impl Fn
         }
     };
     tokio::select! {
+        biased;
         ended = accepting => ended,
         silent = ping(pings) => silent,
     }

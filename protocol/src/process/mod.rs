@@ -90,6 +90,15 @@ pub fn random() -> u64 {
     u64::from_le_bytes(bytes)
 }
 
+/// A new id that sorts after earlier ones.
+pub fn ordered_id() -> Uuid {
+    #[cfg(feature = "simulated")]
+    if let Some((ms, drawn)) = simulated::wall_ms().zip(simulated::random()) {
+        return Uuid::from_u64_pair(ms << 16 | 0x7000, drawn);
+    }
+    Uuid::now_v7()
+}
+
 /// Tells the simulator that this process executes a control message of this epoch (P22). Does nothing elsewhere.
 #[inline]
 pub fn obeys(epoch: crate::Epoch) {

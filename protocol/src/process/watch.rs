@@ -172,6 +172,15 @@ impl<T> Receiver<T> {
         Ref(state)
     }
 
+    /// Whether the value has not been seen.
+    ///
+    /// # Errors
+    /// If all senders are gone.
+    pub fn has_changed(&self) -> Result<bool, Closed> {
+        let state = self.shared.read();
+        if state.senders == 0 { Err(Closed) } else { Ok(state.version != self.seen) }
+    }
+
     /// Marks the current value as seen.
     pub fn mark_unchanged(&mut self) {
         self.seen = self.shared.read().version;

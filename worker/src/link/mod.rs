@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use longshore_engine::Engine;
 use longshore_protocol::http::first_cause;
-use longshore_protocol::link::{self, PROTOCOL};
+use longshore_protocol::link::{self, PROTOCOL, Socket};
 use longshore_protocol::pass::PASS_HEADER;
 use longshore_protocol::process::Tasks;
 use reqwest::header::{CONNECTION, UPGRADE};
 use reqwest::{StatusCode, Upgraded};
 use tokio::time::{sleep, timeout};
 
-use crate::config::Relay;
+use crate::config::{Dial, Relay};
 use crate::remote::pass::Pass;
 use crate::state::context::Context;
 
@@ -28,21 +28,20 @@ const ANSWER_MAX: Duration = Duration::from_secs(15);
 
 /// Keeps the link from the first sandbox on, until the worker has stopped.
 pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
-    let Some(relay) = &context.config.relay else { return };
     let orders = Tasks::new();
     let keep = async {
         context.sandboxes.wanted.cancelled().await;
-        Box::pin(keep(&context, relay, &orders)).await;
+        Box::pin(keep(&context, &orders)).await;
     };
     context.shutdown.stopped.run_until_cancelled(keep).await;
     orders.close();
     orders.wait().await;
 }
 
-async fn keep<E: Engine>(context: &Arc<Context<E>>, relay: &Relay, orders: &Tasks) {
+async fn keep<E: Engine>(context: &Arc<Context<E>>, orders: &Tasks) {
     let mut pause = PAUSE_FIRST;
     loop {
-        match connect(context, relay).await {
+        match timeout(ANSWER_MAX, connect(context)).await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
             Ok(io) => {
                 let serve = |channel| {
                     let served = orders::serve(Arc::clone(context), channel);
@@ -62,13 +61,21 @@ async fn keep<E: Engine>(context: &Arc<Context<E>>, relay: &Relay, orders: &Task
     }
 }
 
-async fn connect<E: Engine>(context: &Context<E>, relay: &Relay) -> io::Result<Upgraded> {
+async fn connect<E: Engine>(context: &Context<E>) -> io::Result<Box<dyn Socket>> {
+    match (&context.config.dial, &context.config.relay) {
+        (Some(Dial(dial)), _) => dial().await,
+        (None, Some(relay)) => Ok(Box::new(upgrade(context, relay).await?)),
+        (None, None) => Err(io::Error::other("the worker has no --coordinator")),
+    }
+}
+
+async fn upgrade<E: Engine>(context: &Context<E>, relay: &Relay) -> io::Result<Upgraded> {
     let mut request = relay.post(&relay.client()?, &format!("/v1/workers/{}/link", context.id));
     if let Some(pass) = context.blobs.store.pass.as_ref().and_then(Pass::text) {
         request = request.header(PASS_HEADER, pass.0);
     }
     let sent = request.header(CONNECTION, "upgrade").header(UPGRADE, PROTOCOL).send();
-    let answer = timeout(ANSWER_MAX, sent).await?.map_err(|error| io::Error::other(first_cause(&error)))?;
+    let answer = sent.await.map_err(|error| io::Error::other(first_cause(&error)))?;
     match answer.status() {
         StatusCode::SWITCHING_PROTOCOLS => answer.upgrade().await.map_err(io::Error::other),
         status => Err(io::Error::other(format!("it answers {status}; a proxy before it must pass on `Upgrade`"))),

@@ -7,10 +7,9 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use longshore_engine::{Engine, EngineError};
 use longshore_protocol::SnapshotId;
-use longshore_protocol::link::{Channel, Order, Reach};
+use longshore_protocol::link::{Channel, Order, Reach, Socket};
 use longshore_supervisor::calls::{self, Cause, Failure, Reply};
 use tokio::io::{AsyncWriteExt as _, BufReader, copy_buf, sink};
-use tokio::net::UnixStream;
 use tokio::time::timeout;
 
 use crate::disk::records::AttemptKey;
@@ -86,9 +85,9 @@ async fn answer(mut channel: Channel, reply: Result<Reply, Failure>) {
 }
 
 /// Passes bytes on until the caller has left, or both have ended. The supervisor's last words arrive also if it no longer reads.
-async fn join(channel: Channel, mut supervisor: UnixStream) -> io::Result<()> {
+async fn join(channel: Channel, supervisor: Box<dyn Socket>) -> io::Result<()> {
     let ((from_caller, mut to_caller), (from_supervisor, mut to_supervisor)) =
-        (tokio::io::split(channel), supervisor.split());
+        (tokio::io::split(channel), tokio::io::split(supervisor));
     let down = async {
         let mut from_caller = BufReader::with_capacity(BUFFER_BYTES, from_caller);
         if copy_buf(&mut from_caller, &mut to_supervisor).await.is_ok() {

@@ -11,6 +11,9 @@ use super::{Core, Decision};
 use crate::journal::{End, Millis, RetryCause};
 use crate::state::{AttemptKey, AttemptState, Run, Step};
 
+/// The default of `--orphan`, for a worker whose `hello` was lost: heartbeats do not say it.
+const ORPHAN_SECS_USUAL: u64 = 600;
+
 impl Core {
     /// Whether an attempt is a sandbox that has started.
     pub(crate) fn is_live_sandbox(&self, key: AttemptKey) -> bool {
@@ -52,7 +55,7 @@ impl Core {
         let mut lost = Vec::new();
         for (id, worker) in self.state.workers.iter().filter(|(_, worker)| !worker.alive) {
             let silence = self.fleet.silence(id);
-            let is_over = silence >= worker.hello.orphan_secs.unwrap_or(0);
+            let is_over = silence >= worker.hello.orphan_secs.unwrap_or(ORPHAN_SECS_USUAL);
             let ended = worker.owned.keys().filter(|key| is_over || self.attempt_cancelled_by(**key).is_some());
             lost.extend(ended.map(|key| (*key, format!("worker {id} sent no heartbeat for {silence} s"))));
         }

@@ -21,6 +21,7 @@ mod cancellation;
 mod exclusive_steps;
 mod rerun;
 mod retries;
+mod sandboxes;
 mod step_cancellation;
 mod submission;
 mod timeouts;

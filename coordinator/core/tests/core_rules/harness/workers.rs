@@ -63,6 +63,12 @@ impl TestCore {
         self.event(worker, Event::Hello(Hello { capabilities, capacity, ..hello(worker, slots, Vec::new()) }))
     }
 
+    /// A worker joins with this `hello`, on an Engine of the same name.
+    pub(crate) fn join_saying(&mut self, worker: &'static str, hello: Hello) -> Decision {
+        self.senders.insert(worker, Sender::new(worker, hello.slots, FIRST_START));
+        self.event(worker, Event::Hello(hello))
+    }
+
     /// A worker of 0.2.0 joins.
     pub(crate) fn join_current(&mut self, worker: &'static str, engine: &'static str, slots: u32) -> Decision {
         self.senders.insert(worker, Sender::new(engine, slots, FIRST_START));
