@@ -50,6 +50,7 @@ inside() {
         link_engine "$n"
         engine=LONGSHORE_TEST_DOCKER_$n
         DOCKER_HOST=${!engine} "$root/scripts/base-image.sh" test
+        DOCKER_HOST=${!engine} "$root/scripts/base-image.sh" sandbox longshore-test/sandbox:latest
     done
     # The fleets' state and spools must be on a disk, and /tmp may be in memory.
     mkdir -p "$chaos/tmp"

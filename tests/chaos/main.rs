@@ -1,13 +1,15 @@
 //! `make test-chaos`: faults on a real fleet.
 //!
 //! Each of the [`rows`] is one fault. On the services of the [`testbed`] it starts a fleet of its own, the
-//! [`scenario`], with a [`load`] before, during and after the fault; causes the fault ([`broker`], [`packets`],
+//! [`scenario`], with a [`load`] and perhaps [`agents`] before, during and after the fault;
+//! causes the fault ([`broker`], [`packets`],
 //! [`processes`]); shows that it took effect; and counts what it cost. [`table`] prints the counts.
 //! [`report`] keeps the last result of every row for the [`page`] in `docs/`.
 //!
 //! By default, as within `make test`, only the quick rows run. `LONGSHORE_CHAOS_ROWS` selects others: `all`, `list`, or
 //! names with commas between. Arguments work as for any test: a row's name must contain one of the words.
 
+mod agents;
 mod broker;
 mod load;
 mod packets;

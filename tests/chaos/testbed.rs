@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use longshore_tests::host::run_command;
 use longshore_tests::services;
 
+use crate::agents::Streams;
+
 /// How the services are reached.
 #[derive(Clone, Debug)]
 pub(crate) struct Testbed {
@@ -17,6 +19,8 @@ pub(crate) struct Testbed {
     /// The first two numbers of the addresses of the veth links to the Engines' network namespaces. `None` within
     /// `make test`, which drops no packets.
     links: Option<String>,
+    /// Set if the row has sandboxes too.
+    pub(crate) agents: Option<Streams>,
 }
 
 /// The network namespace of an Engine.
@@ -35,7 +39,13 @@ impl Testbed {
             amqp: services::env("LONGSHORE_TEST_AMQP"),
             vhost: "/".to_owned(),
             links: std::env::var("LONGSHORE_CHAOS_CABLES").ok(),
+            agents: None,
         }
+    }
+
+    /// Commands run in sandboxes from the row's start to its end.
+    pub(crate) fn with_agents(self, streams: Streams) -> Self {
+        Self { agents: Some(streams), ..self }
     }
 
     /// The same beside other tests: with a new virtual host, because listing all of their queues takes a minute.

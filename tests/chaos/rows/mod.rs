@@ -12,6 +12,7 @@ mod worker;
 
 use futures_util::future::BoxFuture;
 
+use crate::agents::Streams;
 use crate::table::Counts;
 use crate::testbed::Testbed;
 
@@ -196,6 +197,20 @@ pub(crate) const ROWS: &[Row] = &[
         Retries::Sometimes,
         |testbed| Box::pin(leave::rolling(testbed)),
     ),
+    row("sandbox-workers", "kill -9 of both workers during commands in sandboxes", Retries::Never, |testbed| {
+        Box::pin(worker::restart_all(testbed.with_agents(Streams::Hold)))
+    }),
+    row("sandbox-coordinator", "`kill-coordinator` during commands in sandboxes", Retries::Never, |testbed| {
+        Box::pin(coordinator::kill(testbed.with_agents(Streams::Break)))
+    }),
+    row("sandbox-leader", "`kill-leader` during commands in sandboxes", Retries::Never, |testbed| {
+        Box::pin(standby::kill(testbed.with_agents(Streams::Break)))
+    })
+    .within(KILLED_LEADER),
+    row("sandbox-broker", "`kill-broker` during commands in sandboxes", Retries::Never, |testbed| {
+        Box::pin(broker::kill(testbed.with_agents(Streams::Hold)))
+    })
+    .within(RESTARTED_BROKER),
 ];
 
 const fn row(

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use crate::processes::{fault_lasts, is_gone, is_stopped};
-use crate::scenario::{LEASE_SECS, SHORT_LEASE_SECS, Scenario};
+use crate::scenario::{LEASE_SECS, SHORT_LEASE_SECS, Scenario, WORKERS};
 use crate::table::Counts;
 use crate::testbed::Testbed;
 
@@ -34,6 +34,22 @@ pub(crate) async fn restart(testbed: Testbed) -> Counts {
     scenario.recovered(killed);
     let after = scenario.fleet.worker(victim).pid();
     scenario.prove(is_gone(before) && before != after, format!("process {before} is now {after}"));
+    scenario.finish().await
+}
+
+pub(crate) async fn restart_all(testbed: Testbed) -> Counts {
+    let mut scenario = Scenario::start(testbed, LEASE_SECS).await;
+    scenario.start_load(12).await;
+    let before = WORKERS.map(|name| scenario.fleet.worker(name).pid());
+    for name in WORKERS {
+        scenario.fleet.kill_worker(name).await;
+    }
+    let killed = Instant::now();
+    for name in WORKERS {
+        scenario.fleet.start_worker(name).await;
+    }
+    scenario.recovered(killed);
+    scenario.prove(before.into_iter().all(is_gone), format!("processes {before:?} are gone"));
     scenario.finish().await
 }
 

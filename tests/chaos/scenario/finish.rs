@@ -17,7 +17,11 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 impl Scenario {
     /// Runs a last load on the recovered fleet, then counts, checks and stops everything.
     pub(crate) async fn finish(mut self) -> Counts {
-        self.submit_load(1).await;
+        let last = self.submit_load(1).await;
+        if let Some((agents, streams)) = self.agents.take().zip(self.testbed.agents) {
+            self.passes(last).await;
+            self.evidence.push(agents.finish(streams).await);
+        }
         let mut counts = Counts { recovery: self.recovery, evidence: self.evidence.join("; "), ..Counts::default() };
         for (run, load) in &self.loads {
             for step in &self.passes(*run).await.steps {

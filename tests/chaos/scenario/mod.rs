@@ -11,6 +11,7 @@ use longshore_tests::pair::CoordinatorPair;
 use longshore_tests::proxy::Proxy;
 use longshore_tests::{Fleet, FleetBuilder};
 
+use crate::agents::Agents;
 use crate::load::Load;
 use crate::recovery::Recovery;
 use crate::testbed::Testbed;
@@ -42,6 +43,7 @@ pub(crate) struct Scenario {
     /// Whether the steps of later loads hand files to their children.
     pub(crate) files: bool,
     loads: Vec<(RunId, Load)>,
+    agents: Option<Agents>,
     recovery: Option<Recovery>,
     evidence: Vec<String>,
 }
@@ -65,6 +67,9 @@ impl Scenario {
         let mut scenario = Self::start_idle(testbed, fleet).await;
         let first = scenario.submit_load(1).await;
         scenario.passes(first).await;
+        if scenario.testbed.agents.is_some() {
+            scenario.agents = Some(Agents::start(&scenario.fleet).await);
+        }
         scenario
     }
 
@@ -83,7 +88,18 @@ impl Scenario {
             ids.insert(name, fleet.worker_id(name).await);
         }
         let (loads, evidence) = (Vec::new(), Vec::new());
-        Self { testbed, fleet, coordinators: None, proxies, ids, files: true, loads, recovery: None, evidence }
+        Self {
+            testbed,
+            fleet,
+            coordinators: None,
+            proxies,
+            ids,
+            files: true,
+            loads,
+            agents: None,
+            recovery: None,
+            evidence,
+        }
     }
 
     /// Describes a fleet with a worker beside each Engine, in the Engine's network namespace if there is one.

@@ -10,6 +10,7 @@ use parking_lot::{Mutex, MutexGuard};
 use crate::files::{Files, Node, lock};
 use crate::image::Image;
 use crate::run::Run;
+use crate::sandboxes::Sandbox;
 use crate::services::RunningService;
 
 /// A container's own paths. They are in no commit, and the image's files there do not change.
@@ -31,6 +32,8 @@ pub(crate) struct Container {
     pub(crate) incarnation: u64,
     /// What its command has, while that runs.
     pub(crate) provided: Provided,
+    /// Set if that command is a sandbox.
+    pub(crate) sandbox: Option<Arc<Sandbox>>,
     pub(crate) services: BTreeMap<String, RunningService>,
     /// Its caches and its directories in memory.
     mounts: Vec<String>,
@@ -77,6 +80,7 @@ impl Container {
             phase: Phase::Idle,
             incarnation,
             provided: Provided::default(),
+            sandbox: None,
             services: BTreeMap::new(),
             mounts,
         };

@@ -267,6 +267,10 @@ impl Commands for FakeEngine {
         }
         let command = if container.direct { container.spec.command.clone() } else { command.clone() };
         let run = Run::new(command.attempt.clone(), container.direct, command.lease, &provided.secrets);
+        if provided.sandbox {
+            (container.sandbox, container.phase) = (Some(self.run_sandbox(&run)), Phase::Command(Arc::clone(&run)));
+            return Ok(run.link(Offsets::default(), fault));
+        }
         let process = Process::new(&command, container.direct, Arc::clone(&container.files), Arc::clone(&run), flags)?;
         state.provide(name, provided)?;
         state.container(name)?.phase = Phase::Command(Arc::clone(&run));

@@ -19,20 +19,11 @@ use crate::state::State;
 impl Snapshots for FakeEngine {
     async fn commit(&self, name: &ContainerName, snapshot: &SnapshotId) -> Result<Committed, EngineError> {
         let mut state = self.enter("commit").await?;
-        let container = state.container(name)?;
-        if container.running().is_some() {
+        if state.container(name)?.running().is_some() {
             let reason = format!("{name} still runs");
             return Err(EngineError::Refused { operation: "commit", status: 400, reason });
         }
-        let files = container.handed_on();
-        let reserved = files.reserved_names();
-        if !reserved.is_empty() {
-            return Err(EngineError::ReservedNames { files: reserved.join(", ") });
-        }
-        let bytes = files.bytes_beyond(&container.base.files);
-        let image = container.base.child(files);
-        state.add_image(snapshot.as_str().to_owned(), image);
-        Ok(Committed { bytes: Some(bytes), note: None })
+        state.commit(name, snapshot)
     }
 
     async fn snapshot_exists(&self, snapshot: &SnapshotId) -> Result<bool, EngineError> {

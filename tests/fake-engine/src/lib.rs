@@ -12,7 +12,8 @@
 //! 2. [`control`] lets tests inject [`faults`], kill containers, and let time pass;
 //! 3. [`machine`] runs commands, each a [`run`] with its output and exit;
 //! 4. a [`container`] has [`files`] and a [`process`], which [`parser`], [`shell`] and [`programs`] interpret;
-//! 5. [`provide`] gives a command its secrets and caches, and [`extract`] packs its outputs.
+//! 5. [`provide`] gives a command its secrets and caches, and [`extract`] packs its outputs;
+//! 6. [`sandboxes`] take calls in place of a command.
 
 mod build;
 mod container;

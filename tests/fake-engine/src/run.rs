@@ -164,6 +164,18 @@ impl Run {
         self.kept.borrow().pieces.iter().flat_map(|(_, piece)| piece.bytes.to_vec()).collect()
     }
 
+    /// Of a command that no worker reads: waits for output behind so many bytes of both streams. `None` at its end.
+    pub(crate) async fn output_from(&self, at: u64) -> Option<(Stream, Bytes)> {
+        let mut changes = self.kept.subscribe();
+        let kept = changes.wait_for(|kept| kept.over || kept.written.stdout + kept.written.stderr > at).await.ok()?;
+        let mut skipped = usize::try_from(at).ok()?;
+        kept.pieces.iter().find_map(|(_, piece)| {
+            let rest = (skipped < piece.bytes.len()).then(|| (piece.stream, piece.bytes.slice(skipped..)));
+            skipped = skipped.saturating_sub(piece.bytes.len());
+            rest
+        })
+    }
+
     /// P18: extends the lease.
     pub(crate) fn extend(&self, dead_by: BootTime) {
         self.lease.send_modify(|lease| {

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use longshore_engine::layers::Login;
 use longshore_engine::{
-    ContainerName, EngineError, ExecMode, HostCache, ImageId, SNAPSHOT_CHANGES_MAX, SnapshotChange, SnapshotWatch,
-    WorkerSetup,
+    Committed, ContainerName, EngineError, ExecMode, HostCache, ImageId, SNAPSHOT_CHANGES_MAX, SnapshotChange,
+    SnapshotWatch, WorkerSetup,
 };
 use longshore_protocol::process::{wall_ms, watch};
 use longshore_protocol::{SnapshotId, WorkerId};
@@ -120,6 +120,19 @@ impl State {
             self.notify(&SnapshotChange::Made(SnapshotId(reference)));
         }
         id
+    }
+
+    pub(crate) fn commit(&mut self, name: &ContainerName, snapshot: &SnapshotId) -> Result<Committed, EngineError> {
+        let container = self.container(name)?;
+        let files = container.handed_on();
+        let reserved = files.reserved_names();
+        if !reserved.is_empty() {
+            return Err(EngineError::ReservedNames { files: reserved.join(", ") });
+        }
+        let bytes = files.bytes_beyond(&container.base.files);
+        let image = container.base.child(files);
+        self.add_image(snapshot.as_str().to_owned(), image);
+        Ok(Committed { bytes: Some(bytes), note: None })
     }
 
     pub(crate) fn touch(&mut self, snapshot: &str) {

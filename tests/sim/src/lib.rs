@@ -2,7 +2,8 @@
 //! clock. One thread runs one schedule, and the seed decides everything that is random.
 //!
 //! 1. [`plan`]: a schedule as a value, with its runs, machines and faults, drawn from a seed by [`rng`].
-//! 2. [`schedule`] runs one schedule: [`fleet`] has its machines and injects faults, [`user`] submits runs.
+//! 2. [`schedule`] runs one schedule: [`fleet`] has its machines and injects faults, [`user`] submits runs, and an
+//!    [`agent`] uses sandboxes.
 //! 3. [`broker`] and [`store`] are simulated; the Engine is the worker's own fake. [`world`] has what they share: noise
 //!    and the trace.
 //! 4. [`live_checks`] checks each message and each transaction when it happens, [`checker`] the result at the end.
@@ -13,6 +14,7 @@
 
 #![allow(missing_docs, unreachable_pub, reason = "only tests use this crate")]
 
+pub mod agent;
 pub mod broker;
 pub mod checker;
 pub mod fleet;

@@ -95,6 +95,7 @@ fn start_fleet(workers: usize, dir: &Path) -> (World, SimBroker, Fleet) {
     let plan = Plan {
         seed: 1,
         runs: Vec::new(),
+        agents: Vec::new(),
         coordinators: 1,
         workers: vec![1; workers],
         image: Image::InRegistry,

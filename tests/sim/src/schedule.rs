@@ -12,13 +12,12 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use crate::broker::SimBroker;
-use crate::checker;
 use crate::fleet::Fleet;
 use crate::plan::{FAULTS_MS, Plan, RunPlan};
 use crate::rng::Rng;
 use crate::store::SimDatabase;
-use crate::user;
 use crate::world::World;
+use crate::{agent, checker, user};
 
 /// After the faults end, all runs are settled within this time. It allows for some leases, the fleet's retries with
 /// their backoffs, rebuilds of rebuilds, and the longest commands in between.
@@ -81,7 +80,8 @@ async fn simulate(plan: &Plan, dir: &Path, verbose: bool) -> Report {
     let exclusive = tokio::spawn(check_exclusive(plan.clone(), fleet.clone()));
     if !plan.is_quiet() {
         // Faults in a fleet without work find nothing, so they end with the last run.
-        until(Duration::from_millis(FAULTS_MS), async || is_settled(plan, &fleet)).await;
+        let agents_are_done = || plan.agents.is_empty() || users.iter().all(JoinHandle::is_finished);
+        until(Duration::from_millis(FAULTS_MS), async || agents_are_done() && is_settled(plan, &fleet)).await;
     }
     fleet.heal();
     check_recovery(plan, &fleet, users).await;
@@ -98,7 +98,9 @@ async fn simulate(plan: &Plan, dir: &Path, verbose: bool) -> Report {
 
 fn start_users(plan: &Plan, fleet: &Fleet) -> Vec<JoinHandle<()>> {
     let runs = plan.runs.iter().cloned().enumerate();
-    runs.map(|(nth, run)| tokio::spawn(user::submit(fleet.clone(), run, nth, plan.is_quiet()))).collect()
+    let submit = |(nth, run)| tokio::spawn(user::submit(fleet.clone(), run, nth, plan.is_quiet()));
+    let act = |(nth, own)| tokio::spawn(agent::use_sandbox(fleet.clone(), own, nth, plan.may_lose_sandboxes()));
+    runs.map(submit).chain(plan.agents.iter().cloned().enumerate().map(act)).collect()
 }
 
 fn start_faults(plan: &Plan, fleet: &Fleet) {
@@ -134,7 +136,7 @@ async fn check_recovery(plan: &Plan, fleet: &Fleet, users: Vec<JoinHandle<()>>) 
 fn is_settled(plan: &Plan, fleet: &Fleet) -> bool {
     fleet.database().read(|tables| {
         let is_done = |run: &RunPlan| tables.runs.get(&run.id).is_some_and(|run| run.done);
-        plan.runs.iter().all(is_done)
+        plan.runs.iter().all(is_done) && tables.runs.values().all(|run| run.done)
     })
 }
 

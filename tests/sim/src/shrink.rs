@@ -28,6 +28,7 @@ pub fn shrink(plan: &Plan, dir: &Path) -> Plan {
 fn candidates(plan: &Plan) -> Vec<Plan> {
     let mut candidates = Candidates { plan, all: Vec::new() };
     candidates.without_a_run();
+    candidates.with_less_in_sandboxes();
     candidates.without_a_fault();
     candidates.without_a_step();
     if plan.coordinators > 1 && !plan.faults.iter().any(|(_, fault)| fault.kind().starts_with("coordinator")) {
@@ -54,6 +55,19 @@ impl Candidates<'_> {
             self.add(|plan| {
                 plan.runs.remove(run);
             });
+        }
+    }
+
+    fn with_less_in_sandboxes(&mut self) {
+        for (agent, planned) in self.plan.agents.iter().enumerate() {
+            if self.plan.agents.len() > 1 {
+                self.add(|plan| drop(plan.agents.remove(agent)));
+            }
+            for act in 0..planned.acts.len() {
+                self.add(|plan| {
+                    plan.agents[agent].acts.remove(act);
+                });
+            }
         }
     }
 

@@ -133,6 +133,8 @@ impl Checker<'_> {
 pub fn may_stay(plan: &Plan, host: &str, snapshot: &SnapshotId) -> bool {
     let mut steps = plan.runs.iter().flat_map(|run| run.steps.iter().map(move |step| (run, step)));
     match snapshot.owner() {
+        // That of a fork which a fault has cut short goes after an hour.
+        _ if !plan.agents.is_empty() => snapshot.is_image() || !plan.is_quiet(),
         None => {
             snapshot.is_image()
                 || steps.any(|(_, step)| step.cache.is_some())

@@ -4,6 +4,7 @@ mod files;
 mod journal;
 mod logs;
 mod rows;
+mod sandboxes;
 mod sharing;
 mod steps;
 
@@ -37,6 +38,8 @@ pub fn check(plan: &Plan, tables: &Tables, world: &World) {
     };
     if let [run @ RunPlan { rows: Some(rows), .. }] = &plan.runs[..] {
         checker.check_rows(run, rows);
+    } else if !plan.agents.is_empty() {
+        checker.check_sandboxes();
     } else {
         checker.check_journal();
         checker.check_shown();
@@ -103,7 +106,7 @@ impl Checker<'_> {
                 return self.violated(format!("#{seq} cannot be replayed: {illegal}"));
             }
         }
-        for run in self.plan.runs.iter().map(|run| run.id) {
+        for run in self.tables.runs.keys().copied() {
             let shown = self.tables.run(run).map(|state| state.view);
             let replayed = core.run_view(run);
             if shown != replayed {

@@ -3,13 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use longshore_coordinator::sandboxes::SandboxConfig;
 use longshore_coordinator::{StateLocation, Tokens};
 use longshore_core::CoreConfig;
+use longshore_protocol::PoolName;
 use longshore_protocol::process::simulated::Process;
 use longshore_worker::BlobSource;
 
 use super::Fleet;
-use crate::plan::{LEASE_TICKS, TENANTS};
+use crate::plan::{ADMIN, LEASE_TICKS, TENANTS};
 
 /// A sixth of the lease (P7).
 const HEARTBEAT: Duration = Duration::from_millis(2_500);
@@ -22,7 +24,15 @@ impl Fleet {
         let store = Arc::new(self.0.database.connect(Some(process.clone())));
         let mut config =
             longshore_coordinator::Config::new("sim", StateLocation::Open(store), self.0.dir.join("blobs"));
-        config.tokens = Tokens::new(TENANTS.map(|tenant| (tenant.to_owned(), tenant.to_owned())));
+        config.tokens = Tokens::new(TENANTS.map(|tenant| (tenant.to_owned(), tenant.to_owned()))).with_admin(ADMIN);
+        config.sandboxes = self.0.has_sandboxes.then(|| SandboxConfig {
+            image: self.0.image.reference().to_owned(),
+            pool: PoolName::default(),
+            memory_bytes: 512 << 20,
+            overcommit: 1,
+            spares: 1,
+            domain: None,
+        });
         config.core = CoreConfig {
             lease_ticks: LEASE_TICKS,
             accept_deadline_ticks: LEASE_TICKS,
@@ -41,6 +51,7 @@ impl Fleet {
         config.heartbeat = HEARTBEAT;
         config.lease = Duration::from_secs(u64::from(LEASE_TICKS));
         config.orphan = ORPHAN;
+        config.dial = Some(self.dial(which));
         config.drain = Duration::from_secs(5);
         config
     }

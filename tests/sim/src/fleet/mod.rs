@@ -3,6 +3,7 @@
 
 mod configs;
 mod faults;
+mod links;
 mod storage;
 
 use std::path::PathBuf;
@@ -50,6 +51,8 @@ struct Inner {
     database: SimDatabase,
     dir: PathBuf,
     image: Image,
+    has_sandboxes: bool,
+    is_quiet: bool,
     workers: Vec<WorkerHost>,
     coordinators: Vec<Machine<Router>>,
     /// No more faults: whatever is down starts at once.
@@ -108,7 +111,20 @@ impl Fleet {
         let coordinators = (0..plan.coordinators).map(|_| Machine::default());
         let (workers, coordinators) = (workers.collect(), coordinators.collect());
         let (healed, killed) = (Mutex::default(), Notify::new());
-        Self(Arc::new(Inner { world, broker, database, dir, image: plan.image, workers, coordinators, healed, killed }))
+        let (image, has_sandboxes, is_quiet) = (plan.image, !plan.agents.is_empty(), plan.is_quiet());
+        Self(Arc::new(Inner {
+            world,
+            broker,
+            database,
+            dir,
+            image,
+            has_sandboxes,
+            is_quiet,
+            workers,
+            coordinators,
+            healed,
+            killed,
+        }))
     }
 
     /// Starts all processes, and restarts those that noise kills.
@@ -297,6 +313,10 @@ impl Fleet {
 
     pub fn image(&self) -> Image {
         self.0.image
+    }
+
+    pub fn is_quiet(&self) -> bool {
+        self.0.is_quiet
     }
 
     pub fn world(&self) -> &World {

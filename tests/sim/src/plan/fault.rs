@@ -118,7 +118,7 @@ pub enum Fault {
 }
 
 /// Every kind of fault, noise included, then what the fleet must have done at least once for the checks to mean anything.
-pub const KINDS: [&str; 49] = [
+pub const KINDS: [&str; 53] = [
     "message lost before its confirm",
     "confirm lost",
     "message repeated",
@@ -168,6 +168,10 @@ pub const KINDS: [&str; 49] = [
     "eviction allowed",
     "row opened",
     "row retried",
+    "command found again",
+    "sandbox resumed",
+    "sandbox forked",
+    "sandbox lost",
 ];
 
 impl Noise {

@@ -3,6 +3,7 @@
 //!
 //! [`shrink`]: crate::shrink
 
+mod agents;
 mod fault;
 mod pipeline;
 mod random;
@@ -13,6 +14,7 @@ use std::fmt;
 
 use longshore_protocol::{ExecutionId, RunId, StepName};
 
+pub use agents::{Act, AgentPlan, SANDBOX_SECS};
 pub use fault::{Fault, KINDS, Noise};
 pub use pipeline::{ExpectedOutput, Files};
 pub use rows::{ROW_EXIT, RowsPlan};
@@ -28,12 +30,17 @@ pub const FAULTS_MS: u64 = 32_000;
 /// Each one's name is its token too.
 pub const TENANTS: [&str; 2] = ["ours", "theirs"];
 
+/// The token of workers and of the users of sandboxes.
+pub const ADMIN: &str = "admin";
+
 /// One schedule.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The seed of all random numbers while the schedule runs.
     pub seed: u64,
     pub runs: Vec<RunPlan>,
+    /// The users of sandboxes. INVARIANT: then there are no runs.
+    pub agents: Vec<AgentPlan>,
     pub coordinators: usize,
     /// The number of slots of each worker.
     pub workers: Vec<u32>,
@@ -155,6 +162,9 @@ impl fmt::Display for Plan {
             for step in &run.steps {
                 write!(f, "\n  {step:?}")?;
             }
+        }
+        for agent in &self.agents {
+            write!(f, "\n{agent:?}")?;
         }
         if self.noise != Noise::default() {
             write!(f, "\n{:?}", self.noise)?;

@@ -3,14 +3,14 @@
 use longshore_protocol::RunId;
 use uuid::Uuid;
 
-use super::{Cache, Fault, Image, Noise, Plan, RowsPlan, RunPlan, StepPlan, StorageFault, TENANTS};
+use super::{AgentPlan, Cache, Fault, Image, Noise, Plan, RowsPlan, RunPlan, StepPlan, StorageFault, TENANTS};
 use crate::rng::Rng;
 
 /// The last fault starts before this: early enough that a lease can end.
 const LAST_FAULT_MS: u64 = 18_000;
 
-/// One schedule in so many has rows. It takes about as long as three others.
-const ROWS_EVERY: u64 = 16;
+/// One schedule in so many has rows, and another one sandboxes. Each takes about as long as three others.
+const SPECIAL_EVERY: u64 = 16;
 
 impl Plan {
     /// The plan of a seed.
@@ -25,8 +25,12 @@ impl Plan {
             1..=4 => Image::OnEachHost,
             _ => Image::InRegistry,
         };
-        let has_rows = seed % ROWS_EVERY == ROWS_EVERY - 1;
-        let runs = if has_rows { vec![RunPlan::with_rows(&mut rng)] } else { random_runs(&mut rng, fans_out) };
+        let (runs, agents) = match seed % SPECIAL_EVERY {
+            15 => (vec![RunPlan::with_rows(&mut rng)], Vec::new()),
+            // Even, so that some of them run twice.
+            6 => (Vec::new(), (0..rng.between(1, 3)).map(|_| AgentPlan::random(&mut rng)).collect()),
+            _ => (random_runs(&mut rng, fans_out), Vec::new()),
+        };
         // One schedule in eight has no faults, and one in eight a mild one. Then no step may fail because of the fleet.
         let (noise, general, storage) = match rng.below(8) {
             0 => (Noise::default(), 0, 0),
@@ -45,7 +49,7 @@ impl Plan {
             faults.push((at + 5, Fault::Delete { kind: 0 }));
         }
         faults.sort_by_key(|(at, _)| *at);
-        Self { seed, runs, coordinators, workers, image, noise, faults }
+        Self { seed, runs, agents, coordinators, workers, image, noise, faults }
     }
 }
 

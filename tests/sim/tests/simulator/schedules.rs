@@ -1,4 +1,4 @@
-//! Runs a thousand schedules with every `make test`. CI adds four thousand; `make test-sim` runs a hundred thousand.
+//! Runs a thousand schedules with every `make test`. `make test-sim` runs a hundred thousand.
 
 use longshore_sim::runner::run_all;
 

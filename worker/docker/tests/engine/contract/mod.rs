@@ -19,6 +19,7 @@ mod layers;
 mod outputs;
 mod random_resets;
 mod reuse;
+mod sandboxes;
 mod secrets;
 mod services;
 mod shells;
@@ -204,6 +205,13 @@ part!(of_services:
     ]
 );
 
+part!(of_sandboxes:
+    supervised [
+        sandboxes::p34_a_start_runs_once_and_its_output_is_kept_until_the_sandbox_ends,
+        sandboxes::p34_a_sandbox_goes_on_after_its_commit,
+    ]
+);
+
 part!(of_shells:
     both [
         shells::a_retired_container_keeps_its_files_until_it_is_destroyed,
@@ -212,7 +220,7 @@ part!(of_shells:
 
 mod of_shells_on_docker {
     tests!(
-        crate::contract::docker_kit::kit(false),
+        crate::contract::docker_kit::kit(true),
         shells::a_shell_has_the_files_of_its_container_its_input_and_an_exit_code
     );
 }
@@ -282,6 +290,7 @@ mod under_runsc {
         layers::p27_snapshots_are_described_in_the_order_of_their_use,
         host_caches::a_cache_stays_for_its_tenant_and_is_in_no_snapshot,
         shells::a_retired_container_keeps_its_files_until_it_is_destroyed,
-        shells::a_shell_has_the_files_of_its_container_its_input_and_an_exit_code
+        sandboxes::p34_a_start_runs_once_and_its_output_is_kept_until_the_sandbox_ends,
+        sandboxes::p34_a_sandbox_goes_on_after_its_commit
     );
 }
