@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
 # Compares Longshore with what people use today, on this machine, in one run. Starts RabbitMQ, two Docker Engines, Celery
-# and the Docker SDK for this run. Writes target/bench/report.json, a table, and docs/reference/benchmarks.md. Takes hours, most
+# and other clients for this run. Writes target/bench/report.json, a table, and docs/reference/benchmarks.md. Takes hours, most
 # of them for the rows `core`, `scale` and `million`. Other work on the machine changes the results.
 #
 #   bench.sh [--rows NAME,...] [--runs N]
 #   bench.sh --list
+#
+# The rows run as root in a new network namespace, so the clients reach only its loopback.
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"
@@ -12,9 +14,8 @@ set -euo pipefail
 . "$(dirname "$0")/lib/session.sh"
 cd "$root"
 
-celery_version=5.7.0
-docker_sdk_version=7.2.0
-sqlalchemy_version=2.1.9
+# Those that are measured, and one that SWE-ReX needs and does not name. pip chooses the versions of all others.
+packages='celery==5.7.0 docker==7.2.0 sqlalchemy==2.1.9 e2b==2.68.0 swe-rex==1.4.0 aiohttp'
 
 bench=$target/bench
 services=$bench/services
@@ -27,16 +28,14 @@ stop() {
     if [ "$1" != 0 ]; then say "ended with $1; the services' logs are in $services/log"; fi
 }
 
-# Fixes the versions of the three packages that are measured. pip chooses those of their dependencies.
 make_venv() {
-    local wanted="celery==$celery_version docker==$docker_sdk_version sqlalchemy==$sqlalchemy_version"
-    [ "$(cat "$venv/wanted" 2>/dev/null)" != "$wanted" ] || return 0
-    say "creating a Python environment in $venv with $wanted"
+    [ "$(cat "$venv/wanted" 2>/dev/null)" != "$packages" ] || return 0
+    say "creating a Python environment in $venv with $packages"
     rm -rf "$venv"
     in_group python3 -m venv "$venv"
     # shellcheck disable=SC2086  # a list of packages
-    in_group "$venv/bin/pip" install --quiet --disable-pip-version-check $wanted
-    echo "$wanted" >"$venv/wanted"
+    in_group "$venv/bin/pip" install --quiet --disable-pip-version-check $packages
+    echo "$packages" >"$venv/wanted"
 }
 
 # Builds the simulator, which only the row `scale` needs, separately: its features must not be in the measured binary.
@@ -45,9 +44,30 @@ build() {
     [[ " $* " == *' --rows '* && "$*" != *scale* ]] || in_group cargo build --profile dist --locked -p longshore-sim
 }
 
+# inside ARGUMENTS...: within the namespace.
+inside() {
+    at_exit stop
+    ip link set lo up
+    say "starting RabbitMQ and two Docker Engines in $services"
+    export GOGC=100 # Docker as users have it
+    "$root/scripts/services.sh" up "$services" --only rabbitmq,docker-1,docker-2 --while "$LONGSHORE_BENCH_CALLER" 8>&-
+    load_env "$services/env"
+    DOCKER_HOST=$LONGSHORE_TEST_DOCKER_1 "$root/scripts/base-image.sh" test
+
+    # The fleets' state and spools must be on a disk, and /tmp may be in memory.
+    mkdir -p "$bench/tmp"
+    export TMPDIR=$bench/tmp DO_NOT_TRACK=1 OTEL_SDK_DISABLED=true
+    unset {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY
+    LONGSHORE_BENCH_DOCKER=$(docker_path)
+    export LONGSHORE_BENCH_DOCKER LONGSHORE_BENCH_VENV=$venv LONGSHORE_BENCH_WEB_VENV=$cache/web
+    ulimit -Sn "$(ulimit -Hn)" # the row `submits` has a thousand connections
+    in_group "$target/dist/longshore-bench" "$@"
+}
+
 # ---- command line -----------------------------------------------------------------------
 
 case " $* " in
+    ' --inside '*) inside "${@:2}"; exit ;;
     *' --list '*)
         build --rows none
         exec "$target/dist/longshore-bench" --list
@@ -57,23 +77,11 @@ esac
 [[ ! ${LONGSHORE_TEST_BINARY:-} || " $* " == *' --rows '* ]] ||
     die "with LONGSHORE_TEST_BINARY, name the rows: a full run writes docs/reference/benchmarks.md"
 "$root/scripts/setup.sh" bench
-mkdir -p "$bench/tmp"
+mkdir -p "$bench"
 only_one "$bench/lock" "a benchmark"
-at_exit stop
-
+at_exit true # ends a build that is interrupted
 build "$@"
 make_venv
-say "starting RabbitMQ and two Docker Engines in $services"
-export GOGC=100 # Docker as users have it
-"$root/scripts/services.sh" up "$services" --only rabbitmq,docker-1,docker-2 --while $$ 8>&-
-load_env "$services/env"
-DOCKER_HOST=$LONGSHORE_TEST_DOCKER_1 "$root/scripts/base-image.sh" test
-
-# The fleets' state and spools must be on a disk, and /tmp may be in memory.
-export TMPDIR=$bench/tmp
 # Another binary, such as an older release, may be measured in its place.
-export LONGSHORE_TEST_BINARY=${LONGSHORE_TEST_BINARY:-$target/dist/longshore}
-LONGSHORE_BENCH_DOCKER=$(docker_path)
-export LONGSHORE_BENCH_DOCKER LONGSHORE_BENCH_VENV=$venv LONGSHORE_BENCH_WEB_VENV=$cache/web
-ulimit -Sn "$(ulimit -Hn)" # the row `submits` has a thousand connections
-in_group "$target/dist/longshore-bench" "$@"
+as_root env "PATH=$PATH" "HOME=$HOME" "LONGSHORE_BENCH_CALLER=$$" "CARGO_TARGET_DIR=$target" "XDG_CACHE_HOME=${cache%/*}" \
+    "LONGSHORE_TEST_BINARY=${LONGSHORE_TEST_BINARY:-$target/dist/longshore}" unshare --net "$root/scripts/bench.sh" --inside "$@"

@@ -28,7 +28,7 @@ pub(crate) struct Testbed {
     pub(crate) amqp: String,
     /// The `docker` program that came with the Engine.
     pub(crate) docker: String,
-    /// Python with Celery and the Docker SDK.
+    /// Python with Celery, SWE-ReX, and the SDKs of Docker and E2B.
     pub(crate) venv: PathBuf,
     /// Python with Playwright.
     pub(crate) web_venv: PathBuf,
@@ -136,7 +136,9 @@ impl Testbed {
             ])
             .await?;
         let python = output_of(Command::new(self.venv.join("bin/pip")).args(["freeze"])).await?;
-        let measured = |line: &&str| ["celery==", "docker==", "SQLAlchemy=="].iter().any(|name| line.starts_with(name));
+        let measured = |line: &&str| {
+            ["celery==", "docker==", "e2b==", "SQLAlchemy==", "swe-rex=="].iter().any(|name| line.starts_with(name))
+        };
         let python: Vec<&str> = python.lines().filter(measured).collect();
         let broker = output_of(Command::new("dpkg-query").args(["-W", "-f", "${Version}", "rabbitmq-server"])).await;
         Ok(format!(

@@ -21,6 +21,7 @@ mod outputs;
 mod page;
 mod rerun;
 mod run;
+mod sandboxes;
 mod scale;
 mod start;
 mod submits;
@@ -62,6 +63,8 @@ pub(crate) enum Name {
     Submits,
     Batch,
     Download,
+    Sandboxes,
+    IdleSandboxes,
 }
 
 impl Name {
@@ -107,6 +110,8 @@ impl Name {
             Self::Submits => submits::Submits::FIGURES,
             Self::Batch => batch::Batch::FIGURES,
             Self::Download => download::Download::FIGURES,
+            Self::Sandboxes => sandboxes::Sandboxes::FIGURES,
+            Self::IdleSandboxes => sandboxes::IdleSandboxes::FIGURES,
         }
     }
 
@@ -140,6 +145,8 @@ impl Name {
             Self::Submits => measure::<submits::Submits>(testbed, runs).await,
             Self::Batch => measure::<batch::Batch>(testbed, runs).await,
             Self::Download => measure::<download::Download>(testbed, runs).await,
+            Self::Sandboxes => measure::<sandboxes::Sandboxes>(testbed, runs).await,
+            Self::IdleSandboxes => measure::<sandboxes::IdleSandboxes>(testbed, runs).await,
         }
     }
 }

@@ -1,0 +1,167 @@
+//! Sandboxes by E2B's Python SDK, and containers by Docker's (`sandboxes.py`).
+
+use longshore_tests::Fleet;
+use tokio::process::Command;
+
+use crate::failure::Result;
+use crate::figure::{Figure, Goal};
+use crate::measure::Row;
+use crate::testbed::{self, Testbed, path_str};
+
+/// Has bash and Python.
+const IMAGE: &str = "longshore-test/sandbox:latest";
+
+const IDLE_COUNT: &str = "300";
+
+const SETTINGS: &str = "both sides in Python, with `bash -l -c`, a limit of 512 MiB and no network";
+
+pub(crate) struct Sandboxes(Clients);
+
+pub(crate) struct IdleSandboxes {
+    clients: Clients,
+    /// For the baseline: an Engine that has not grown by our containers.
+    second: Testbed,
+    /// The ms of a command in the only sandbox, from the last run.
+    alone: f64,
+}
+
+struct Clients {
+    testbed: Testbed,
+    fleet: Fleet,
+}
+
+const fn ms(name: &'static str, title: &'static str, baseline: &'static str, ratio_max: f64) -> Figure {
+    Figure { name, title, unit: "ms", baseline, goal: Goal::RatioAtMost(ratio_max), limit: None }
+}
+
+impl Row for Sandboxes {
+    const FIGURES: &'static [Figure] = &[
+        ms(
+            "sandbox-command",
+            "a command in a sandbox, until its exit code is back",
+            "the Docker SDK's `exec_run`",
+            0.2,
+        ),
+        ms("sandbox-command-rex", "the same command", "SWE-ReX's `execute`", 1.0),
+        ms(
+            "sandbox-start-spare",
+            "from `create` to the first output, with a template in use",
+            "the Docker SDK's `run`",
+            0.2,
+        ),
+        ms("sandbox-start-new", "the same with a template that is not in use", "the Docker SDK's `run`", 1.2),
+        ms(
+            "sandbox-fork",
+            "a fork into 8 with 10 MB of files, until each has printed",
+            "`commit`, and 8 times `run` at once",
+            0.7,
+        ),
+        ms("sandbox-file-in", "100 MB into a sandbox", "`put_archive`, which `docker cp` uses", 1.5),
+        ms("sandbox-file-out", "100 MB out of a sandbox", "`get_archive`, which `docker cp` uses", 1.5),
+    ];
+
+    async fn set_up(testbed: &Testbed) -> Result<Self> {
+        testbed.work_dir("sandboxes")?;
+        Clients::start(testbed, &[]).await.map(Self)
+    }
+
+    async fn ours(&mut self) -> Result<Vec<f64>> {
+        self.work("ours").await
+    }
+
+    async fn baseline(&mut self) -> Result<Vec<f64>> {
+        let mut figures = self.work("docker").await?;
+        figures.splice(1..2, self.0.run(&["rex", "-", IMAGE]).await?);
+        Ok(figures)
+    }
+
+    fn settings(&self) -> String {
+        format!(
+            "{SETTINGS}; medians of 50 commands, and of 5 starts that are 2 s apart; SWE-ReX has a port, and the host's `/usr`"
+        )
+    }
+
+    async fn finish(self) -> Result<()> {
+        testbed::stop(self.0.fleet).await;
+        Ok(())
+    }
+}
+
+impl Sandboxes {
+    async fn work(&self, side: &str) -> Result<Vec<f64>> {
+        self.0.run(&[side, "work", IMAGE, path_str(&self.0.testbed.dir.join("work/sandboxes"))?]).await
+    }
+}
+
+impl Row for IdleSandboxes {
+    const FIGURES: &'static [Figure] = &[
+        Figure {
+            name: "sandbox-idle-memory",
+            title: "memory for each of 300 idle sandboxes, in all processes of the host",
+            unit: "MiB",
+            baseline: "a container that sleeps",
+            goal: Goal::Shown,
+            limit: None,
+        },
+        ms("sandbox-idle-command", "a command in one of them", "the same in the only sandbox", 1.5),
+    ];
+
+    const IS_LONG: bool = true;
+
+    async fn set_up(testbed: &Testbed) -> Result<Self> {
+        let clients = Clients::start(testbed, &["--sandbox-overcommit", "32", "--sandbox-spares", "0"]).await?;
+        let second = testbed.second().await?;
+        make_image(&second).await?;
+        Ok(Self { clients, second, alone: f64::NAN })
+    }
+
+    async fn ours(&mut self) -> Result<Vec<f64>> {
+        let mut figures = self.clients.run(&["ours", "idle", IMAGE, IDLE_COUNT]).await?;
+        self.alone = figures.pop().unwrap_or(f64::NAN);
+        Ok(figures)
+    }
+
+    async fn baseline(&mut self) -> Result<Vec<f64>> {
+        let figures = self.clients.run_on(&self.second, &["docker", "idle", IMAGE, IDLE_COUNT]).await?;
+        Ok(figures.into_iter().take(1).chain([self.alone]).collect())
+    }
+
+    fn settings(&self) -> String {
+        format!("{SETTINGS}; shared pages count once, and the kernel's own memory not at all")
+    }
+
+    async fn finish(self) -> Result<()> {
+        testbed::stop(self.clients.fleet).await;
+        Ok(())
+    }
+}
+
+impl Clients {
+    async fn start(testbed: &Testbed, flags: &[&str]) -> Result<Self> {
+        make_image(testbed).await?;
+        Ok(Self { testbed: testbed.clone(), fleet: testbed.fleet(4).coordinator_args(flags).start().await })
+    }
+
+    async fn run(&self, args: &[&str]) -> Result<Vec<f64>> {
+        self.run_on(&self.testbed, args).await
+    }
+
+    /// The numbers in the last line of `sandboxes.py`.
+    async fn run_on(&self, testbed: &Testbed, args: &[&str]) -> Result<Vec<f64>> {
+        let fleet = &self.fleet;
+        // SWE-ReX connects to a port that the Engine publishes.
+        let network = if args[0] == "rex" { testbed.engine_pid } else { std::process::id() };
+        let mut python = Command::new("nsenter");
+        python.args(["--net", "--target", &network.to_string()]).arg(testbed.venv.join("bin/python"));
+        python.arg(Testbed::sources().join("sandboxes.py")).args(args).kill_on_drop(true);
+        python.env("E2B_API_URL", fleet.url("/e2b")).env("E2B_SANDBOX_URL", fleet.url("/e2b/sandbox"));
+        python.env("E2B_API_KEY", "e2b_00").env("DOCKER_HOST", &testbed.engine);
+        let printed = testbed::output_of(&mut python).await?;
+        printed.lines().last().unwrap_or_default().split(' ').map(|number| Ok(number.parse()?)).collect()
+    }
+}
+
+async fn make_image(testbed: &Testbed) -> Result<()> {
+    let mut image = Command::new(longshore_tests::services::root().join("scripts/base-image.sh"));
+    testbed::output_of(image.args(["sandbox", IMAGE]).env("DOCKER_HOST", &testbed.engine)).await.map(drop)
+}

@@ -1,0 +1,201 @@
+"""Uses sandboxes by E2B's SDK, or containers by Docker's, and prints figures. Neither side has a network.
+
+sandboxes.py ours|docker work IMAGE DIRECTORY   ms: a command (twice), two kinds of start, a fork, a file in and out
+sandboxes.py ours|docker idle IMAGE COUNT       MiB for each idle one; ms of a command beside them, and alone
+sandboxes.py rex - IMAGE                        ms of a command by SWE-ReX
+"""
+
+import asyncio
+import os
+import statistics
+import sys
+import tarfile
+import time
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import docker
+from e2b import Sandbox
+
+# As E2B's SDK sends each command.
+SHELL = ["/bin/bash", "-l", "-c"]
+COMMANDS, STARTS, FORKS, FILE_BYTES = 50, 5, 8, 100_000_000
+
+# An agent waits for its model at least so long. What a removal or a start of spares still does is over by then.
+REST_S = 1
+
+engine = docker.from_env()
+
+
+class Ours:
+    """Each method returns once the first output has come."""
+
+    def start(self, image):
+        return self.greeted(Sandbox.create(image, timeout=3600, allow_internet_access=False))
+
+    def greeted(self, box):
+        self.run(box, "echo hello")
+        return box
+
+    def run(self, box, command):
+        return box.commands.run(command).stdout
+
+    def fork(self, box):
+        with ThreadPoolExecutor(FORKS) as pool:
+            return list(pool.map(self.greeted, box.fork(count=FORKS)))
+
+    def put(self, box, file):
+        with file.open("rb") as source:
+            box.files.write("/tmp/large", source)
+
+    def get(self, box, file):
+        with file.open("wb") as target:
+            target.writelines(box.files.read("/tmp/large", format="stream"))
+
+    def remove(self, box):
+        box.kill()
+
+
+class Docker:
+    def start(self, image):
+        command = [*SHELL, "echo hello; exec sleep 3600"]
+        container = engine.containers.run(image, command, detach=True, network_mode="none", mem_limit="512m")
+        output = container.logs(stream=True)
+        next(output)
+        output.close()
+        return container
+
+    def run(self, container, command):
+        return container.exec_run([*SHELL, command]).output.decode()
+
+    def fork(self, container):
+        with ThreadPoolExecutor(FORKS) as pool:
+            return list(pool.map(self.start, [container.commit().id] * FORKS))
+
+    def put(self, container, file):
+        with file.with_suffix(".tar").open("rb") as source:
+            container.put_archive("/tmp", source)
+
+    def get(self, container, file):
+        with file.open("wb") as target:
+            target.writelines(container.get_archive("/tmp/large")[0])
+
+    def remove(self, container):
+        container.remove(force=True)
+
+
+def timed(work, *args):
+    """Its ms, and its result."""
+    began = time.perf_counter()
+    result = work(*args)
+    return (time.perf_counter() - began) * 1000, result
+
+
+def command_ms(side, box):
+    runs = [timed(side.run, box, "echo hello") for _ in range(COMMANDS)]
+    assert {output for _, output in runs} == {"hello\n"}
+    return statistics.median(ms for ms, _ in runs)
+
+
+def start_ms(side, names):
+    def once(name):
+        time.sleep(REST_S)
+        ms, box = timed(side.start, name)
+        time.sleep(REST_S)
+        side.remove(box)
+        return ms
+
+    return statistics.median(map(once, names))
+
+
+def renamed(image):
+    """A template that nobody has asked for."""
+    name = f"longshore-bench/new:{uuid.uuid4().hex}"
+    engine.images.get(image).tag(name)
+    return name
+
+
+def large_file(folder):
+    """Its archive is made beforehand, so Docker's side does not pay for that."""
+    file = folder / "large"
+    if not file.exists():
+        file.write_bytes(os.urandom(FILE_BYTES))
+        with tarfile.open(file.with_suffix(".tar"), "w") as archive:
+            archive.add(file, "large")
+    return file
+
+
+def work(side, image, folder):
+    # From the second time on, a template is in use.
+    side.remove(side.start(image))
+    box = side.start(image)
+    in_use, new = start_ms(side, [image] * STARTS), start_ms(side, [renamed(image) for _ in range(STARTS)])
+    time.sleep(REST_S)
+    command = command_ms(side, box)
+
+    side.run(box, "for n in $(seq 100); do head -c 100000 /dev/urandom >/tmp/$n; done")
+    fork, forks = timed(side.fork, box)
+    assert [side.run(it, "wc -c </tmp/100") for it in forks] == ["100000\n"] * FORKS
+    list(map(side.remove, forks))
+    time.sleep(REST_S)
+
+    file, copy = large_file(Path(folder)), Path(folder) / "copy"
+    put, get = timed(side.put, box, file)[0], timed(side.get, box, copy)[0]
+    assert copy.stat().st_size >= FILE_BYTES
+    copy.unlink()
+    side.remove(box)
+    return command, command, in_use, new, fork, put, get
+
+
+def memory_mib():
+    """Of all processes but this one. Shared pages count once."""
+    kib = 0
+    for file in Path("/proc").glob("[0-9]*/smaps_rollup"):
+        try:
+            lines = file.read_text().splitlines() if file.parent.name != str(os.getpid()) else []
+        except OSError:
+            continue  # it has ended, or is the kernel's
+        kib += sum(int(line.split()[1]) for line in lines if line.startswith("Pss:"))
+    return kib / 1024
+
+
+def idle(side, image, count):
+    box = side.start(image)
+    command_ms(side, box)
+    time.sleep(10 * REST_S)
+    alone, before = command_ms(side, box), memory_mib()
+    with ThreadPoolExecutor(4) as pool:
+        others = list(pool.map(side.start, [image] * (int(count) - 1)))
+        time.sleep(10 * REST_S)
+        each, beside = (memory_mib() - before) / len(others), command_ms(side, box)
+        list(pool.map(side.remove, [box, *others]))
+    while len(engine.api.containers(all=True)) > len(others) / 20:
+        time.sleep(REST_S)
+    return each, beside, alone
+
+
+async def rex_ms(image):
+    from swerex.deployment.docker import DockerDeployment
+    from swerex.runtime.abstract import Command
+
+    # Its server needs a Python with its packages, and so gets this one.
+    shared = [f"--volume={path}:{path}:ro" for path in {"/usr", sys.base_prefix, sys.prefix}]
+    flags = [*shared, "--user=0", f"--env=PATH={sys.prefix}/bin:/usr/bin:/bin"]
+    deployment = DockerDeployment(image=image, pull="never", docker_args=flags)
+    await deployment.start()
+    times = []
+    for _ in range(COMMANDS):
+        began = time.perf_counter()
+        answer = await deployment.runtime.execute(Command(command=[*SHELL, "echo hello"]))
+        times.append((time.perf_counter() - began) * 1000)
+        assert answer.stdout == "hello\n"
+    await deployment.stop()
+    return statistics.median(times)
+
+
+who, what, *arguments = sys.argv[1:]
+if who == "rex":
+    print(asyncio.run(rex_ms(*arguments)))
+else:
+    print(*{"work": work, "idle": idle}[what]({"ours": Ours, "docker": Docker}[who](), *arguments))
