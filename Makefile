@@ -1,7 +1,7 @@
 # The commands for developers. Each says what it installs first, can be repeated, and leaves nothing running.
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all test-chaos test-fleet test-web test-security test-sandboxes test-inspect fuzz test-charts test-cluster test-dashboards test-platforms test-kernel test-compose test-packages package test-sim test-released bench lint fmt clean-services
+.PHONY: help build demo test test-all test-chaos test-fleet test-web test-security test-sandboxes test-harnesses fuzz test-charts test-cluster test-dashboards test-platforms test-kernel test-compose test-packages package test-sim test-released bench lint fmt clean-services
 
 help: ## this list
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -34,8 +34,8 @@ test-security: ## tries each promise of docs/security.md, and prints a table of 
 test-sandboxes: ## E2B's Python SDK, the oldest and the newest that is served, against a fleet that is killed in parts
 	@scripts/test-sandboxes.sh
 
-test-inspect: ## the provider for Inspect: its types, Inspect's own checks, and the example on two hosts
-	@scripts/test-sandboxes.sh inspect
+test-harnesses: ## Inspect's own checks, the examples of Inspect and Harbor on two hosts, and E2B's SDK for JavaScript
+	@scripts/test-sandboxes.sh harnesses
 
 fuzz: ## ten minutes of libFuzzer for each of our parsers; FOR=60 TARGETS=proxy,rows runs less
 	@scripts/fuzz.sh $(or $(FOR),600) $(TARGETS)
@@ -70,10 +70,10 @@ test-sim: ## 100,000 random schedules of faults in the simulator; SEED=n shows o
 test-released: ## the workers, clients and stored state of all releases with today's program
 	@scripts/test-released.sh
 
-bench: ## compares Longshore with Celery, BuildKit and docker; ROWS=chain10,idle RUNS=5
+bench: ## compares Longshore with Celery, BuildKit, SWE-ReX and docker; ROWS=chain10,idle RUNS=5
 	@scripts/bench.sh $(if $(ROWS),--rows $(ROWS)) $(if $(RUNS),--runs $(RUNS))
 
-lint: ## rustfmt, clippy, cargo-deny, shellcheck, Biome and Ruff, as in CI
+lint: ## rustfmt, clippy, cargo-deny, shellcheck, Biome, Ruff and mypy, as in CI
 	@scripts/lint.sh
 
 fmt: ## formats the Rust code

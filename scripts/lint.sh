@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs fmt, clippy, shellcheck, Biome, Ruff and cargo deny. Advisories need a database from the network. Without it the
+# Runs fmt, clippy, shellcheck, Biome, Ruff, mypy and cargo deny. Advisories need a database from the network. Without it the
 # last line says so, and CI_ADVISORIES=required makes this fail.
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
@@ -62,7 +62,7 @@ breaches_apply() {
 # or repeat them. The code for a real Engine is not simulated.
 simulated_sources() {
     local found
-    found=$(find worker/{src,engine/src} coordinator/core/src coordinator/src/{driver,logs,coordinator.rs,shared_dir.rs} \
+    found=$(find worker/{src,engine/src} coordinator/core/src coordinator/src/{driver,logs,sandboxes,e2b,coordinator.rs,shared_dir.rs} \
         -name '*.rs' ! -name '*tests.rs' -exec awk '
             FNR == 1 { live = 1 }
             /#\[cfg\(test\)\]/ { live = 0 }
@@ -84,6 +84,7 @@ shellcheck -x -a scripts/*.sh .ci/run ./*/tests/*/make.sh
 biome ci --error-on-warnings
 ruff check --quiet
 ruff format --check --quiet
+(cd integrations/inspect && "$cache/sandboxes-inspect/bin/mypy" --cache-dir "$cache/sandboxes-inspect/mypy-cache" longshore_inspect)
 cargo deny --color never check --hide-inclusion-graph bans licenses sources
 { set +x; } 2>/dev/null
 simulated_sources

@@ -14,7 +14,8 @@
 #                    what demo needs, gVisor, the tools that fetch packages, and the Python packages of tests/security
 #   setup.sh sandboxes
 #                    what demo needs, what the image `base` is made of, and the Python packages of tests/sandboxes
-#   setup.sh inspect Inspect, mypy, and our provider
+#   setup.sh harnesses
+#                    Inspect with our provider, Harbor, and E2B's SDK for JavaScript. Needs Node 20, and Python 3.12 or micromamba
 #   setup.sh fuzz    a C++ compiler for libFuzzer
 #   setup.sh charts, setup.sh dashboards
 #                    what demo needs, postgres, prometheus, the Python packages of that suite, and helm and moto for charts
@@ -24,7 +25,7 @@
 #   setup.sh package cargo-deb
 #   setup.sh packages
 #                    that, what demo needs, and systemd-analyze
-#   setup.sh lint    rustfmt, clippy, shellcheck, cargo-deny, Biome, Ruff
+#   setup.sh lint    rustfmt, clippy, shellcheck, cargo-deny, Biome, Ruff, and mypy with what our provider imports
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"
@@ -71,20 +72,20 @@ have curl           | curl
 END
     if [[ $1 =~ ^(test|chaos|fleet|charts|dashboards|compose)$ ]]; then echo 'have_postgres       | postgresql'; fi
     if [[ $1 =~ ^(test|fleet|bench|compose)$ ]]; then echo 'have docker-registry| docker-registry'; fi
-    if [[ $1 =~ ^(test|fleet|bench|web|security|sandboxes|charts|dashboards)$ ]]; then echo 'python_venv         | python3-venv'; fi
+    if [[ $1 =~ ^(test|chaos|fleet|bench|web|security|sandboxes|charts|dashboards)$ ]]; then echo 'python_venv         | python3-venv'; fi
     if [[ $1 =~ ^(bench|web)$ ]]; then echo 'have chromium       | chromium fonts-dejavu-core'; fi
     if [[ $1 =~ ^(bench|web)$ ]]; then echo 'have nginx          | nginx'; fi
     if [[ $1 =~ ^(test|bench|web|security|charts)$ ]]; then echo 'have openssl        | openssl'; fi
-    if [[ $1 =~ ^(test|bench|web|security|sandboxes)$ ]]; then echo 'have git            | git'; fi
+    if [[ $1 =~ ^(test|chaos|bench|web|security|sandboxes)$ ]]; then echo 'have git            | git'; fi
     if [[ $1 =~ ^(charts|dashboards|compose)$ ]]; then echo 'have prometheus     | prometheus'; fi
     if [ "$1" = packages ]; then echo 'have systemd-analyze| systemd'; fi
     if [ "$1" = kernel ]; then printf '%s\n' 'have qemu-system-x86_64 | qemu-system-x86' 'have mke2fs | e2fsprogs'; fi
     if [ "$1" = test ]; then echo 'have pgbouncer      | pgbouncer'; fi
-    if [ "$1" = sandboxes ]; then echo 'have pgrep          | procps'; fi
+    if [[ $1 =~ ^(chaos|bench|sandboxes)$ ]]; then echo 'have pgrep          | procps'; fi
     if [ "$1" = security ]; then echo 'have mke2fs         | e2fsprogs'; fi
-    if [[ $1 =~ ^(test|security)$ ]]; then echo 'have runsc          | runsc'; fi
+    if [[ $1 =~ ^(test|security|sandboxes)$ ]]; then echo 'have runsc          | runsc'; fi
     if [[ $1 =~ ^(bench|security)$ ]]; then echo 'have npm            | npm'; fi
-    if [[ $1 =~ ^(bench|security|sandboxes)$ ]]; then cat <<'END'
+    if [[ $1 =~ ^(chaos|bench|security|sandboxes)$ ]]; then cat <<'END'
 have sudo           | sudo
 ls /usr/share/python-wheels/pip-* | python3-venv
 END
@@ -322,9 +323,31 @@ install_python_packages() {
     local venv=$cache/$1${2:+-$2} wanted=$root/tests/$1/requirements${2:+-$2}.txt
     if cmp -s "$wanted" "$venv/wanted"; then return; fi
     say "installing the packages of $wanted from PyPI into $venv"
-    python3 -m venv --clear "$venv"
+    "${python:-python3}" -m venv --clear "$venv"
     "$venv/bin/pip" install --quiet --disable-pip-version-check --no-compile --requirement "$wanted"
     cp "$wanted" "$venv/wanted"
+}
+
+# It needs a newer Python than Debian 12 has.
+install_harbor() {
+    local python
+    for python in python3 python3.1{2,3,4} "$cache/python-3.12/bin/python3"; do
+        if "$python" -c 'import sys; sys.exit(sys.version_info < (3, 12))' 2>/dev/null; then break; fi
+    done
+    if ! have "$python"; then
+        have micromamba || die "Harbor needs Python 3.12: install it, or micromamba"
+        say "installing Python 3.12 from conda-forge into $cache/python-3.12"
+        micromamba create --quiet --yes --prefix "$cache/python-3.12" --channel conda-forge python=3.12
+    fi
+    install_python_packages sandboxes harbor
+}
+
+install_javascript_sdk() {
+    local dir=$cache/sandboxes-javascript version=2.62.1
+    if grep -qs "\"version\": \"$version\"" "$dir/node_modules/e2b/package.json"; then return; fi
+    have npm || die "E2B's SDK for JavaScript needs Node 20 and npm"
+    say "installing e2b $version from npm into $dir"
+    npm install --silent --no-audit --no-fund --engine-strict --prefix "$dir" "e2b@$version"
 }
 
 # They check the page's scripts and the tests in Python.
@@ -360,7 +383,9 @@ case ${1:-} in
         if [ "$1" = compose ]; then install_docker_plugins; fi
         if [ "$1" = packages ]; then install_cargo_deb; fi
         ;;
-    inspect)
+    harnesses)
+        install_harbor
+        install_javascript_sdk
         install_python_packages sandboxes inspect
         "$cache/sandboxes-inspect/bin/pip" install --quiet --disable-pip-version-check --no-deps --force-reinstall \
             "$root/integrations/inspect"
@@ -384,6 +409,7 @@ case ${1:-} in
         install_rust_components
         install_cargo_deny
         install_web_linters
+        install_python_packages sandboxes inspect
         ;;
     *) usage ;;
 esac

@@ -11,7 +11,7 @@ set -euo pipefail
 cd "$root"
 
 # Each line is a suite, and its arguments for make. It begins with its lane: "-" runs first, then the others side by
-# side. Their suites mostly wait, and the simulator fills the waits. A name means the same in both tiers.
+# side. Their suites mostly wait. A name means the same in both tiers.
 short() {
     cat <<'END'
 - lint             lint
@@ -21,8 +21,6 @@ short() {
 2 platforms-short  test-platforms ROWS=short
 2 fleet-short      test-fleet ROWS=short
 3 security         test-security
-3 inspect          test-inspect
-4 sim-short        test-sim ROWS=short
 END
 }
 
@@ -32,7 +30,7 @@ all() {
 - test        test
 - web         test-web
 - security    test-security
-- inspect     test-inspect
+- harnesses   test-harnesses
 - dashboards  test-dashboards
 - released    test-released
 - cluster     test-cluster
@@ -103,7 +101,7 @@ interrupt() {
 # Mostly downloads, which need not wait for their suites. If one fails, its suite tries again and says so.
 install_ahead() {
     local profile
-    for profile in test charts sandboxes inspect dashboards web fleet; do scripts/setup.sh "$profile"; done
+    for profile in test charts sandboxes dashboards web fleet; do scripts/setup.sh "$profile"; done
     scripts/base-image.sh debian-cc-files
     scripts/debian-root.sh trixie true
 }

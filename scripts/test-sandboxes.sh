@@ -2,7 +2,7 @@
 # Uses sandboxes with E2B's Python SDK and with `longshore sandbox`, also while parts of the fleet are killed. Then once
 # more with the oldest SDK that is served. Arguments go to pytest, and then the oldest does not run.
 #
-#   test-sandboxes.sh inspect   instead: the provider for Inspect
+#   test-sandboxes.sh harnesses   instead: Inspect with our provider, Harbor, and the SDK for JavaScript
 #
 # Everything runs in a new network namespace: the SDK reaches only its loopback.
 set -euo pipefail
@@ -15,7 +15,7 @@ set -euo pipefail
 
 if [ "${1:-}" != --inside ]; then
     "$root/scripts/setup.sh" sandboxes
-    if [ "${1:-}" = inspect ]; then "$root/scripts/setup.sh" inspect; fi
+    if [ "${1:-}" = harnesses ]; then "$root/scripts/setup.sh" harnesses; fi
     binary=$(test_binary)
     as_root env "PATH=$PATH" "CARGO_TARGET_DIR=$target" "XDG_CACHE_HOME=${cache%/*}" "LONGSHORE_TEST_BINARY=$binary" \
         unshare --net "$root/scripts/test-sandboxes.sh" --inside "$@"
@@ -29,8 +29,9 @@ start_services sandboxes rabbitmq,docker-1,docker-2
 for engine in "$LONGSHORE_TEST_DOCKER_1" "$LONGSHORE_TEST_DOCKER_2"; do
     DOCKER_HOST=$engine "$root/scripts/base-image.sh" sandbox longshore-test/sandbox:latest
 done
-if [ "${1:-}" = inspect ]; then
-    pytest_of sandboxes-inspect --asyncio-mode auto tests/sandboxes/with_inspect.py "${@:2}"
+if [ "${1:-}" = harnesses ]; then
+    export HARBOR=$cache/sandboxes-harbor/bin/harbor NODE_PATH=$cache/sandboxes-javascript/node_modules
+    pytest_of sandboxes-inspect --asyncio-mode auto tests/sandboxes/with_*.py "${@:2}"
 else
     pytest_of sandboxes tests/sandboxes "$@"
     [ $# -gt 0 ] || pytest_of sandboxes-oldest tests/sandboxes/test_{life,commands,files,templates}.py

@@ -1,4 +1,4 @@
-"""The provider for Inspect: its types, Inspect's own checks, and the example. `make test-inspect` runs it."""
+"""The provider for Inspect: Inspect's own checks, and the example. `make test-harnesses` runs it."""
 
 import os
 import subprocess
@@ -7,14 +7,12 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
-from conftest import BASE, SECOND_ENGINE
-from harness import ADMIN, ENGINE, ROOT
+from conftest import BASE
+from harness import ADMIN, ROOT
 from inspect_ai.log import read_eval_log
 from inspect_ai.util._sandbox.self_check import *  # noqa: F403
 from longshore_inspect import LongshoreEnvironment
 from longshore_inspect.config import Setup, Source, read
-
-PACKAGE = ROOT / "integrations/inspect"
 
 # The other checks make files and users as the default user, so they need root.
 NOT_FOR_ROOT = ("_not_allowed", "_without_permissions")
@@ -27,11 +25,6 @@ async def sandbox_env(fleet, request, tmp_path):
     made = await LongshoreEnvironment.sample_init("checks", str(tmp_path / "compose.yaml"), {})
     yield made["default"]
     await LongshoreEnvironment.sample_cleanup("checks", None, made, False)
-
-
-def test_its_types_hold():
-    command = [sys.executable, "-m", "mypy", "--cache-dir", Path(sys.prefix) / "mypy-cache", "longshore_inspect"]
-    subprocess.run(command, cwd=PACKAGE, check=True)
 
 
 def compose(tmp_path, text, **metadata):
@@ -68,12 +61,7 @@ def test_a_compose_file_that_cannot_be_served_is_refused(tmp_path, services, wor
         compose(tmp_path, f"services: {services}")
 
 
-def test_the_example_scores_one_on_two_hosts_and_nothing_without_its_solution(new_fleet, tmp_path):
-    fleet = new_fleet("--sandbox-overcommit", 4)
-    for name, engine in [("near", ENGINE), ("far", SECOND_ENGINE)]:
-        subprocess.run(["docker", "--host", engine, "tag", BASE, "python:3.11-slim"], check=True)
-        fleet.start_worker(name, "--docker", engine, "--host-memory", "4GiB")
-
+def test_the_example_scores_one_on_two_hosts_and_nothing_without_its_solution(two_hosts, tmp_path):
     def accuracy(solve):
         command = [Path(sys.executable).with_name("inspect"), "eval", "sums.py", "-T", f"solve={solve}"]
         command += ["--sandbox", "longshore", "--model", "mockllm/model", "--max-samples", "32", "--display", "none"]
@@ -84,4 +72,5 @@ def test_the_example_scores_one_on_two_hosts_and_nothing_without_its_solution(ne
         return log.results.completed_samples, log.results.scores[0].metrics["accuracy"].value
 
     assert (accuracy("true"), accuracy("false")) == ((32, 1), (32, 0))
-    assert fleet.json("sandbox", "ls", token=ADMIN) == []
+    assert two_hosts.json("sandbox", "ls", token=ADMIN) == []
+    assert two_hosts.hosts_of_sandboxes() == 2

@@ -1,0 +1,3 @@
+FROM python:3.11-slim
+WORKDIR /app
+COPY stats.py .
