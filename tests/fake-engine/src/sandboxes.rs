@@ -107,7 +107,12 @@ impl FakeEngine {
             }
             _ if is_paused => Err(Cause::Paused.because("the sandbox is paused")),
             Call::Ping | Call::File(..) => return send(&mut caller, &Reply::Done).await,
-            Call::Start(start) => self.start_once(name, sandbox, start).map(|process| (process, 0)),
+            Call::Start(start) => {
+                let started = self.start_once(name, sandbox, start);
+                // So that a fault can strike between a start and its answer.
+                drop(self.enter("started").await);
+                started.map(|process| (process, 0))
+            }
             Call::Attach { process, from } => sandbox.find(&process).map(|process| (process, from)),
             _ => Err(Cause::Invalid.because("the fake Engine does not serve this call")),
         };

@@ -29,7 +29,7 @@ use crate::world::{World, lock};
 const WALL_MS: u64 = 1_800_000_000_000;
 
 /// How long each call of an Engine takes, in ms, as on the reference machine.
-const CALLS_MS: [(&str, u64); 9] = [
+const CALLS_MS: [(&str, u64); 10] = [
     ("create", 30),
     ("start", 70),
     ("commit", 60),
@@ -39,6 +39,8 @@ const CALLS_MS: [(&str, u64); 9] = [
     ("reset", 3),
     ("read_layers", 100),
     ("load", 200),
+    // Far longer than in a real sandbox, so that faults strike there.
+    ("started", 300),
 ];
 
 /// All machines of one schedule. Clones refer to the same ones.
