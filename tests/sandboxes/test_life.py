@@ -117,6 +117,7 @@ def test_forks_start_with_the_same_files_and_go_their_own_ways(box):
     forks = [Sandbox.connect(it["sandbox"]["sandboxID"]) for it in answer]
 
     assert [out(fork, f"echo {n} >>n; cat n") for n, fork in enumerate(forks)] == ["00", "01", "02"]
+    assert out(forks[0], "python -c 'import socket as s; print(s.gethostbyname(s.gethostname()))'") == "127.0.0.1"
     assert box.files.read("n") == "0" and [it.pid for it in box.commands.list()] == [pid]
     assert all(fork.kill() for fork in forks)
 

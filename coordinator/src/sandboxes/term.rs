@@ -11,7 +11,7 @@ pub(crate) struct Term(CancellationToken);
 
 impl Term {
     /// Goes on with a change although whoever has asked for it leaves. The term's end drops it, as a crash would.
-    pub(crate) async fn to_its_end<T: Send + 'static>(
+    pub(crate) async fn finish<T: Send + 'static>(
         self,
         change: impl Future<Output = Result<T, SandboxError>> + Send + 'static,
     ) -> Result<T, SandboxError> {

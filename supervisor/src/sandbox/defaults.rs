@@ -9,6 +9,8 @@ use longshore_supervisor::wire::StartCommand;
 use crate::directory::Owner;
 use crate::users::{self, Names};
 
+const HOSTS: &str = "/etc/hosts";
+
 /// What bash reads after a login's profile. `/dev` is in no snapshot.
 const AFTER_PROFILE: &str = "/dev/longshore-profile";
 
@@ -39,6 +41,7 @@ impl Defaults {
     pub(super) fn of(start: &StartCommand) -> Self {
         // Without it a login shell keeps the profile's `PATH`.
         drop(fs::write(AFTER_PROFILE, RESTORE_PATH));
+        write_hosts();
         Self { image: start.clone(), settings: Settings::default() }
     }
 
@@ -80,6 +83,16 @@ impl Defaults {
         let (argv, workdir) = (start.argv.clone(), Some(workdir.display().to_string()));
         Ok(StartCommand { argv, env, workdir, user: Some(view.user), ..StartCommand::default() })
     }
+}
+
+/// An Engine that has set up no network leaves the file empty. If this fails, only names of the loopback are missing.
+fn write_hosts() {
+    if fs::metadata(HOSTS).is_ok_and(|file| file.len() > 0) {
+        return;
+    }
+    let name = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let own = name.lines().next().map(|name| format!("127.0.0.1\t{name}\n")).unwrap_or_default();
+    drop(fs::write(HOSTS, format!("127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n{own}")));
 }
 
 impl View {

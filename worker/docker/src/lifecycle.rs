@@ -48,14 +48,13 @@ async fn create_container(parts: &Parts, spec: &ContainerSpec) -> Result<Created
 }
 
 async fn create_supervised(parts: &Parts, spec: &ContainerSpec, image: &ImageInspect) -> Result<(), EngineError> {
-    // A sandbox would keep a namespace from steps for hours.
-    let may_share = spec.hosts.is_empty() && !spec.command.provided.sandbox && parts.supervisors.runtime().is_none();
-    let joined = match spec.network {
-        Network::None if may_share => parts.namespaces.take(&spec.tenant, &spec.name).await,
-        Network::None | Network::Bridge => None,
-    };
+    let is_plain = spec.network == Network::None && spec.hosts.is_empty() && parts.supervisors.runtime().is_none();
+    // A sandbox would keep a namespace from steps for hours. It gets one that the Engine does not set up, which is as quick.
+    let is_bare = is_plain && spec.command.provided.sandbox;
+    let joined = if is_plain && !is_bare { parts.namespaces.take(&spec.tenant, &spec.name).await } else { None };
     let config = image.config.as_ref();
-    let body = containers::supervised_body(spec, config, joined, parts.ipv6.is_there());
+    let mut body = containers::supervised_body(spec, config, joined, parts.ipv6.is_there());
+    body.network_disabled = is_bare.then_some(true);
     let created = parts.supervisors.create(spec.name.as_str(), body, config, spec.resources).await;
     if created.is_err() {
         // Nothing has run in the namespace.

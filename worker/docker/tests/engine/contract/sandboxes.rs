@@ -47,6 +47,7 @@ pub async fn p34_a_start_runs_once_and_its_output_is_kept_until_the_sandbox_ends
         assert_eq!(follow(&mut calls, &start(1, "echo ran >> /f; cat /f; exit 3")).await, ("ran\n".to_owned(), 3));
     }
     assert_eq!(follow(&mut calls, &start(2, "cat /f")).await.0, "ran\n");
+    assert_eq!(follow(&mut calls, &start(3, "grep localhost /etc/hosts")).await.1, 0);
     assert_eq!(follow(&mut calls, &Call::Attach { process: Which::Key(1), from: 2 }).await, ("n\n".to_owned(), 3));
 
     ask(&mut calls, &Call::Live { for_ms: 100, pauses: false, settings: Settings::default() }).await;
