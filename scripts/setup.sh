@@ -347,7 +347,7 @@ install_javascript_sdk() {
     if grep -qs "\"version\": \"$version\"" "$dir/node_modules/e2b/package.json"; then return; fi
     have npm || die "E2B's SDK for JavaScript needs Node 20 and npm"
     say "installing e2b $version from npm into $dir"
-    npm install --silent --no-audit --no-fund --engine-strict --prefix "$dir" "e2b@$version"
+    npm install --silent --no-audit --no-fund --prefix "$dir" "e2b@$version"
 }
 
 # They check the page's scripts and the tests in Python.

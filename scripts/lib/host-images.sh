@@ -162,7 +162,7 @@ sudo_for() {
 sandbox_rootfs() {
     local to=$1
     python_rootfs "$to"
-    copy "$to" /usr/bin/{bash,curl,git,pgrep,tput} /usr/sbin/user{add,del} /usr/{lib,share}/git-core /usr/lib/terminfo
+    copy "$to" /usr/bin/{bash,curl,git,install,pgrep,tput} /usr/sbin/user{add,del} /usr/{lib,share}/git-core /usr/lib/terminfo
     # Debian's needs Perl. Inspect's checks call it, with the name last.
     script "$to" adduser <<'END'
 for name; do :; done
