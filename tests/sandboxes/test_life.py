@@ -133,6 +133,13 @@ def test_a_port_needs_the_token_and_no_network(create):
     assert inside(box, "GET", "/page", port | {"X-Access-Token": "another"}).status_code == 403
 
 
+def test_a_server_sees_only_the_host_that_was_asked_for(create):
+    box = create(network={"mask_request_host": "inner:${PORT}"})
+    answer = 'server.RequestHandlerClass.do_GET = lambda it: it.send_error(400, str(it.headers.get_all("Host")))'
+    next(iter(box.commands.run(SERVER.replace("print", answer + "\nprint"), background=True)))
+    assert inside(box, "GET", "/", {"E2b-Sandbox-Port": "8000"}).reason == "['inner:8000']"
+
+
 def test_the_network_is_that_of_steps(create):
     def refused(box):
         fetch = "curl --silent --max-time 60 http://{}.test/"

@@ -156,7 +156,12 @@ fn write_with_metadata(headers: &HeaderMap) -> FileAction {
 }
 
 fn written(entry: &Entry) -> Value {
-    json!({ "path": entry.path, "name": name_of(entry), "type": "file", "metadata": metadata_of(entry) })
+    let (mut file, metadata) =
+        (json!({ "path": entry.path, "name": name_of(entry), "type": "file" }), metadata_of(entry));
+    if !metadata.is_empty() {
+        file["metadata"] = json!(metadata);
+    }
+    file
 }
 
 fn no_path() -> Refusal {

@@ -44,13 +44,17 @@ pub(super) async fn serve(
     }
     let host =
         record.ports.host.as_ref().and_then(|host| host.replace("${PORT}", &address.port.to_string()).parse().ok());
-    headers.extend(host.map(|host| (HOST, host)));
+    if let Some(host) = host {
+        headers.insert(HOST, host);
+    }
 
     let socket = service.ask(&sandbox, &Call::Port(address.port)).await?.1.into_socket();
     let broken = |error| {
         Refusal::new(StatusCode::BAD_GATEWAY, format!("the server at port {} of the sandbox: {error}", address.port))
     };
-    let (mut sender, connection) = http1::handshake(TokioIo::new(socket)).await.map_err(broken)?;
+    // Small servers compare the names of headers with their case.
+    let handshake = http1::Builder::new().title_case_headers(true).handshake(TokioIo::new(socket));
+    let (mut sender, connection) = handshake.await.map_err(broken)?;
     // It ends with the answer, or is upgraded.
     spawn(connection.with_upgrades());
     let near = hyper::upgrade::on(&mut request);

@@ -51,7 +51,9 @@ fn p34_sandboxes_take_no_slot_and_wait_for_memory() {
     let all = [(); 3].map(|()| started(&mut core));
     let (fourth, submitted) = core.submit(sandbox(None));
     assert_eq!(submitted.dispatched(), []);
-    assert_eq!(names(&core.submit(vec![step("plain")]).1), ["plain"]);
+    let (plain, submitted) = core.submit(vec![step("plain")]);
+    assert_eq!(names(&submitted), ["plain"]);
+    core.run("a", &claim(plain, "plain", 1), Outcome::Passed);
     assert!(core.explained(fourth, "s").contains("memory"));
     assert_eq!(core.finish("a", &all[0], Outcome::Passed).dispatched(), [claim(fourth, "s", 1)]);
 }
