@@ -15,7 +15,7 @@ use super::auth::Caller;
 use super::error::ApiError;
 use super::policy;
 use super::state::ApiState;
-use super::types::{IDEMPOTENCY_KEY, SubmitRequest, SubmittedRun};
+use super::types::{IDEMPOTENCY_KEY, SANDBOX_LABEL, SubmitRequest, SubmittedRun};
 use super::warnings::{Lenient, Warnings};
 use crate::accounts::{Action, Usage};
 use crate::driver::request::{Request, Submit, SubmitReply};
@@ -56,6 +56,9 @@ pub(super) async fn submit(
         return Err(ApiError::InvalidPipeline(
             "`spec.extras.sandbox` must be empty: the coordinator fills it".to_owned(),
         ));
+    }
+    if pipeline.labels.contains_key(SANDBOX_LABEL) {
+        return Err(ApiError::InvalidPipeline(format!("the label `{SANDBOX_LABEL}` marks the runs of sandboxes")));
     }
     let (ticket, pipeline_hash) = (Ticket::of(caller, run, &headers)?, hash(&pipeline)?);
     Ok(answer(state.submit(ticket, pipeline, pipeline_hash).await?, &warnings))

@@ -79,6 +79,8 @@ impl Following {
                 Ok(Frame::Reply(Reply::Ended(ended))) => (0, Output::Ended(ended)),
                 Ok(Frame::Reply(_)) => return Err(SandboxError::unexpected()),
                 Err(CallError::BrokeOff(_)) => {
+                    // A new term has read its record anew.
+                    self.sandbox = self.service.find(&self.sandbox.record().id).await?;
                     let again = Call::Attach { process: Which::Pid(self.pid), from: self.at };
                     self.connection = self.service.ask(&self.sandbox, &again).await?.1;
                     continue;

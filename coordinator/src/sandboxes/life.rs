@@ -20,7 +20,7 @@ use super::launch::Launch;
 use super::record::{Ending, OnTimeout, Phase, Place, Ports, Record, Service, State};
 use super::snapshots::unwanted;
 use super::templates::Source;
-use super::{Sandbox, SandboxError, Sandboxes, Template, TemplateName};
+use super::{Sandbox, SandboxError, Sandboxes, Template};
 use crate::accounts::Action;
 use crate::api::auth::Caller;
 use crate::api::policy::by_step;
@@ -64,8 +64,7 @@ impl Sandboxes {
         let created = self.create_from(by, (name, &template), wanted, true).await;
         if let (Err(SandboxError::FilesLost(_)), Source::Build(..)) = (&created, &template.source) {
             // Clients build a template only if it has no name.
-            let TemplateName { name, tag } = template.name;
-            self.remove_templates(&template.tenant, &name, Some(&[tag])).await?;
+            self.remove_template(&template).await?;
         }
         created
     }

@@ -60,6 +60,8 @@ impl Sandboxes {
         hosts.retain(|host| !host.draining && self.links.has(&host.worker));
         let mut room: BTreeMap<_, _> =
             hosts.into_iter().map(|host| (host.worker, host.capacity.memory_bytes.unwrap_or(u64::MAX))).collect();
+        // One that is larger than any host runs alone on the largest.
+        let bytes = bytes.min(*room.values().max()?);
         let mut all = self.table.all();
         for record in all.iter().map(|sandbox| sandbox.record()) {
             if let State::Running(place) = &record.state

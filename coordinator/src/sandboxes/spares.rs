@@ -61,8 +61,13 @@ impl Spares {
         self.0.lock().iter().flat_map(|stock| &stock.runs).filter(|(since, _)| since.elapsed() < FRESH).count()
     }
 
+    /// The term has ended.
+    pub(super) fn clear(&self) {
+        self.0.lock().clear();
+    }
+
     /// Forgets some, and returns them.
-    pub(super) fn remove(&self, is_meant: impl Fn(&Launch) -> bool) -> Vec<RunId> {
+    fn remove(&self, is_meant: impl Fn(&Launch) -> bool) -> Vec<RunId> {
         let mut all = self.0.lock();
         all.iter_mut()
             .filter(|stock| is_meant(&stock.launch))
@@ -93,6 +98,7 @@ impl Sandboxes {
 
     /// Starts what a template lacks, in the background. Not for a tenant whose limits they would use up.
     pub(super) fn restock(self: &Arc<Self>, launch: &Launch) {
+        let Some(term) = self.table.term() else { return };
         let limits = self.api.limits.of(&launch.tenant);
         let wanted = if limits.runs.is_some() || limits.steps.is_some() { 0 } else { self.config.spares as usize };
         let lacking = self.spares.of(launch, |stock| {
@@ -102,7 +108,7 @@ impl Sandboxes {
         });
         for _ in 0..lacking.unwrap_or(0) {
             let (service, launch) = (Arc::clone(self), launch.clone());
-            spawn(async move {
+            term.clone().in_background(async move {
                 let since = Instant::now();
                 let run = service.submit_launch(&Caller::acting_for(&launch.tenant), &launch, PRIORITY).await;
                 service.spares.of(&launch, |stock| {

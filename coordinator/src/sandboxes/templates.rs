@@ -223,6 +223,12 @@ impl Sandboxes {
         self.replace((tenant, name), is_removed, &[], DocumentChanges::new()).await
     }
 
+    /// Removes its tag, unless that stands for other files by now.
+    pub(super) async fn remove_template(&self, it: &Template) -> Result<(), SandboxError> {
+        let is_it = |old: &Template| old.name == it.name && old.run() == it.run();
+        self.replace((&it.tenant, &it.name.name), is_it, &[], DocumentChanges::new()).await.map(drop)
+    }
+
     /// Lets go of the files that no tag stands for afterwards. Returns whether any tag went.
     async fn replace(
         &self,

@@ -158,7 +158,7 @@ struct Leading<'a>(&'a Sandboxes);
 impl Drop for Leading<'_> {
     fn drop(&mut self) {
         self.0.table.unload();
-        self.0.spares.remove(|_| true);
+        self.0.spares.clear();
         for state in ["running", "paused", "spare"] {
             metrics::gauge!("longshore_sandboxes", "state" => state).set(0.0);
         }

@@ -108,7 +108,7 @@ class Sandbox:
             headers["Authorization"] = "Basic " + b64encode(f"{user}:".encode()).decode()
         if timeout_s:
             headers["Connect-Timeout-Ms"] = str(int(timeout_s * 1000))
-        message = json.dumps({"process": process, "stdin": stdin is not None}).encode()
+        message = json.dumps({"process": process, "stdin": stdin is not None, "unlimitedOutput": True}).encode()
         frame, pid, error = b"\0" + len(message).to_bytes(4) + message, None, None
         async with self.http.stream("POST", self.processes + "Start", content=frame, headers=headers) as answer:
             async with anyio.create_task_group() as feeding:

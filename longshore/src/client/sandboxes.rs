@@ -147,7 +147,7 @@ impl Client {
         }
     }
 
-    /// Returns only if the fleet fails. An input is refused when the command has ended or has closed its input, and the output
+    /// Returns only if bytes of the input may be lost. An input is refused when the command has ended or has closed its input, and the output
     /// shows that.
     async fn send_inputs_to(
         &self,
@@ -156,6 +156,7 @@ impl Client {
         mut inputs: mpsc::Receiver<DebugInput>,
     ) -> ClientError {
         while let Some(input) = inputs.recv().await {
+            let has_bytes = matches!(input, DebugInput::Stdin { .. } | DebugInput::StdinEnd);
             let (name, message) = match input {
                 DebugInput::Stdin { data } => ("SendInput", json!({ "input": { "stdin": STANDARD.encode(data.0) } })),
                 DebugInput::StdinEnd => ("CloseStdin", json!({})),
@@ -163,7 +164,7 @@ impl Client {
                 DebugInput::Interrupt => ("SendSignal", json!({ "signal": SIGINT })),
             };
             match self.tell(sandbox, name, pid, message).await {
-                Err(error) if !error.is_users_fault() => return error,
+                Err(error) if has_bytes && !error.is_users_fault() => return error,
                 Ok(()) | Err(_) => {}
             }
         }

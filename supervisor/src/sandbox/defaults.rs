@@ -9,8 +9,6 @@ use longshore_supervisor::wire::StartCommand;
 use crate::directory::Owner;
 use crate::users::{self, Names};
 
-const HOSTS: &str = "/etc/hosts";
-
 /// What bash reads after a login's profile. `/dev` is in no snapshot.
 const AFTER_PROFILE: &str = "/dev/longshore-profile";
 
@@ -41,7 +39,7 @@ impl Defaults {
     pub(super) fn of(start: &StartCommand) -> Self {
         // Without it a login shell keeps the profile's `PATH`.
         drop(fs::write(AFTER_PROFILE, RESTORE_PATH));
-        write_hosts();
+        write_names();
         Self { image: start.clone(), settings: Settings::default() }
     }
 
@@ -85,14 +83,16 @@ impl Defaults {
     }
 }
 
-/// An Engine that has set up no network leaves the file empty. If this fails, only names of the loopback are missing.
-fn write_hosts() {
-    if fs::metadata(HOSTS).is_ok_and(|file| file.len() > 0) {
-        return;
-    }
+/// An Engine that has set up no network leaves these files empty. If this fails, only the host's names are missing.
+fn write_names() {
     let name = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let own = name.lines().next().map(|name| format!("127.0.0.1\t{name}\n")).unwrap_or_default();
-    drop(fs::write(HOSTS, format!("127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n{own}")));
+    let hosts = format!("127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n{own}");
+    for (path, text) in [("/etc/hosts", hosts), ("/etc/hostname", name)] {
+        if !fs::metadata(path).is_ok_and(|file| file.len() > 0) {
+            drop(fs::write(path, text));
+        }
+    }
 }
 
 impl View {
