@@ -20,7 +20,7 @@ from e2b import Sandbox
 
 # As E2B's SDK sends each command.
 SHELL = ["/bin/bash", "-l", "-c"]
-COMMANDS, STARTS, FORKS, FILE_BYTES = 50, 5, 8, 100_000_000
+COMMANDS, ROUNDS, STARTS, FORKS, FILE_BYTES = 50, 11, 5, 8, 100_000_000
 
 # An agent waits for its model at least so long. What a removal or a start of spares still does is over by then.
 REST_S = 1
@@ -160,15 +160,22 @@ def memory_mib():
     return kib / 1024
 
 
+def steady_ms(side, box):
+    """One round takes less than a period of what the others do, and the row has only one run."""
+    rounds = []
+    for _ in range(ROUNDS):
+        time.sleep(REST_S)
+        rounds.append(command_ms(side, box))
+    return statistics.median(rounds)
+
+
 def idle(side, image, count):
     box = side.start(image)
-    command_ms(side, box)
-    time.sleep(10 * REST_S)
-    alone, before = command_ms(side, box), memory_mib()
+    alone, before = steady_ms(side, box), memory_mib()
     with ThreadPoolExecutor(4) as pool:
         others = list(pool.map(side.start, [image] * (int(count) - 1)))
         time.sleep(10 * REST_S)
-        each, beside = (memory_mib() - before) / len(others), command_ms(side, box)
+        beside, each = steady_ms(side, box), (memory_mib() - before) / len(others)
         list(pool.map(side.remove, [box, *others]))
     while len(engine.api.containers(all=True)) > len(others) / 20:
         time.sleep(REST_S)
