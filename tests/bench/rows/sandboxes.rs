@@ -127,7 +127,9 @@ impl Row for IdleSandboxes {
     }
 
     fn settings(&self) -> String {
-        format!("{SETTINGS}; the median of 11 rounds of 50 commands; shared pages count once, and the kernel's own memory not at all")
+        format!(
+            "{SETTINGS}; the median of 11 rounds of 50 commands; shared pages count once, and the kernel's own memory not at all"
+        )
     }
 
     async fn finish(self) -> Result<()> {
