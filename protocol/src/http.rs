@@ -2,9 +2,11 @@
 
 use std::io;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use reqwest::{ClientBuilder, Url};
+use reqwest::redirect::Policy;
+use reqwest::{Client, ClientBuilder, Url};
 use tokio_rustls::rustls::RootCertStore;
 
 use crate::tls;
@@ -29,6 +31,16 @@ pub fn with_tls(pem: &[u8]) -> io::Result<ClientBuilder> {
 /// Whichever of the two an address needs.
 pub fn for_address(address: &str) -> io::Result<ClientBuilder> {
     if Url::parse(address).is_ok_and(|url| url.scheme() == "https") { with_tls(&[]) } else { Ok(plain()) }
+}
+
+/// A client for another service. It follows no redirects: only an admin says where requests go.
+pub fn outgoing(url: &Url, timeout: Duration) -> io::Result<Client> {
+    let mut builder = for_address(url.as_str())?;
+    if is_loopback(url) {
+        builder = builder.no_proxy();
+    }
+    let agent = concat!("longshore/", env!("CARGO_PKG_VERSION"));
+    builder.user_agent(agent).redirect(Policy::none()).timeout(timeout).build().map_err(io::Error::other)
 }
 
 /// Whether a URL leads to this machine's loopback, which no proxy can reach.

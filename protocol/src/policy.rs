@@ -13,6 +13,9 @@ use crate::job::{Network, StepSpec};
 /// Among the pools: all that are not named.
 pub const OTHER_POOLS: &str = "*";
 
+/// What the tenant of a repository's forks begins with. Only a pool with [`forks`](PoolRules::forks) takes their steps.
+pub const FORK_TENANTS: &str = "forks/";
+
 /// The operator's rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Policy {
@@ -28,6 +31,9 @@ pub struct PoolRules {
     /// Who may use it; by default every tenant.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tenants: Option<Vec<String>>,
+    /// Whether pull requests from forks may use it, whatever `tenants` says.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub forks: bool,
     /// Patterns of the images of steps and services; by default any. `*` stands for any text without a `/`, `**/` for
     /// any parts of a path.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -103,7 +109,12 @@ impl PoolRules {
                 found.push(Breach { key: key.to_owned(), rule: rule.to_owned(), message });
             }
         };
-        if self.tenants.as_ref().is_some_and(|tenants| !tenants.iter().any(|it| it == tenant)) {
+        if tenant.starts_with(FORK_TENANTS) {
+            check(!self.forks, "pool", "forks", &|| "pull requests from forks".to_owned());
+            if !self.forks {
+                return found;
+            }
+        } else if self.tenants.as_ref().is_some_and(|tenants| !tenants.iter().any(|it| it == tenant)) {
             // Its other rules are none of this tenant's business.
             check(true, "pool", "tenants", &|| format!("tenant {tenant}"));
             return found;

@@ -46,7 +46,7 @@ pub struct Deferred {
     /// The steps that expressions name, by what is written there. The step waits for all of them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub steps: BTreeMap<String, Vec<StepName>>,
-    /// What expressions use of `matrix`, `parameters`, `run` and `git`.
+    /// What expressions use of `matrix`, `parameters`, `run`, `git` and `event`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub known: Known,
 }

@@ -10,6 +10,15 @@ const KEY_BYTES_MAX: usize = 63;
 /// As long as a branch's name.
 const VALUE_BYTES_MAX: usize = 255;
 
+/// Any text as the value of a label. It shows where it was changed, so that it never equals another text.
+pub fn label_value(text: &str) -> String {
+    let text = text.replace(|c: char| c.is_control() || is_invisible(c), "\u{fffd}");
+    if text.len() <= VALUE_BYTES_MAX {
+        return text;
+    }
+    format!("{}…", &text[..text.floor_char_boundary(VALUE_BYTES_MAX - '…'.len_utf8())])
+}
+
 /// Checks the labels of a run.
 ///
 /// # Errors

@@ -16,6 +16,7 @@
 //!   and [`row_limits`] the limits that it decides;
 //! * [`features`] what a step has beside its command, each read through a [`reader`];
 //! * [`limits`] and [`labels`] the limits of every value, [`units`] durations and sizes;
+//! * [`triggers`] the events of a repository that start a pipeline;
 //! * [`policy`] what an operator allows in a pool;
 //! * [`normalize`] one spelling for each name, [`select`] the steps that a typed name selects;
 //! * [`diagnostic`] errors with their place in the file and a hint, and [`warnings`]; [`show`] what `longshore plan` prints.
@@ -50,6 +51,7 @@ mod show;
 mod submission;
 mod syntax;
 mod tokens;
+mod triggers;
 mod units;
 mod validate;
 mod warnings;
@@ -58,7 +60,7 @@ pub use blob::Blob;
 pub use deferred::{Axis, ComputedMatrix, Deferred, Known, Part, Template};
 pub use diagnostic::{Diagnostic, PipelineErrors};
 pub use file::json_schema;
-pub use labels::check_labels;
+pub use labels::{check_labels, label_value};
 pub use limits::{FILE_BYTES_MAX, STEPS_MAX, TEXT_BYTES_MAX, TIMEOUT_MS_MAX};
 pub use matrix::{Values, instance_dir, instance_target};
 pub use model::{
@@ -76,6 +78,7 @@ pub use scope::{Instance, Scope, StepResult};
 pub use select::select_names;
 pub use show::{to_dot, to_text};
 pub use submission::{Checkout, Git, Submission};
+pub use triggers::{Event, EventName, Parameter, Patterns, Schedule, Triggers};
 pub use units::{duration_ms, duration_text, size_bytes};
 pub use validate::validate;
 
@@ -104,11 +107,36 @@ pub fn parse(file_name: &str, text: &str) -> Result<Pipeline, PipelineErrors> {
 /// # Errors
 /// Everything that is wrong with the file, each error with its place.
 pub fn parse_for(submission: &Submission, file_name: &str, text: &str) -> Result<Planned, PipelineErrors> {
+    checked(file_name, text, |text, diagnostics| read(submission, text, diagnostics))
+}
+
+/// Reads only what starts a pipeline; `None` if the file has no `on`.
+///
+/// # Errors
+/// What is wrong with its syntax, its keys and its triggers.
+pub fn triggers_of(file_name: &str, text: &str) -> Result<Option<Triggers>, PipelineErrors> {
+    checked(file_name, text, |text, diagnostics| {
+        let (raw, root) = file::read(text, diagnostics)?;
+        Some(triggers::read::triggers(&raw, &root, diagnostics))
+    })
+}
+
+/// Whether a file has `on`, whatever else is wrong with it.
+pub fn has_triggers(text: &str) -> bool {
+    let has_key = |text: &str, found: &mut Diagnostics| Some(syntax::tree::parse(text, found)?.get("on").is_some());
+    checked("", text, has_key).unwrap_or(false)
+}
+
+fn checked<T>(
+    file_name: &str,
+    text: &str,
+    read: impl FnOnce(&str, &mut Diagnostics) -> Option<T>,
+) -> Result<T, PipelineErrors> {
     // The byte-order mark that Windows writes does not count for lines and columns.
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let mut diagnostics = Diagnostics::default();
-    match read(submission, text, &mut diagnostics) {
-        Some(planned) if diagnostics.is_empty() => Ok(planned),
+    match read(text, &mut diagnostics) {
+        Some(value) if diagnostics.is_empty() => Ok(value),
         _ => Err(diagnostics.into_errors(file_name, text)),
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use longshore_protocol::PoolName;
-use longshore_protocol::policy::{Breach, OTHER_POOLS, Policy, PoolRules, StartImage};
+use longshore_protocol::policy::{Breach, FORK_TENANTS, OTHER_POOLS, Policy, PoolRules, StartImage};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -65,6 +65,8 @@ fn read(text: &str, diagnostics: &mut Diagnostics) -> Option<Policy> {
 /// The first things in a tenant's pipeline that the policy does not allow.
 pub fn breaches(policy: &Policy, tenant: &str, pipeline: &Pipeline) -> Vec<StepBreach> {
     let (mut found, mut seen, mut roots) = (Vec::new(), BTreeSet::new(), BTreeMap::new());
+    // A pool without rules allows everything, but not to strangers.
+    let closed = tenant.starts_with(FORK_TENANTS).then(PoolRules::default);
     for step in &pipeline.steps {
         // Files that come from another pool began with an image too.
         let root = match &step.parent {
@@ -72,7 +74,7 @@ pub fn breaches(policy: &Policy, tenant: &str, pipeline: &Pipeline) -> Vec<StepB
             Parent::Image(_) => step,
         };
         roots.insert(&step.name, root);
-        let Some(rules) = policy.of(&step.spec.pool) else { continue };
+        let Some(rules) = policy.of(&step.spec.pool).or(closed.as_ref()) else { continue };
         let mut own =
             rules.breaches(tenant, &step.spec, if root.name == step.name { image_of(step) } else { StartImage::None });
         if root.spec.pool != step.spec.pool {

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use longshore_protocol::{BlobHash, RunId};
 
+use crate::triggers::Event;
+
 /// The run that a file is read for.
 #[derive(Clone, Debug, Default)]
 pub struct Submission {
@@ -16,6 +18,8 @@ pub struct Submission {
     pub parameters: Vec<(String, String)>,
     /// What the submitter writes before `NAME=VALUE`, for messages. `None`: `--set `.
     pub parameter_flag: Option<&'static str>,
+    /// What has started it.
+    pub event: Event,
     /// The directory of the file, if it has one.
     pub checkout: Option<Arc<dyn Checkout>>,
 }

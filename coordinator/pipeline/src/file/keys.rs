@@ -23,7 +23,8 @@ use crate::features::services::RawService;
 use crate::features::shape::RawResources;
 use crate::model::SnapshotRule;
 use crate::normalize::normalized;
-use crate::syntax::scalars::{DurationText, Either, Scalar, SizeText, Templated};
+use crate::syntax::scalars::{DurationText, Either, MAY_BE_EMPTY, Scalar, SizeText, Templated};
+use crate::triggers::keys::{RawCheckout, RawOn, RawStatuses};
 
 /// A Longshore pipeline: steps that run in containers, and can continue with the files of other steps.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -32,6 +33,14 @@ use crate::syntax::scalars::{DurationText, Either, Scalar, SizeText, Templated};
 pub(crate) struct RawPipeline {
     /// The pipeline's name: up to 100 characters in any language, except `/ \ [ ] * ? ~ | $`.
     pub(crate) name: String,
+    /// The events of its repository that start it: `push`, `pull_request`, `schedule`, `manual`. With this key, all paths
+    /// in the file start at the repository's root.
+    pub(crate) on: Option<RawOn>,
+    /// What the files of the commit include.
+    #[serde(default)]
+    pub(crate) checkout: RawCheckout,
+    /// `run` (the default): the commit gets one status. `steps`: also one for each step.
+    pub(crate) statuses: Option<RawStatuses>,
     /// Values that the submitter gives with `--set NAME=VALUE`. Templates know them as `parameters.NAME`.
     #[serde(default)]
     pub(crate) parameters: IndexMap<String, RawParameter>,
@@ -151,6 +160,9 @@ pub(crate) struct RawStep {
     pub(crate) outputs: Vec<String>,
     /// `passed` (the default), `failed`, `always`, or an expression over outcomes, values and parameters.
     pub(crate) when: Option<Scalar>,
+    /// Patterns of files. The step is skipped for a push or a pull request that changes none of them.
+    #[expect(dead_code, reason = "patterns are read with their places")]
+    paths: Option<Vec<Scalar>>,
     /// Secrets that the command gets: the name of one, which is then a variable, or a name and a file.
     pub(crate) secrets: Option<Vec<Either<String, RawSecret>>>,
     /// Containers that run beside the step, which reaches them by their names.
@@ -324,15 +336,17 @@ impl JsonSchema for RawConcurrency {
 }
 
 /// Removes `null` and `default: null` from the schema: a key without a value is an error, not a way to leave the key
-/// out.
+/// out. Only an event needs none.
 #[derive(Clone)]
 struct NoNull;
 
 impl Transform for NoNull {
     fn transform(&mut self, schema: &mut Schema) {
         let null = json!("null");
+        let may_be_empty = schema.remove(MAY_BE_EMPTY).is_some();
         if let Some(types) = schema.get_mut("type").and_then(|types| types.as_array_mut()) {
             types.retain(|kind| *kind != null);
+            types.extend(may_be_empty.then(|| null.clone()));
             if let [only] = types.as_slice() {
                 let only = only.clone();
                 schema.insert("type".to_owned(), only);

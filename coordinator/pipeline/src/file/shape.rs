@@ -33,6 +33,7 @@ pub(crate) fn node(node: &Node, schema: &Json, what: &str, diagnostics: &mut Dia
             "a number" if fits("string") && fits("number") => Some(Json::String(text.clone())),
             "a boolean" if fits("string") && fits("boolean") => Some(Json::String(text.clone())),
             "a number" if fits("number") || fits("integer") => number(node, text, schema, what, diagnostics),
+            "nothing" if fits("null") => Some(Json::Bool(true)),
             "a boolean" if fits("boolean") => Some(Json::Bool(text.eq_ignore_ascii_case("true"))),
             _ => wrong_kind(node, schema, what, diagnostics),
         },
@@ -135,7 +136,8 @@ fn wrong_kind(node: &Node, schema: &Json, what: &str, diagnostics: &mut Diagnost
         ["string"] => "a string",
         ["integer", "object"] => "a whole number or a mapping",
         ["integer", "string", "array"] => "a whole number or a list",
-        ["boolean", "object"] => "true, false or a mapping",
+        ["string", "array", "object"] => "an event, a list or a mapping",
+        ["boolean", "object"] | ["boolean", "object", "null"] => "true, false or a mapping",
         ["string", "object"] => "a string or a mapping",
         _ => "a string, a number or a boolean",
     };

@@ -12,7 +12,12 @@ pub(super) const RUN: &str = "put shell commands under `run: |`, one per line";
 
 /// Names that other tools use for our keys, in lower case and with `_` for `-`; then our key, and a hint if the name
 /// alone does not suffice.
-const OTHER_NAMES: [(&[&str], &str, Option<&str>); 18] = [
+const OTHER_NAMES: [(&[&str], &str, Option<&str>); 23] = [
+    (&["trigger", "triggers"], "on", None),
+    (&["workflow_dispatch"], "manual", None),
+    (&["merge_request", "pull_request_target"], "pull_request", None),
+    (&["branches_ignore", "paths_ignore", "tags_ignore"], "paths", Some("in the list, write `\"!PATTERN\"`")),
+    (&["changes"], "paths", None),
     (&["artifact", "artifacts"], "outputs", None),
     (&["condition", "if", "only", "rules"], "when", None),
     (&["paths"], "ttl", Some("put directories that stay between runs under `caches`, beside `cache`")),

@@ -39,6 +39,7 @@ use super::limits::{self, EDGES_MAX, TEXT_BYTES_MAX};
 use super::model::{Pipeline, PlannedStep};
 use super::submission::Submission;
 use super::syntax::tree::Node;
+use super::triggers::{self, untrusted};
 use links::Links;
 use matrix::{Expansion, MatrixReader};
 use names::{Link, Names, Target};
@@ -62,6 +63,10 @@ pub(super) fn resolve(
     }
     let nodes = root.get("steps")?.items();
     names::check(&raw.steps, nodes, diagnostics);
+    if triggers::read::triggers(raw, root, diagnostics).is_some() {
+        untrusted::check(root, |part, value| errors::place_of(part, Some(value), text), diagnostics);
+    }
+    let touched = triggers::read::touched(nodes, &submission.event, diagnostics);
     let parameters = parameters::values(submission, raw, root, diagnostics)?;
     let templates = Templates::new(submission, &raw.name, parameters);
     let reader = MatrixReader { templates: &templates, text, errors: Vec::new() };
@@ -99,7 +104,8 @@ pub(super) fn resolve(
     let mut steps: Vec<PlannedStep> = Vec::new();
     for at in order {
         resolver.has_rows = with_rows[at];
-        steps.extend(resolver.step(at, &nodes[at], &links[at], read.contains(&at)));
+        let instances = resolver.step(at, &nodes[at], &links[at], read.contains(&at));
+        steps.extend(instances.into_iter().map(|step| if touched[at] { step } else { skipped(step) }));
         check_text_bytes(resolver.text_bytes, root, resolver.diagnostics)?;
     }
     // Without the steps that have errors, others would seem not to wait for what they do.
@@ -117,6 +123,12 @@ pub(super) fn resolve(
         concurrency: concurrency?,
         steps,
     })
+}
+
+/// A step whose `paths` have not changed is like one whose `when` is false.
+fn skipped(mut step: PlannedStep) -> PlannedStep {
+    step.deferred.get_or_insert_default().condition = Some(false.to_string());
+    step
 }
 
 /// Checks the number of dependencies between instances before they are created.

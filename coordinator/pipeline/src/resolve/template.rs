@@ -50,6 +50,7 @@ pub(super) struct Templates {
     environment: Environment<'static>,
     parameters: Group,
     run: Group,
+    event: Group,
     checkout: Option<Arc<dyn Checkout>>,
     git: OnceCell<Result<Group, String>>,
 }
@@ -70,7 +71,8 @@ impl Templates {
         });
         let id = submission.run.map_or_else(|| uuid::Uuid::nil().to_string(), |run| run.to_string());
         let run = group([("id", id), ("name", submission.name.as_deref().unwrap_or(name).to_owned())]);
-        Self { environment, parameters, run, checkout: submission.checkout.clone(), git: OnceCell::new() }
+        let (event, checkout) = (submission.event.values(), submission.checkout.clone());
+        Self { environment, parameters, run, event, checkout, git: OnceCell::new() }
     }
 
     /// The text with every `${{ … }}` replaced that can be. What the others need is added to `known`.
@@ -185,6 +187,7 @@ impl Templates {
             "matrix" => &of_matrix(),
             "parameters" => &self.parameters,
             "run" => &self.run,
+            "event" => &self.event,
             "git" => self.git().map_err(|reason| (format!("`{name}` is not known: {reason}"), None))?,
             "secrets" => {
                 let hint = "name it under `secrets`: the command then has it as a variable";
@@ -213,6 +216,9 @@ impl Templates {
         let mut known: Vec<_> =
             of_matrix.chain(self.parameters.keys().map(|key| format!("parameters.{key}"))).collect();
         known.extend(["run.id", "run.name", "git.commit", "git.branch", "git.tag"].map(str::to_owned));
+        if name.starts_with("event") {
+            known = self.event.keys().map(|key| format!("event.{key}")).collect();
+        }
         let hint = match nearest(name, known.iter().map(String::as_str)) {
             Some(near) => format!("did you mean `{near}`?"),
             None if name.starts_with("matrix") && !known[0].starts_with("matrix") => {
@@ -232,7 +238,7 @@ fn group<const N: usize>(values: [(&str, String); N]) -> Group {
 fn text_in(code: &str) -> fn(&Value) -> Result<String, Failure> {
     let tokens = tokens(code);
     let is_new_root = |at: usize| {
-        matches!(&tokens[at], Token::Word(word) if matches!(word.as_str(), "parameters" | "run" | "git" | "hash"))
+        matches!(&tokens[at], Token::Word(word) if matches!(word.as_str(), "parameters" | "run" | "git" | "event" | "hash"))
             && (at == 0 || tokens[at - 1] != Token::Sign('.'))
     };
     if (0..tokens.len()).any(is_new_root) {

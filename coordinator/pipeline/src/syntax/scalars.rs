@@ -121,3 +121,29 @@ impl<S: JsonSchema, L: JsonSchema> JsonSchema for Either<S, L> {
         long
     }
 }
+
+/// Marks a schema whose key may stand without a value.
+pub(crate) const MAY_BE_EMPTY: &str = "x-may-be-empty";
+
+/// `true`, `false`, or a mapping `T`. A key without a value is `true`.
+#[derive(Debug, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Switch<T>(Either<bool, T>);
+
+impl<T> Switch<T> {
+    pub(crate) fn is_on(switch: Option<&Self>) -> bool {
+        !matches!(switch, None | Some(Self(Either::Short(false))))
+    }
+}
+
+impl<T: JsonSchema> JsonSchema for Switch<T> {
+    fn schema_name() -> Cow<'static, str> {
+        format!("SwitchOr{}", T::schema_name()).into()
+    }
+
+    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+        let mut schema = Either::<bool, T>::json_schema(generator);
+        schema.insert(MAY_BE_EMPTY.to_owned(), true.into());
+        schema
+    }
+}

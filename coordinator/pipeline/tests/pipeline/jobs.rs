@@ -187,6 +187,7 @@ fn templates_know_the_submission() {
     let render = |template: &str, set: &[(&str, &str)]| {
         let parameters = set.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         let submission = Submission {
+            event: longshore_pipeline::Event::default(),
             parameter_flag: None,
             run: Some(run),
             name: Some("named".to_owned()),

@@ -15,6 +15,7 @@ use proptest::prelude::*;
 mod jobs;
 mod operators;
 mod rows;
+mod triggers;
 mod warnings;
 
 fn parse(text: &str) -> Result<Pipeline, PipelineErrors> {
@@ -366,6 +367,9 @@ fn schema_keys() -> BTreeMap<String, BTreeSet<String>> {
     let step = &root["steps"]["items"]["properties"];
     let places = [
         ("pipeline", root),
+        ("on", &root["on"]["properties"]),
+        ("push", &root["on"]["properties"]["push"]["properties"]),
+        ("checkout", &root["checkout"]["properties"]),
         ("defaults", &root["defaults"]["properties"]),
         ("steps", step),
         ("sources", &step["sources"]["items"]["properties"]),
@@ -416,7 +420,9 @@ fn every_example_in_the_docs_is_a_valid_pipeline() {
 fn the_schema_is_closed_and_describes_each_key() {
     fn walk(path: &str, schema: &serde_json::Value) {
         assert!(schema.get("$ref").is_none(), "{path}: the schema has no references");
-        assert!(!schema.to_string().contains("\"null\""), "{path}: every key needs a value");
+        let is_event = path.rsplit_once('.').is_some_and(|(above, _)| above == ".on");
+        let choices = serde_json::json!(["type", "anyOf", "oneOf"].map(|key| schema.get(key)));
+        assert!(is_event || !choices.to_string().contains("\"null\""), "{path}: every key needs a value");
         if let Some(properties) = schema["properties"].as_object() {
             assert_eq!(schema["additionalProperties"], false, "{path} allows unknown keys");
             for (key, schema) in properties {

@@ -1,0 +1,143 @@
+//! Checks the keys of triggers, and the `paths` of steps.
+
+use super::keys::{RawEvents, RawOn, RawSchedule, RawStatuses};
+use super::{Event, Filter, Parameter, Patterns, Schedule, Triggers};
+use crate::diagnostic::{Diagnostic, Diagnostics};
+use crate::file::keys::RawPipeline;
+use crate::file::nested_keys::ParameterKind;
+use crate::syntax::scalars::Switch;
+use crate::syntax::tree::Node;
+
+/// Of all steps together, and of `on`. Each list is compared with each changed path.
+const PATTERNS_BYTES_MAX: usize = 16 * 1024;
+
+/// Each is looked at whenever its repository is.
+const SCHEDULES_MAX: usize = 20;
+
+/// The events that need no keys.
+const WORDS: [&str; 3] = ["push", "pull_request", "manual"];
+
+/// `None` for a file without `on`.
+pub(crate) fn triggers(raw: &RawPipeline, root: &Node, diagnostics: &mut Diagnostics) -> Option<Triggers> {
+    let Some((on, node)) = raw.on.as_ref().zip(root.get("on")) else {
+        for entry in ["checkout", "statuses"].into_iter().filter_map(|key| root.entry(key)) {
+            let error = Diagnostic::new(format!("`{}` has no effect without `on`", entry.key));
+            diagnostics.add(error.at(entry.key_span.clone(), "only for the pipelines of a repository"));
+        }
+        return None;
+    };
+    let mut reader = Reader { diagnostics, bytes_left: PATTERNS_BYTES_MAX };
+    let triggers = match on {
+        RawOn::One(word) => reader.words(raw, [(word, node)].into_iter()),
+        RawOn::List(words) => reader.words(raw, words.iter().zip(node.items())),
+        RawOn::Events(events) => reader.events(raw, events, node),
+    };
+    Some(Triggers {
+        history: raw.checkout.history.unwrap_or(false),
+        submodules: raw.checkout.submodules.unwrap_or(true),
+        step_statuses: raw.statuses == Some(RawStatuses::Steps),
+        ..triggers
+    })
+}
+
+/// For each step, whether its `paths` let it run.
+pub(crate) fn touched(steps: &[Node], event: &Event, diagnostics: &mut Diagnostics) -> Vec<bool> {
+    let mut reader = Reader { diagnostics, bytes_left: PATTERNS_BYTES_MAX };
+    steps.iter().map(|step| reader.patterns(step, "paths").is_none_or(|paths| event.touches(&paths))).collect()
+}
+
+struct Reader<'a> {
+    diagnostics: &'a mut Diagnostics,
+    bytes_left: usize,
+}
+
+impl Reader<'_> {
+    fn words<'w>(&mut self, raw: &RawPipeline, words: impl Iterator<Item = (&'w String, &'w Node)>) -> Triggers {
+        let mut triggers = Triggers::default();
+        for (word, node) in words {
+            match word.as_str() {
+                "push" => triggers.push = Some(Filter::default()),
+                "pull_request" => triggers.pull_request = Some(Filter::default()),
+                "manual" => triggers.manual = Some(form(raw)),
+                _ => {
+                    let error = Diagnostic::new(format!("`{word}` is none of {}", WORDS.join(", ")));
+                    let error = error.at(node.head(), "unknown event");
+                    let hint = "a schedule and filters need a mapping: `on: {schedule: [{cron: 0 3 * * *}]}`";
+                    self.diagnostics.add(error.hint(hint).suggest(word, WORDS));
+                }
+            }
+        }
+        triggers
+    }
+
+    fn events(&mut self, raw: &RawPipeline, events: &RawEvents, on: &Node) -> Triggers {
+        let places = on.get("schedule").map(Node::items).unwrap_or_default();
+        if let Some(beyond) = places.get(SCHEDULES_MAX) {
+            self.invalid(format!("a pipeline has at most {SCHEDULES_MAX} schedules"), beyond);
+        }
+        let schedules = events.schedule.iter().zip(places).take(SCHEDULES_MAX);
+        Triggers {
+            schedules: schedules.map(|(schedule, node)| self.schedule(schedule, node)).collect(),
+            push: on.get("push").filter(|_| Switch::is_on(events.push.as_ref())).map(|node| self.filter(node)),
+            pull_request: (on.get("pull_request"))
+                .filter(|_| Switch::is_on(events.pull_request.as_ref()))
+                .map(|node| self.filter(node)),
+            manual: Switch::is_on(events.manual.as_ref()).then(|| form(raw)),
+            ..Triggers::default()
+        }
+    }
+
+    fn filter(&mut self, node: &Node) -> Filter {
+        let [branches, tags, paths] = ["branches", "tags", "paths"].map(|key| self.patterns(node, key));
+        Filter { branches, tags, paths }
+    }
+
+    /// `None` without that key, and after an error.
+    fn patterns(&mut self, mapping: &Node, key: &str) -> Option<Patterns> {
+        let list = mapping.get(key)?;
+        let texts: Vec<&str> = list.items().iter().map(Node::text).collect();
+        let Some(left) = self.bytes_left.checked_sub(texts.iter().map(|text| text.len().max(8)).sum()) else {
+            self.invalid(format!("the patterns of the filters have more than {PATTERNS_BYTES_MAX} bytes"), list);
+            return None;
+        };
+        self.bytes_left = left;
+        if texts.is_empty() {
+            self.invalid(format!("`{key}` is empty, so nothing matches"), list);
+        }
+        let read = if key == "paths" { Patterns::of_paths(&texts) } else { Patterns::of_names(&texts) };
+        read.map_err(|(at, message)| self.invalid(message, list.items().get(at).unwrap_or(list))).ok()
+    }
+
+    fn schedule(&mut self, RawSchedule { cron, timezone }: &RawSchedule, node: &Node) -> Schedule {
+        let schedule = Schedule { cron: cron.clone(), timezone: timezone.clone().unwrap_or_else(|| "UTC".to_owned()) };
+        let place = |key| node.get(key).unwrap_or(node);
+        match (schedule.parsed(), schedule.zone()) {
+            (Err(message), _) => self.invalid(message, place("cron")),
+            (_, Err(message)) => self.invalid(message, place("timezone")),
+            _ if schedule.next_after(0).is_none() => self.invalid(format!("`{cron}` is never due"), place("cron")),
+            _ => {}
+        }
+        schedule
+    }
+
+    fn invalid(&mut self, message: String, node: &Node) {
+        self.diagnostics.add(Diagnostic::new(message).at(node.head(), "invalid value"));
+    }
+}
+
+fn form(raw: &RawPipeline) -> Vec<Parameter> {
+    let fields = raw.parameters.iter().map(|(name, parameter)| {
+        let default = parameter.default.as_ref().map(|default| default.0.clone());
+        let is_switch = match parameter.kind {
+            Some(kind) => matches!(kind, ParameterKind::Boolean),
+            None => matches!(default.as_deref(), Some("true" | "false")),
+        };
+        let options = match &parameter.options {
+            Some(options) => options.iter().map(|option| option.0.clone()).collect(),
+            None if is_switch => vec!["true".to_owned(), "false".to_owned()],
+            None => Vec::new(),
+        };
+        Parameter { name: name.clone(), description: parameter.description.clone(), default, options }
+    });
+    fields.collect()
+}

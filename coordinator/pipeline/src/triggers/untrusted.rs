@@ -1,0 +1,83 @@
+//! Strangers choose the names of branches and the titles of pull requests, and who starts a pipeline on a branch need not
+//! be allowed to change that. So in a file with `on`, no such text and no free parameter may stand where it could become code.
+
+use crate::diagnostic::{Diagnostic, Diagnostics};
+use crate::expression::{self, Piece};
+use crate::syntax::tree::Node;
+use crate::tokens::Token::{Sign, Word};
+use crate::tokens::tokens;
+
+/// Those of `git` and `event` whose form we decide.
+const HARMLESS: [&str; 5] = ["commit", "name", "repository", "pull_request", "fork"];
+
+/// `place_of` finds a part of a value in the file.
+pub(crate) fn check(root: &Node, place_of: impl Fn(&str, &Node) -> std::ops::Range<usize>, found: &mut Diagnostics) {
+    let steps = root.get("steps").map(Node::items).unwrap_or_default();
+    let mut code = Vec::new();
+    for step in steps.iter().chain(root.get("defaults")) {
+        code.extend(step.get("run").map(|script| ("`run`", script)));
+        // From there it would reach `run` under another name.
+        code.extend(step.get("matrix").map(|matrix| ("`matrix`", matrix)));
+        let services = step.get("services").map(Node::items).unwrap_or_default();
+        let with_commands = services.iter().flat_map(|service| [Some(service), service.get("ready")]).flatten();
+        for command in with_commands.chain([step]).filter_map(|it| it.get("command")) {
+            code.extend(scripts(command).map(|script| ("this part of `command`", script)));
+        }
+    }
+    while let Some((what, node)) = code.pop() {
+        let inner = node.items().iter().chain(node.entries().iter().map(|entry| &entry.node));
+        code.extend(inner.map(|inner| (what, inner)));
+        for piece in expression::pieces(node.text()) {
+            if let Piece::Expression { code, whole } = piece
+                && let Some(name) = untrusted_name(code, root.get("parameters"))
+            {
+                let error = Diagnostic::new(format!("`{name}` cannot stand in {what}: its text would become code"));
+                let hint = format!("put it under `env`, as in `NAME: {whole}`, and use \"$NAME\"");
+                found.add(error.at(place_of(whole, node), "others choose this text").hint(hint));
+            }
+        }
+    }
+}
+
+/// A command that is one text; else the program, and the first word after a flag such as `-c`, `-ec` or `-e`.
+fn scripts(command: &Node) -> impl Iterator<Item = &Node> {
+    let words = command.items();
+    let takes_code = |flag: &Node| {
+        let letters = flag.text().strip_prefix('-').filter(|rest| rest.bytes().all(|c| c.is_ascii_alphabetic()));
+        letters.is_some_and(|letters| letters.contains('c') || letters == "e") || flag.text() == "--eval"
+    };
+    let is_flag = |word: &&Node| word.text().starts_with('-') && !word.text().contains("${{");
+    let flags = (0..words.len()).filter(move |at| takes_code(&words[*at]));
+    let after_flags = flags.filter_map(move |at| words[at..].iter().find(|word| !is_flag(word)));
+    [words.first().unwrap_or(command)].into_iter().chain(after_flags)
+}
+
+fn untrusted_name(code: &str, parameters: Option<&Node>) -> Option<String> {
+    let declared = parameters.map(Node::entries).unwrap_or_default();
+    // Tokens end at a `-` in a name.
+    let has_free = |start: &str| {
+        let is_meant = |name: &str| start.is_empty() || name.split('-').next() == Some(start);
+        declared.iter().any(|entry| is_meant(&entry.key) && is_free(&entry.node))
+    };
+    let tokens = tokens(code);
+    let mut roots = (0..tokens.len()).filter(|at| *at == 0 || tokens[at - 1] != Sign('.'));
+    roots.find_map(|at| {
+        let (root, key) = match &tokens[at..] {
+            [Word(root), Sign('.'), Word(key), ..] => (root.as_str(), key.as_str()),
+            [Word(root), ..] => (root.as_str(), ""),
+            _ => return None,
+        };
+        let is_untrusted = match root {
+            "git" | "event" => !HARMLESS.contains(&key),
+            "parameters" => has_free(key),
+            _ => false,
+        };
+        is_untrusted.then(|| format!("{root}.{key}").trim_end_matches('.').to_owned())
+    })
+}
+
+/// Whether a parameter takes any text.
+fn is_free(parameter: &Node) -> bool {
+    let is_switch = parameter.get("default").is_some_and(|default| default.kind() == "a boolean");
+    parameter.get("options").is_none() && parameter.get("type").map_or(!is_switch, |kind| kind.text() == "string")
+}

@@ -1,0 +1,103 @@
+//! `on`: which events a file wants, when its schedules are due, and what may not become code.
+
+use longshore_pipeline::{Event, EventName, Schedule, Submission, parse_for, triggers_of};
+
+use super::parse;
+
+const STEPS: &str = "name: p\ndefaults: {image: i}\nsteps: [{name: a, run: x}]\n";
+
+fn push(name: &str, changed: Option<&[&str]>) -> Event {
+    let changed = changed.map(|paths| paths.iter().map(|path| (*path).to_owned()).collect());
+    Event { name: EventName::Push, reference: format!("refs/{name}"), changed, ..Event::default() }
+}
+
+fn wants(on: &str, event: &Event) -> bool {
+    triggers_of("f", &format!("on: {on}\n{STEPS}")).unwrap().unwrap().wants(event)
+}
+
+#[test]
+fn a_filter_for_branches_leaves_tags_out_and_the_other_way_round() {
+    let events = ["heads/main", "heads/release/1", "heads/release/1/old", "tags/v1"].map(|name| push(name, None));
+    for (on, expected) in [
+        ("push", [true; 4]),
+        ("[pull_request, manual]", [false; 4]),
+        ("\n  push:\n  pull_request:", [true; 4]),
+        ("{push: false}", [false; 4]),
+        ("{push: {branches: [release/*]}}", [false, true, false, false]),
+        ("{push: {branches: ['release/**', '!**/old'], tags: [v*]}}", [false, true, false, true]),
+        ("{push: {branches: ['!main']}}", [false, true, true, false]),
+        ("{push: {tags: ['**']}}", [false, false, false, true]),
+    ] {
+        assert_eq!(events.each_ref().map(|event| wants(on, event)), expected, "{on}");
+    }
+    let pull = |base: &str| Event { name: EventName::PullRequest, base: base.to_owned(), ..Event::default() };
+    assert_eq!(["main", "next"].map(|base| wants("{pull_request: {branches: [main]}}", &pull(base))), [true, false]);
+}
+
+#[test]
+fn paths_choose_runs_and_steps() {
+    let on = "{push: {paths: [api/, '*.lock', '!**.md']}}";
+    for (path, expected) in
+        [("api/a/b.c", true), ("a.lock", true), ("x/a.lock", false), ("api/a/b.md", false), ("apis", false)]
+    {
+        assert_eq!(wants(on, &push("heads/main", Some(&[path]))), expected, "{path}");
+    }
+    assert!(wants(on, &push("heads/main", None)) && wants(on, &push("tags/v1", Some(&[]))));
+    let text = "{name: p, defaults: {image: i}, steps: [{name: a, run: x, paths: [a]}, {name: b, run: x, paths: [b]}]}";
+    let skipped = |event| -> Vec<bool> {
+        let planned = parse_for(&Submission { event, ..Submission::default() }, "f", text).unwrap();
+        planned.pipeline.steps.iter().map(|step| step.deferred.is_some()).collect()
+    };
+    assert_eq!(
+        [skipped(push("heads/main", Some(&["b/c"]))), skipped(Event::default())],
+        [[true, false], [false, false]]
+    );
+}
+
+/// The times in UTC at which it is due on the day that begins then.
+fn due(cron: &str, day: &str) -> Vec<String> {
+    let schedule = Schedule { cron: cron.to_owned(), timezone: "Europe/Berlin".to_owned() };
+    let start = u64::try_from(format!("{day}T00:00Z").parse::<jiff::Timestamp>().unwrap().as_millisecond()).unwrap();
+    // A coordinator looks a moment late.
+    let times = std::iter::successors(schedule.next_after(start - 1), |last| schedule.next_after(last + 1_500));
+    let minutes = times.map(|ms| (ms - start) / 60_000).take_while(|minute| *minute < 24 * 60);
+    minutes.map(|minute| format!("{:02}:{:02}", minute / 60, minute % 60)).collect()
+}
+
+#[test]
+fn a_schedule_is_due_once_on_the_nights_when_the_clocks_change() {
+    assert_eq!(due("30 2 * * *", "2027-03-27"), ["01:30"]);
+    assert_eq!(due("30 2 * * *", "2027-03-28"), ["01:00"], "there is no 02:30");
+    assert_eq!(due("30 2 * * *", "2027-10-31"), ["00:30"], "there are two");
+    assert_eq!(due("30 2,14 * * *", "2027-10-31"), ["00:30", "13:30"]);
+    assert_eq!(["2027-03-28", "2027-10-31"].map(|day| due("0 * * * *", day).len()), [24, 24]);
+    assert_eq!([due("0 12 * * 0", "2027-10-31"), due("0 12 * * MON-FRI", "2027-10-31")], [vec!["11:00"], vec![]]);
+}
+
+#[test]
+fn no_text_of_an_event_stands_where_it_could_become_code() {
+    let errors = |step: &str| {
+        let parameters = "{free: {default: a}, safe: {options: [a], default: a}, n: {type: number, default: 1}}";
+        let text = format!("{{name: p, on: push, parameters: {parameters}, steps: [{{name: a, image: i, {step}}}]}}");
+        parse(&text).err().map(|errors| format!("{errors:#}")).unwrap_or_default()
+    };
+    for step in [
+        "run: 'echo ${{ event.title }}'",
+        "run: 'echo ${{ event[\"title\"] | upper }}'",
+        "run: 'echo ${{ parameters.free }}'",
+        "run: x, matrix: {m: ['${{ event.ref }}']}",
+        "command: [sh, -ec, '${{ event.author }}']",
+        "command: [bash, -c, -u, --, '${{ event.author }}']",
+        "command: ['${{ event.base }}x']",
+        "run: x, services: [{name: s, image: i, ready: {command: 'x ${{ event.title }}'}}]",
+    ] {
+        assert!(errors(step).contains("put it under `env`"), "{step}: {}", errors(step));
+    }
+    for step in [
+        "run: 'echo ${{ event.name }} ${{ event.fork }} ${{ parameters.safe }} ${{ parameters.n }} event.title'",
+        "run: x, env: {T: '${{ event.title }} ${{ parameters.free }}'}, when: not event.fork",
+        "command: [deploy, --ref, 'x${{ event.ref }}']",
+    ] {
+        assert_eq!(errors(step), "", "{step}");
+    }
+}
