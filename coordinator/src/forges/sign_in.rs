@@ -1,0 +1,109 @@
+//! People sign in with their forge, by OAuth 2. Their token is used once, to ask what they may do, and then forgotten.
+
+use futures_util::{StreamExt as _, stream};
+use longshore_protocol::http::percent_encoded;
+use longshore_protocol::secret::{Sealed, SecretValue};
+use reqwest::Method;
+use reqwest::header::ACCEPT;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::About;
+use super::client::{Client, ForgeError};
+use crate::accounts::{Person, Right};
+use crate::git::Address;
+use crate::repositories::{ForgeKind, Repository, id_of};
+use crate::secrets::SecretsKey;
+
+/// Questions about repositories at a time.
+const AT_ONCE: usize = 8;
+
+/// The document of our application at a forge.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct SignInApp {
+    pub(crate) id: String,
+    /// The forge's address.
+    pub(crate) root: String,
+    kind: ForgeKind,
+    client_id: String,
+    secret: Sealed,
+}
+
+/// GitHub answers a wrong code with 200 too.
+#[derive(Deserialize)]
+struct Granted {
+    access_token: Option<SecretValue>,
+    error: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct User {
+    login: String,
+}
+
+impl SignInApp {
+    pub(crate) fn new(root: String, kind: ForgeKind, client: (String, SecretValue), key: &SecretsKey) -> Self {
+        let id = id_of(&root);
+        Self { secret: key.seal_own(&id, &client.1), id, root, kind, client_id: client.0 }
+    }
+
+    /// Where a browser asks for a code. The forge sends it back to `callback`, with `state`.
+    pub(crate) fn authorize_url(&self, callback: &str, state: &str) -> String {
+        let [id, callback, state] = [&self.client_id, callback, state].map(percent_encoded);
+        // The token of a GitHub App has no scopes.
+        let scope = if self.kind == ForgeKind::Gitea { "&scope=read%3Auser%20read%3Arepository" } else { "" };
+        let query = format!("client_id={id}&redirect_uri={callback}&response_type=code&state={state}{scope}");
+        format!("{}/login/oauth/authorize?{query}", self.root)
+    }
+
+    /// Who has got this code, and what they may do in those of the repositories that are on this forge.
+    pub(crate) async fn person(
+        &self,
+        (code, callback): (&str, &str),
+        repositories: Vec<Repository>,
+        key: &SecretsKey,
+    ) -> Result<Person, ForgeError> {
+        let client = &Client::new(&self.root, self.kind).map_err(ForgeError::Unavailable)?;
+        let token = &self.token(client, code, callback, key).await?;
+        let User { login } = client.call(Method::GET, "/user", token, None).await?;
+        let here = repositories.into_iter().filter_map(|repository| {
+            let (root, name) = Address::parse(&repository.url).ok()?.on_forge()?;
+            (root == self.root).then_some((repository.id, format!("/repos/{name}")))
+        });
+        let ask =
+            async |(id, path): (String, String)| (id, client.call::<About>(Method::GET, &path, token, None).await);
+        let answers: Vec<_> = stream::iter(here.collect::<Vec<_>>()).map(ask).buffer_unordered(AT_ONCE).collect().await;
+        let mut person = Person { login, forge: self.id.clone(), rights: [].into() };
+        for (id, answer) in answers {
+            match answer {
+                Ok(about) if about.permissions.push => drop(person.rights.insert(id, Right::Write)),
+                Ok(about) if about.permissions.pull => drop(person.rights.insert(id, Right::Read)),
+                Ok(_) | Err(ForgeError::NotFound | ForgeError::Denied(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(person)
+    }
+
+    async fn token(
+        &self,
+        client: &Client,
+        code: &str,
+        callback: &str,
+        key: &SecretsKey,
+    ) -> Result<SecretValue, ForgeError> {
+        let other_key = || ForgeError::Denied("the client secret was stored under another --secrets-key".to_owned());
+        let secret: SecretValue = key.open_own(&self.id, &self.secret).ok_or_else(other_key)?;
+        let body = json!({
+            "client_id": self.client_id,
+            "client_secret": secret.0,
+            "code": code,
+            "redirect_uri": callback,
+            "grant_type": "authorization_code",
+        });
+        let request = client.http.post(format!("{}/login/oauth/access_token", self.root));
+        let Granted { access_token, error } =
+            client.send(request.header(ACCEPT, "application/json").json(&body)).await?;
+        access_token.ok_or_else(|| ForgeError::Rejected(error.unwrap_or_default()))
+    }
+}

@@ -1,0 +1,238 @@
+//! A bare copy of a repository. It is only a cache: whatever it lacks is fetched again.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use longshore_pipeline::FILE_BYTES_MAX;
+use longshore_protocol::encoding::{SAVE_AS_UTF8, decode};
+use longshore_protocol::process::blocking;
+use walkdir::WalkDir;
+
+use super::command::{Git, GitError, Remote};
+use crate::format;
+
+/// Each is a document in the store.
+const REFS_MAX: usize = 50_000;
+
+/// A change of more files counts as one of all.
+const CHANGED_MAX: usize = 3_000;
+
+/// How often a fetch is asked how much it has written.
+const SIZE_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Files come as git has them: no attribute of the repository converts them.
+const ATTRIBUTES: &str = "* -text -eol -ident -filter -working-tree-encoding\n";
+
+/// The commit that was fetched last by its id.
+const LAST_FETCHED: &str = "refs/fetched/last";
+
+const BRANCHES_AND_TAGS: [&str; 2] = ["+refs/heads/*:refs/heads/*", "+refs/tags/*:refs/tags/*"];
+
+/// The ids of objects by the whole names of branches and tags.
+pub(crate) type Refs = BTreeMap<String, String>;
+
+/// One task uses it at a time.
+#[derive(Clone, Debug)]
+pub(crate) struct Mirror {
+    /// Absolute.
+    pub(super) dir: PathBuf,
+    /// The most that it may take on the disk, and that the files of a commit may have.
+    pub(super) bytes_max: u64,
+}
+
+/// What people know a commit by.
+pub(crate) struct Commit {
+    pub(crate) id: String,
+    pub(crate) author: String,
+    pub(crate) message: String,
+}
+
+impl Mirror {
+    pub(crate) fn new(dir: PathBuf, bytes_max: u64) -> Self {
+        Self { dir, bytes_max }
+    }
+
+    pub(super) fn git(&self, args: &[&str]) -> Git {
+        Git::of(&self.dir).args(args)
+    }
+
+    /// Makes its branches and tags those of the remote.
+    pub(crate) async fn fetch(&self, remote: &Remote) -> Result<(), GitError> {
+        let had_commits = self.dir.exists();
+        match self.fetch_refs(remote, &BRANCHES_AND_TAGS).await {
+            // The commits of old pull requests may have filled it, and are gone now.
+            Err(GitError::TooLarge(_)) if had_commits => self.fetch_refs(remote, &BRANCHES_AND_TAGS).await,
+            fetched => fetched,
+        }
+    }
+
+    /// Fetches one commit by its id. Returns whether the remote still has it.
+    pub(crate) async fn fetch_commit(&self, remote: &Remote, id: &str) -> Result<bool, GitError> {
+        // Under a name, or the next fetch would not say that we have it.
+        match self.fetch_refs(remote, &[&format!("+{id}:{LAST_FETCHED}")]).await {
+            Err(GitError::Denied(_)) => Ok(false),
+            Err(GitError::Unavailable(said)) if said.contains("unadvertised object") => Ok(false),
+            fetched => fetched.map(|()| true),
+        }
+    }
+
+    async fn fetch_refs(&self, remote: &Remote, specs: &[&str]) -> Result<(), GitError> {
+        self.create().await?;
+        let before = self.packs().await;
+        // Always as a pack, so that one look at a directory says how much has come.
+        let fetch = self.git(&["-c", "fetch.unpackLimit=1", "fetch", "--quiet", "--prune", "--no-tags"]);
+        let fetch = fetch.args(["--no-write-fetch-head", "--no-auto-gc", "--no-recurse-submodules"]);
+        let has_grown = async {
+            while self.is_within_limit().await {
+                tokio::time::sleep(SIZE_INTERVAL).await;
+            }
+        };
+        let fetched = tokio::select! {
+            fetched = fetch.remote(remote).args(specs).output() => Some(fetched),
+            () = has_grown => None,
+        };
+        let dir = self.dir.clone();
+        match fetched {
+            Some(Ok(_)) if self.is_within_limit().await => Ok(()),
+            Some(Err(error)) => {
+                blocking(move || remove_leftovers(&dir)).await;
+                Err(error)
+            }
+            _ => {
+                // One huge commit of a stranger does not cost us all others.
+                let is_alone = specs.len() == 1 && before.values().sum::<u64>() <= self.bytes_max / 2;
+                let mut added = self.packs().await.into_keys().filter(move |pack| !before.contains_key(pack));
+                blocking(move || {
+                    if !is_alone {
+                        return fs::remove_dir_all(dir);
+                    }
+                    fs::remove_file(dir.join(LAST_FETCHED)).ok();
+                    added.try_for_each(fs::remove_file).map(|()| remove_leftovers(&dir))
+                })
+                .await?;
+                let limit = format::bytes(self.bytes_max);
+                Err(GitError::TooLarge(format!("the repository has more than {limit} (--repository-bytes)")))
+            }
+        }
+    }
+
+    /// The attributes come last, so a mirror that has them is whole.
+    async fn create(&self) -> Result<(), GitError> {
+        let attributes = self.dir.join("info/attributes");
+        if fs::read_to_string(&attributes).is_ok_and(|text| text == ATTRIBUTES) {
+            return Ok(());
+        }
+        tokio::fs::remove_dir_all(&self.dir).await.ok();
+        let made = Git::new().args(["init", "--quiet", "--bare", "--template="]).args([&self.dir]).output().await;
+        made.map_err(|error| GitError::Unavailable(error.to_string()))?;
+        tokio::fs::create_dir_all(self.dir.join("info")).await?;
+        Ok(tokio::fs::write(attributes, ATTRIBUTES).await?)
+    }
+
+    /// The files that have its objects, with their sizes.
+    async fn packs(&self) -> BTreeMap<PathBuf, u64> {
+        let packs = self.dir.join("objects/pack");
+        let files = move || fs::read_dir(packs).into_iter().flatten().flatten();
+        blocking(move || files().filter_map(|file| Some((file.path(), file.metadata().ok()?.len()))).collect()).await
+    }
+
+    pub(super) async fn bytes(&self) -> u64 {
+        self.packs().await.values().sum()
+    }
+
+    async fn is_within_limit(&self) -> bool {
+        self.bytes().await <= self.bytes_max
+    }
+
+    /// Joins its packs when they have become many, and drops what no name has led to for two weeks.
+    pub(crate) async fn collect_garbage(&self) {
+        if let Err(error) = self.git(&["gc", "--auto", "--quiet"]).output().await {
+            tracing::warn!(%error, "cannot clean a mirror up");
+        }
+    }
+
+    /// Its branches and tags.
+    pub(crate) async fn refs(&self) -> Result<Refs, GitError> {
+        let list = self.git(&["for-each-ref", "--format=%(objectname)\t%(refname)", "refs/heads", "refs/tags"]);
+        refs_in(&list.text().await?)
+    }
+
+    /// The commit with this id, or the one that the tag with this id names.
+    pub(crate) async fn commit(&self, id: &str) -> Result<Option<Commit>, GitError> {
+        let show = self.git(&["log", "-1", "--format=%H%n%<(200,trunc)%an%n%B", &format!("{id}^{{commit}}"), "--"]);
+        Ok(show.answer().await?.and_then(|text| {
+            let mut parts = text.splitn(3, '\n').map(|part| part.trim().to_owned());
+            Some(Commit { id: parts.next()?, author: parts.next()?, message: parts.next()? })
+        }))
+    }
+
+    /// Whether `new` is `old` or comes after it. Not if one of them is missing.
+    pub(crate) async fn leads_to(&self, old: &str, new: &str) -> Result<bool, GitError> {
+        Ok(old == new || self.git(&["merge-base", "--is-ancestor", old, new]).answer().await?.is_some())
+    }
+
+    /// The paths that differ in a range: `A..B`, or `A...B` since the two have parted. `None` if git cannot say, or if
+    /// they are too many.
+    pub(crate) async fn changed(&self, range: &str) -> Result<Option<Vec<String>>, GitError> {
+        let diff = self.git(&["diff", "--name-only", "--no-renames", "--ignore-submodules=none", "-z", range, "--"]);
+        let text = match diff.in_bounded_memory().at_most(CHANGED_MAX as u64 * 128).answer().await {
+            Err(GitError::TooLarge(_)) => None,
+            listed => listed?,
+        };
+        let paths = text.map(|text| text.split_terminator('\0').map(str::to_owned).collect::<Vec<_>>());
+        Ok(paths.filter(|paths| paths.len() <= CHANGED_MAX))
+    }
+
+    /// The names of the files directly in a directory of a commit, each with its id. A link has none.
+    pub(crate) async fn files_in(&self, commit: &str, dir: &str) -> Result<Vec<(String, Option<String>)>, GitError> {
+        let list = self.git(&["ls-tree", "-z", commit, "--", &format!("{dir}/")]).text().await?;
+        let files = list.split_terminator('\0').filter_map(|line| {
+            let (about, path) = line.split_once('\t')?;
+            let (mode, id) = about.split_once(" blob ")?;
+            Some((path.rsplit('/').next()?.to_owned(), (mode != "120000").then(|| id.to_owned())))
+        });
+        Ok(files.collect())
+    }
+
+    /// The text of a pipeline file. The inner error is for its author.
+    pub(crate) async fn text(&self, id: &str) -> Result<Result<String, String>, GitError> {
+        // UTF-16 takes twice the bytes, and has a mark.
+        match self.git(&["cat-file", "blob", id]).at_most(2 * FILE_BYTES_MAX as u64 + 2).output().await {
+            Err(GitError::TooLarge(_)) => Ok(Err(format!("the file has more than {FILE_BYTES_MAX} bytes"))),
+            bytes => Ok(decode(bytes?).map_err(|error| format!("the file cannot be read: {error}; {SAVE_AS_UTF8}"))),
+        }
+    }
+}
+
+/// The branches and tags of a remote.
+pub(crate) async fn advertised(remote: &Remote) -> Result<Refs, GitError> {
+    refs_in(&Git::new().args(["ls-remote", "--heads", "--tags", "--refs"]).remote(remote).text().await?)
+}
+
+/// The branch that a clone would check out; empty if the remote does not say.
+pub(crate) async fn default_branch(remote: &Remote) -> Result<String, GitError> {
+    let list = Git::new().args(["ls-remote", "--symref"]).remote(remote).args(["HEAD"]).text().await?;
+    let branch = list.lines().find_map(|line| line.strip_prefix("ref: refs/heads/")?.strip_suffix("\tHEAD"));
+    Ok(branch.unwrap_or_default().to_owned())
+}
+
+fn refs_in(list: &str) -> Result<Refs, GitError> {
+    if list.lines().count() > REFS_MAX {
+        return Err(GitError::TooLarge(format!("the repository has more than {REFS_MAX} branches and tags")));
+    }
+    let pairs = list.lines().filter_map(|line| line.split_once('\t'));
+    Ok(pairs.map(|(id, name)| (name.to_owned(), id.to_owned())).collect())
+}
+
+/// A git that was killed leaves locks, which would fail every later fetch, and a half pack.
+fn remove_leftovers(dir: &Path) {
+    for entry in WalkDir::new(dir).into_iter().flatten() {
+        let name = entry.file_name().to_string_lossy();
+        let is_half = name.starts_with("tmp_") && entry.path().starts_with(dir.join("objects"));
+        if is_half || entry.path().extension().is_some_and(|end| end == "lock") {
+            fs::remove_file(entry.path()).ok();
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! One event of a repository.
+//!
+//! ```text
+//!   queued ──▶ done
+//!    │  ▲       ▲
+//!    ▼  │       │ a newer commit, or the pull request was closed
+//!   waiting ────┘
+//!     approval
+//! ```
+
+use longshore_core::journal::Millis;
+use longshore_pipeline::EventName;
+use longshore_protocol::RunId;
+use longshore_protocol::process::{ordered_id, wall_ms};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::store::documents::{Document, DocumentChanges, Kind};
+
+/// The link of a status leads to it for so long after it is done.
+const KEEP_MS: Millis = 90 * 24 * 60 * 60 * 1000;
+
+/// Something that has happened in a repository, and what came of it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Trigger {
+    /// Its id. Those of its runs follow from it, so a repeat starts none twice.
+    pub id: Uuid,
+    /// When we learned of it, in milliseconds since the Unix epoch.
+    pub at_ms: Millis,
+    /// Its kind.
+    pub event: EventName,
+    /// `refs/heads/BRANCH`, `refs/tags/TAG` or `refs/pull/NUMBER/head`.
+    #[serde(rename = "ref")]
+    pub reference: String,
+    /// Its commit. While it is queued, that may be the id of a tag, or empty.
+    pub commit: String,
+    /// Of a push: where the branch was before.
+    pub before: Option<String>,
+    /// Who wrote the commit, opened the pull request or started the run.
+    pub author: String,
+    /// The commit's first line, or the pull request's title.
+    pub title: String,
+    /// Its pull request.
+    pub pull: Option<Pull>,
+    /// The only file that it is for.
+    pub file: Option<String>,
+    /// The values of that file's parameters.
+    pub parameters: Vec<(String, String)>,
+    /// How far it is.
+    pub state: TriggerState,
+    /// What came of it, for each file that it was for.
+    pub started: Vec<Started>,
+    /// Why it was for none.
+    pub reason: Option<String>,
+}
+
+/// A pull request, as the forge has described it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Pull {
+    /// Its number.
+    pub number: u64,
+    /// Its branch; for a fork `AUTHOR:BRANCH`, which no branch can be called.
+    pub branch: String,
+    /// The branch that it is for.
+    pub base: String,
+    /// Whether its commit is on no branch of the repository.
+    pub fork: bool,
+    /// Whether it must not run yet.
+    pub needs_approval: bool,
+    /// Who has approved this commit.
+    pub approved_by: Option<String>,
+}
+
+/// How far an event is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum TriggerState {
+    /// Its runs are about to start.
+    Queued,
+    /// It waits for an approval.
+    Waiting,
+    /// Its runs have started, or none will.
+    Done,
+}
+
+/// What came of one pipeline file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Started {
+    /// Its name in `.longshore/`.
+    pub file: String,
+    /// Its run.
+    pub run: Option<RunId>,
+    /// Why it has none, a line for each error; else its warnings.
+    pub messages: String,
+}
+
+impl Trigger {
+    pub(crate) fn new(event: EventName, reference: String, commit: String) -> Self {
+        Self {
+            id: ordered_id(),
+            at_ms: wall_ms(),
+            event,
+            reference,
+            commit,
+            before: None,
+            author: String::new(),
+            title: String::new(),
+            pull: None,
+            file: None,
+            parameters: Vec::new(),
+            state: TriggerState::Queued,
+            started: Vec::new(),
+            reason: None,
+        }
+    }
+
+    /// Whether its code is a stranger's.
+    pub fn is_fork(&self) -> bool {
+        self.pull.as_ref().is_some_and(|pull| pull.fork)
+    }
+
+    /// The run of one of its files: ordered by the event's time.
+    pub(crate) fn run_of(&self, repository: &str, file: &str) -> RunId {
+        let hash = blake3::hash(format!("{repository} {} {file}", self.id).as_bytes());
+        let random = hash.as_bytes().first_chunk().expect("a hash has 32 bytes");
+        RunId(uuid::Builder::from_unix_timestamp_millis(self.at_ms, random).into_uuid())
+    }
+
+    /// The log has the newest first.
+    pub(crate) fn id_in_log(repository: &str, id: Uuid) -> String {
+        format!("{repository}/{:032x}", !id.as_u128())
+    }
+
+    /// Where the events of a commit wait for their approval.
+    pub(crate) fn waiting_prefix(repository: &str, commit: &str) -> String {
+        format!("{repository}/{commit}")
+    }
+
+    /// Writes it to the log and to the list of its state, and removes it from the others.
+    pub(crate) fn save(&self, repository: &str, changes: &mut DocumentChanges) {
+        let copy_if = |state| (self.state == state).then(|| Document::of(self, None));
+        changes.insert((Kind::DueTrigger, format!("{repository}/{}", self.id.simple())), copy_if(TriggerState::Queued));
+        if let Some(Pull { number, .. }) = self.pull {
+            let id = format!("{}/{number}", Self::waiting_prefix(repository, &self.commit));
+            changes.insert((Kind::WaitingTrigger, id), copy_if(TriggerState::Waiting));
+        }
+        let expires = (self.state == TriggerState::Done).then(|| wall_ms() + KEEP_MS);
+        changes.insert((Kind::Trigger, Self::id_in_log(repository, self.id)), Some(Document::of(self, expires)));
+    }
+
+    /// It has started nothing.
+    pub(crate) fn dismissed(self, reason: impl Into<String>) -> Self {
+        Self { state: TriggerState::Done, reason: Some(reason.into()), ..self }
+    }
+}
