@@ -12,6 +12,7 @@ use crate::accounts::{TenantLimits, Tokens};
 use crate::blobs::Bucket;
 use crate::error::CoordinatorError;
 use crate::history::History;
+use crate::repositories::RepositoryConfig;
 use crate::retention::{Retention, SharedCleanup};
 use crate::sandboxes::SandboxConfig;
 use crate::secrets::SecretSource;
@@ -66,6 +67,8 @@ pub struct Config {
     pub secrets: SecretSource,
     /// `None`: this coordinator serves no sandboxes.
     pub sandboxes: Option<SandboxConfig>,
+    /// `None`: it serves no repositories.
+    pub repositories: Option<RepositoryConfig>,
     /// Limits of the core.
     pub core: CoreConfig,
     /// How often the lease clock ticks (P8).
@@ -95,6 +98,7 @@ impl Config {
             deliver_webhooks: false,
             secrets: SecretSource::None,
             sandboxes: None,
+            repositories: None,
             core: CoreConfig::default(),
             tick: TICK,
             metrics: None,

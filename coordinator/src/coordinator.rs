@@ -34,7 +34,7 @@ use crate::retention::{Collector, OwnRuns};
 use crate::sandboxes::Sandboxes;
 use crate::store::epoch::RENEW;
 use crate::tls::Certificate;
-use crate::{e2b, page};
+use crate::{e2b, page, triggers};
 
 /// How often a standby tries to take the epoch: six times while it lapses.
 const STANDBY_INTERVAL: Duration = Duration::from_millis(500);
@@ -127,6 +127,10 @@ impl Coordinator {
             .with_history(driver.history.clone())
             .with_accounts(config.tokens, config.limits, strict_workers)
             .with_secrets(Arc::clone(&driver.secrets))
+            .with_repositories(
+                config.repositories,
+                own_url(listener.as_ref(), config.advertise.as_deref(), tls.is_some()),
+            )
             .with_metrics(config.metrics);
         let holder = config.advertise.unwrap_or_else(|| format!("process {}", std::process::id()));
         let sandboxes = config.sandboxes.map(|settings| Arc::new(Sandboxes::new(settings, api.clone())));
@@ -173,13 +177,14 @@ impl Coordinator {
         });
         let sandboxes =
             self.sandboxes.take().map(|it| process::spawn(self.closing.clone().run_until_cancelled_owned(it.run())));
+        let triggers = process::spawn(self.closing.clone().run_until_cancelled_owned(triggers::run(self.api.clone())));
         let ended = self.lead_or_stand_by(&shutdown).await;
         self.closing.cancel();
         if let Some(server) = server {
             stop_server(server).await;
         }
         drop(upkeep.await);
-        for task in cleanup.into_iter().chain(sandboxes) {
+        for task in cleanup.into_iter().chain(sandboxes).chain([triggers]) {
             drop(task.await);
         }
         self.driver.store.close().await;
@@ -240,6 +245,16 @@ async fn bind(config: &Config) -> Result<Option<TcpListener>, CoordinatorError> 
     }
     let listener = TcpListener::bind(address).await;
     listener.map(Some).map_err(|error| CoordinatorError::Listen { address, error })
+}
+
+/// For links to the page, where no public address is known.
+fn own_url(listener: Option<&TcpListener>, advertised: Option<&str>, has_tls: bool) -> String {
+    let scheme = if has_tls { "https" } else { "http" };
+    match (listener.and_then(|listener| listener.local_addr().ok()), advertised) {
+        (Some(address), _) if !address.ip().is_unspecified() => format!("{scheme}://{address}"),
+        (_, Some(url)) => url.trim_end_matches('/').to_owned(),
+        (address, None) => format!("{scheme}://localhost:{}", address.map_or(0, |address| address.port())),
+    }
 }
 
 async fn serve(

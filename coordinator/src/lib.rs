@@ -14,6 +14,7 @@
 //! [`coordinator`] is the process that runs the API, the [`page`] and the driver. [`accounts`] says who may do what,
 //! and [`webhooks`] tell others what has settled. [`results`] exports and adds up those of rows. [`sandboxes`] are runs
 //! that take calls, and [`e2b`] is the protocol of their clients.
+//! [`triggers`] starts runs for the events of [`repositories`], with [`git`] and their [`forges`].
 //! [`replay`] checks the read tables against the journal.
 //!
 //! Modules form layers, from `coordinator` down to `store`: lower ones do not import higher ones. Time is a value
@@ -30,7 +31,9 @@ mod coordinator;
 mod driver;
 mod e2b;
 mod error;
+mod forges;
 pub mod format;
+mod git;
 pub mod history;
 pub mod logs;
 pub mod metrics;
@@ -38,6 +41,7 @@ mod page;
 mod past;
 pub mod random;
 pub mod replay;
+pub mod repositories;
 pub mod results;
 pub mod retention;
 pub mod rows;
@@ -47,6 +51,7 @@ mod shared_dir;
 pub mod sources;
 pub mod store;
 mod tls;
+mod triggers;
 pub mod webhooks;
 
 pub use accounts::Tokens;

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use longshore_protocol::secret::{PrivateKey, Sealed, SecretValue};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 /// As much as the key that follows from it.
 const KEY_BYTES_MIN: usize = 32;
@@ -17,6 +19,12 @@ pub enum SecretSource {
     Stored(SecretsKey),
     /// In memory, by name, for every tenant. For `longshore run`.
     Given(BTreeMap<String, SecretValue>),
+}
+
+impl SecretSource {
+    pub(crate) fn key(&self) -> Option<&SecretsKey> {
+        if let Self::Stored(key) = self { Some(key) } else { None }
+    }
 }
 
 /// The key of the stored secrets. All coordinators of a fleet have the same.
@@ -44,6 +52,16 @@ impl SecretsKey {
     pub(crate) fn open(&self, tenant: &str, name: &str, sealed: &Sealed) -> Option<SecretValue> {
         let (of, called, value): (String, String, SecretValue) = self.0.open(sealed)?;
         (of == tenant && called == name).then_some(value)
+    }
+
+    /// What the coordinator keeps for itself, under the id of its document. It has another form than a tenant's secret,
+    /// so no step can get it.
+    pub(crate) fn seal_own(&self, id: &str, value: &impl Serialize) -> Sealed {
+        self.0.public().seal(&(id, value)).expect("our own key is a key")
+    }
+
+    pub(crate) fn open_own<T: DeserializeOwned>(&self, id: &str, sealed: &Sealed) -> Option<T> {
+        self.0.open::<(String, T)>(sealed).filter(|(of, _)| of == id).map(|(_, value)| value)
     }
 }
 

@@ -32,7 +32,7 @@ pub struct AuditEntry {
     /// The run, if it is about one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<RunId>,
-    /// The name of the pipeline, step, secret or token, or the whole policy. Never a secret's value.
+    /// The name of the pipeline, step, secret, token or repository, or the whole policy. Never a secret's value.
     pub subject: String,
 }
 
@@ -51,6 +51,11 @@ pub enum Action {
     AddToken,
     RevokeToken,
     SetPolicy,
+    AddRepository,
+    RemoveRepository,
+    SetSignIn,
+    Start,
+    Approve,
     /// A name from a later version.
     #[serde(other)]
     Unknown,

@@ -2,7 +2,7 @@
 //!
 //! * [`scope`]: what a token allows;
 //! * [`tokens`]: those that a coordinator is started with; [`stored`]: those that are added through the API;
-//! * [`session`]: a browser that has signed in with one of either kind;
+//! * [`session`]: a browser that has signed in with one of either kind, or as a [`person`] of a forge;
 //! * [`guesses`]: who has tried too many wrong ones;
 //! * [`pass`]: a worker that has shown one;
 //! * [`limits`]: how much a tenant may have open; [`uploads`]: what it has sent ahead of its runs;
@@ -12,6 +12,7 @@ mod audit;
 mod guesses;
 mod limits;
 mod pass;
+mod person;
 mod scope;
 mod session;
 mod stored;
@@ -24,9 +25,10 @@ pub(crate) use limits::{Exceeded, Usage};
 pub use limits::{Limits, TenantLimits};
 pub use longshore_protocol::DEFAULT_TENANT;
 pub(crate) use pass::WorkerPass;
+pub(crate) use person::{Person, Right};
 pub(crate) use scope::Holder;
 pub use scope::{Grant, Scope};
-pub(crate) use session::{SESSION_MS, Session};
+pub(crate) use session::{SESSION_MS, Session, SignedIn};
 pub(crate) use stored::StoredToken;
 pub use stored::TokenInfo;
 pub use tokens::Tokens;

@@ -4,6 +4,7 @@
 use longshore_core::journal::Millis;
 use serde::{Deserialize, Serialize};
 
+use super::person::Person;
 use super::scope::Holder;
 use super::stored::StoredToken;
 use super::tokens::Tokens;
@@ -13,6 +14,17 @@ use crate::store::{Store, StoreError};
 
 /// People sign in once a week.
 pub(crate) const SESSION_MS: Millis = 7 * 24 * 60 * 60 * 1000;
+
+/// How long the rights that a forge has named count. Then the browser asks it again, which needs no click.
+const RIGHTS_MS: Millis = 60 * 60 * 1000;
+
+/// Who has a session.
+pub(crate) enum SignedIn {
+    Token(Holder),
+    Person(Person),
+    /// Their rights are old. It has the id of our application at their forge.
+    Stale(String),
+}
 
 /// The document of a session.
 #[derive(Serialize, Deserialize)]
@@ -28,6 +40,8 @@ enum SessionToken {
     Stored(String),
     /// The [`proof`] of one of the coordinator's own.
     Configured(String),
+    /// None: a forge has vouched for it, until then.
+    Forge(Person, Millis),
 }
 
 impl Session {
@@ -35,7 +49,16 @@ impl Session {
     pub(crate) fn begin(holder: Holder, token: &str, now: Millis) -> (String, DocumentChanges) {
         let secret = random::hex::<32>();
         let configured = || SessionToken::Configured(proof(&secret, &blake3::hash(token.as_bytes())).to_string());
-        let (token, expires_at_ms) = (holder.stored.map_or_else(configured, SessionToken::Stored), now + SESSION_MS);
+        Self::with(holder.stored.map_or_else(configured, SessionToken::Stored), secret, now)
+    }
+
+    /// Likewise with a forge.
+    pub(crate) fn begin_as(person: Person, now: Millis) -> (String, DocumentChanges) {
+        Self::with(SessionToken::Forge(person, now + RIGHTS_MS), random::hex::<32>(), now)
+    }
+
+    fn with(token: SessionToken, secret: String, now: Millis) -> (String, DocumentChanges) {
+        let expires_at_ms = now + SESSION_MS;
         let document = Document::of(&Self { token, expires_at_ms }, Some(expires_at_ms));
         let changes = [((Kind::Session, id(&secret)), Some(document))].into();
         (secret, changes)
@@ -47,14 +70,14 @@ impl Session {
     }
 
     /// Who has the session with this secret.
-    pub(crate) async fn holder(
+    pub(crate) async fn find(
         store: &dyn Store,
         tokens: &Tokens,
         secret: &str,
         now: Millis,
-    ) -> Result<Option<Holder>, StoreError> {
+    ) -> Result<Option<SignedIn>, StoreError> {
         let session: Option<Self> = store.read(Kind::Session, &id(secret)).await?;
-        Ok(match session.filter(|session| now < session.expires_at_ms).map(|session| session.token) {
+        let holder = match session.filter(|session| now < session.expires_at_ms).map(|session| session.token) {
             None => None,
             Some(SessionToken::Stored(id)) => {
                 store.read::<StoredToken>(Kind::Token, &id).await?.and_then(|stored| stored.info.holder(now))
@@ -62,7 +85,10 @@ impl Session {
             Some(SessionToken::Configured(known)) => {
                 blake3::Hash::from_hex(known).ok().and_then(|known| tokens.find(|hash| proof(secret, hash) == known))
             }
-        })
+            Some(SessionToken::Forge(person, until)) if now < until => return Ok(Some(SignedIn::Person(person))),
+            Some(SessionToken::Forge(person, _)) => return Ok(Some(SignedIn::Stale(person.forge))),
+        };
+        Ok(holder.map(SignedIn::Token))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Who sends a request, by its bearer token or its session's cookie, and what they may do.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -9,6 +10,7 @@ use axum::http::header::{AUTHORIZATION, COOKIE, ORIGIN};
 use axum::http::request::Parts;
 use axum::middleware::Next;
 use axum::response::Response;
+use longshore_core::view::RunSummary;
 use longshore_protocol::process::wall_ms;
 use serde::Deserialize;
 
@@ -16,7 +18,8 @@ use super::error::ApiError;
 use super::origin::{Sender, names_this_machine, sender};
 use super::port::Peer;
 use super::state::ApiState;
-use crate::accounts::{DEFAULT_TENANT, Grant, Holder, Scope, Session, StoredToken};
+use crate::accounts::{DEFAULT_TENANT, Grant, Holder, Scope, Session, SignedIn, StoredToken};
+use crate::repositories::{Repository, labels, tenant_of_repository};
 
 pub(crate) const SESSION_COOKIE: &str = "longshore_session";
 
@@ -30,6 +33,8 @@ pub(crate) struct Caller {
     pub(crate) known_by: KnownBy,
     /// The only tenant whose runs the request is about; `None` for all.
     only: Option<String>,
+    /// Of a [visitor](super::visitors): the repositories whose runs they see. They see nothing of any tenant.
+    pub(crate) repositories: Option<BTreeSet<String>>,
 }
 
 /// How a caller is known.
@@ -39,6 +44,8 @@ pub(crate) enum KnownBy {
     Nothing,
     Token,
     Session,
+    /// Not at all: they read a public repository.
+    Stranger,
 }
 
 /// In the query of any request.
@@ -57,13 +64,23 @@ impl Caller {
             None if is_admin && known_by != KnownBy::Token => None,
             None => Some(grant.tenant.clone()),
         };
-        Ok(Self { grant, name, stored, known_by, only })
+        Ok(Self { grant, name, stored, known_by, only, repositories: None })
     }
 
     /// The coordinator itself, when it goes on with what a tenant has asked for. The audit log has that already.
     pub(crate) fn acting_for(tenant: &str) -> Self {
         let (grant, only) = (Grant::new(tenant, [Scope::Sandbox]), Some(tenant.to_owned()));
-        Self { grant, name: String::new(), stored: None, known_by: KnownBy::Nothing, only }
+        Self { grant, name: String::new(), stored: None, known_by: KnownBy::Nothing, only, repositories: None }
+    }
+
+    pub(super) fn visitor(name: String, known_by: KnownBy, scopes: &[Scope], repositories: BTreeSet<String>) -> Self {
+        let grant = Grant::new("", scopes.iter().copied());
+        Self { grant, name, stored: None, known_by, only: None, repositories: Some(repositories) }
+    }
+
+    /// For people.
+    pub(crate) fn name(&self) -> &str {
+        &self.name
     }
 
     /// `None` if nobody is asked for a token.
@@ -77,7 +94,20 @@ impl Caller {
     }
 
     pub(crate) fn sees(&self, tenant: &str) -> bool {
-        self.only().is_none_or(|only| only == tenant)
+        // The pull requests to a tenant's repository are the tenant's to see.
+        let is_own = |only| only == tenant || Some(only) == tenant_of_repository(tenant);
+        self.repositories.is_none() && self.only().is_none_or(is_own)
+    }
+
+    pub(crate) fn sees_run(&self, run: &RunSummary) -> bool {
+        match &self.repositories {
+            Some(ids) => labels::repository_of(run).is_some_and(|id| ids.contains(&id)),
+            None => self.sees(&run.tenant),
+        }
+    }
+
+    pub(crate) fn sees_repository(&self, repository: &Repository) -> bool {
+        self.repositories.as_ref().map_or_else(|| self.sees(&repository.tenant), |ids| ids.contains(&repository.id))
     }
 
     /// The tenant for which it submits and keeps secrets. Ignoring that it asked for another would change the wrong one's.
@@ -115,12 +145,13 @@ impl ApiState {
             if changes && sender(headers) != Sender::Own {
                 return Err(ApiError::ForeignOrigin);
             }
-            (
-                Session::holder(&*self.store, &self.tokens, secret, wall_ms()).await?.ok_or(ApiError::Unauthorized)?,
-                KnownBy::Session,
-            )
+            match Session::find(&*self.store, &self.tokens, secret, wall_ms()).await? {
+                Some(SignedIn::Token(holder)) => (holder, KnownBy::Session),
+                Some(SignedIn::Person(person)) => return self.visitor(Some(person), request).await,
+                Some(SignedIn::Stale(_)) | None => return self.visitor(None, request).await,
+            }
         } else {
-            return Err(ApiError::Unauthorized);
+            return self.visitor(None, request).await;
         };
         let asked = Query::<Tenant>::try_from_uri(&request.uri).map(|query| query.0).unwrap_or_default();
         Caller::new(holder, known_by, asked.tenant)
@@ -175,9 +206,14 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then_some(token.trim())
 }
 
-/// The secret of the browser's session. Other servers of the host may have set cookies that are not even text.
+/// The secret of the browser's session.
 pub(crate) fn session_cookie(headers: &HeaderMap) -> Option<&str> {
+    cookie(headers, SESSION_COOKIE)
+}
+
+/// Other servers of the host may have set cookies that are not even text.
+pub(crate) fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     let cookies = headers.get_all(COOKIE).iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b';'));
     let mut texts = cookies.filter_map(|cookie| str::from_utf8(cookie).ok());
-    texts.find_map(|cookie| cookie.trim().strip_prefix(SESSION_COOKIE)?.strip_prefix('='))
+    texts.find_map(|cookie| cookie.trim().strip_prefix(name)?.strip_prefix('='))
 }

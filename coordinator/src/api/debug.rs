@@ -42,8 +42,9 @@ pub(super) async fn open(
     request: Result<Lenient<DebugRequest>, ApiError>,
 ) -> Result<Response, ApiError> {
     let (Path((run, step)), Lenient(request)) = (path?, request?);
-    let (step, view) = step_of(&state.own_run_of(&caller, run).await?, step).await?;
-    state.check_policy_again(run).await?;
+    let found = state.own_run_of(&caller, run).await?;
+    let (step, view) = step_of(&found, step).await?;
+    state.check_policy_again(run, &found.summary.tenant).await?;
     let snapshots = state.command(|reply| Request::Snapshots { reply }).await?;
     let entries = state.store.entries_of_step(run, &step).await?;
     let lineage = blocking(move || lineage(run, view.execution, &entries)).await.map_err(ApiError::Internal)?;

@@ -13,6 +13,7 @@ use crate::accounts::{GUESSES_MS, Scope};
 use crate::blobs::BlobError;
 use crate::logs::chunks::ChunkError;
 use crate::results::ResultsError;
+use crate::sources::NotPacked;
 use crate::store::StoreError;
 
 /// How many missing blobs a message names: enough to see what is wrong.
@@ -114,6 +115,12 @@ pub enum ApiError {
     /// `invalid_archive` (422).
     #[error("{0}")]
     InvalidArchive(String),
+    /// `unusable_repository` (422): git or the forge does not do what a repository needs.
+    #[error("{0}")]
+    UnusableRepository(String),
+    /// `wrong_signature` (401).
+    #[error("the delivery is not signed with this webhook's secret")]
+    WrongSignature,
     /// `hash_mismatch` (422).
     #[error("{0}")]
     HashMismatch(String),
@@ -141,7 +148,7 @@ impl ApiError {
     pub(crate) fn status(&self) -> StatusCode {
         match self {
             Self::BadRequest(_) | Self::NeedsTls => StatusCode::BAD_REQUEST,
-            Self::Unauthorized | Self::Expired => StatusCode::UNAUTHORIZED,
+            Self::Unauthorized | Self::Expired | Self::WrongSignature => StatusCode::UNAUTHORIZED,
             Self::ForeignHost | Self::ForeignOrigin | Self::Forbidden(_) | Self::NoPass | Self::Breaches(..) => {
                 StatusCode::FORBIDDEN
             }
@@ -164,6 +171,7 @@ impl ApiError {
             | Self::InvalidFile(_)
             | Self::InvalidArchive(_)
             | Self::HashMismatch(_)
+            | Self::UnusableRepository(_)
             | Self::InvalidPolicy(_) => StatusCode::UNPROCESSABLE_ENTITY,
             Self::NotLeading | Self::NotNeeded => StatusCode::SERVICE_UNAVAILABLE,
             Self::Internal(_) => StatusCode::INTERNAL_SERVER_ERROR,
@@ -202,6 +210,8 @@ impl ApiError {
             Self::InvalidPipeline(_) | Self::InvalidFile(_) => "invalid_pipeline",
             Self::InvalidArchive(_) => "invalid_archive",
             Self::HashMismatch(_) => "hash_mismatch",
+            Self::UnusableRepository(_) => "unusable_repository",
+            Self::WrongSignature => "wrong_signature",
             Self::ReadOnly => "read_only",
             Self::NotLeading => "not_leading",
             Self::NotNeeded => "not_needed",
@@ -285,6 +295,15 @@ impl From<ResultsError> for ApiError {
         match error {
             ResultsError::Store(_) | ResultsError::Blob(_) => Self::Internal(error.to_string()),
             ResultsError::UnknownField { .. } => Self::BadRequest(error.to_string()),
+        }
+    }
+}
+
+impl From<NotPacked> for ApiError {
+    fn from(error: NotPacked) -> Self {
+        match error {
+            NotPacked::Pipeline(reason) => Self::InvalidPipeline(reason),
+            NotPacked::Disk(_) => Self::DiskFull(error.to_string()),
         }
     }
 }

@@ -39,7 +39,7 @@ impl ApiState {
     /// A run of another tenant does not exist for the caller. Call this before anything of a run is read.
     pub(crate) async fn run_of(&self, caller: &Caller, run: RunId) -> Result<FoundRun, ApiError> {
         let found = self.find(run).await?;
-        found.filter(|found| caller.sees(&found.summary.tenant)).ok_or(ApiError::NotFound("run"))
+        found.filter(|found| caller.sees_run(&found.summary)).ok_or(ApiError::NotFound("run"))
     }
 
     /// The same before anything of a run is changed.

@@ -15,6 +15,7 @@ use super::error::ApiError;
 use super::forwarder::{ANSWER_MAX, FORWARDED, SendError};
 use super::state::ApiState;
 use super::types::BODY_BYTES_MAX;
+use crate::forges::DELIVERY_BYTES_MAX;
 
 /// The headers of the leader's answer that are not about its connection, and that the standby does not add itself.
 const RELAYED: [HeaderName; 6] = [CACHE_CONTROL, CONTENT_TYPE, LOCATION, RETRY_AFTER, SET_COOKIE, WARNING];
@@ -23,10 +24,10 @@ const RELAYED: [HeaderName; 6] = [CACHE_CONTROL, CONTENT_TYPE, LOCATION, RETRY_A
 #[derive(Clone, Copy)]
 pub(crate) struct AnswerHere;
 
-/// Runs after authentication, so that no body is read without a valid token. The leader checks the token again.
+/// Runs after authentication, so that no large body is read without a valid token. The leader checks the token again.
 pub(crate) async fn forward(State(state): State<Arc<ApiState>>, request: Request, next: Next) -> Response {
     let needs_leader = match request.uri().path() {
-        "/v1/workers" | "/v1/snapshots" | "/workers" => true,
+        "/v1/workers" | "/v1/snapshots" | "/workers" | "/signed-in" => true,
         // Only the leader knows which blobs a worker may have.
         path if path.starts_with("/v1/blobs/") => state.strict_workers && request.method() == Method::GET,
         // The page of a step says how many are ahead of it.
@@ -39,7 +40,13 @@ pub(crate) async fn forward(State(state): State<Arc<ApiState>>, request: Request
     }
     let Some((forwarder, leader)) = state.other_leader().await else { return next.run(request).await };
     let (parts, body) = request.into_parts();
-    let body = match body_limit::whole(body, BODY_BYTES_MAX).await {
+    // A stranger may read a public repository, and the forge deliver to it.
+    let bytes_max = match parts.extensions.get::<Caller>() {
+        _ if parts.method.is_safe() => 0,
+        Some(_) => BODY_BYTES_MAX,
+        None => DELIVERY_BYTES_MAX + 1,
+    };
+    let body = match body_limit::whole(body, bytes_max).await {
         Ok(body) => body,
         Err(error) => return error.into_response(),
     };

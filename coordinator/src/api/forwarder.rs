@@ -11,6 +11,7 @@ use longshore_protocol::pass::PASS_HEADER;
 
 use super::origin::FETCH_SITE;
 use super::types::{IDEMPOTENCY_KEY, answer_timeout};
+use crate::forges::{EVENT_HEADER, SIGNATURE_HEADER};
 use crate::tls::{self, Certificate};
 
 /// Marks a forwarded request, which is not forwarded again: two standbys that take each other for the leader would send
@@ -18,8 +19,16 @@ use crate::tls::{self, Certificate};
 pub(crate) const FORWARDED: HeaderName = HeaderName::from_static("x-longshore-passed-on");
 
 /// The headers that are forwarded: who sends the request, and what the body is.
-const FORWARDED_HEADERS: [HeaderName; 6] =
-    [AUTHORIZATION, COOKIE, ORIGIN, CONTENT_TYPE, IDEMPOTENCY_KEY, HeaderName::from_static(PASS_HEADER)];
+const FORWARDED_HEADERS: [HeaderName; 8] = [
+    AUTHORIZATION,
+    COOKIE,
+    ORIGIN,
+    CONTENT_TYPE,
+    IDEMPOTENCY_KEY,
+    HeaderName::from_static(PASS_HEADER),
+    EVENT_HEADER,
+    SIGNATURE_HEADER,
+];
 
 /// On a working network, a leader accepts a connection at once.
 const CONNECT_MAX: Duration = Duration::from_secs(2);

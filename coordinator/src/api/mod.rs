@@ -5,7 +5,7 @@
 //! scope, [`warnings`], and then its handler.
 //!
 //! A token sees the runs and blobs of its tenant; those of others are `not_found`. Workers and metrics are the whole
-//! fleet's.
+//! fleet's. [`visitors`] have no token, and see only repositories.
 //!
 //! Leader and standbys answer reads from the store. Writes need the leader's driver.
 
@@ -16,6 +16,7 @@ mod blobs;
 pub(crate) mod body_limit;
 mod cleanup;
 mod debug;
+mod deliveries;
 mod error;
 mod events;
 pub(crate) mod find;
@@ -34,6 +35,7 @@ pub(crate) mod pipelines;
 pub(crate) mod policy;
 pub(crate) mod port;
 mod relay;
+pub(crate) mod repositories;
 mod results;
 mod retry;
 mod route;
@@ -47,6 +49,7 @@ pub(crate) mod submit;
 mod tokens;
 pub(crate) mod tunnel;
 pub mod types;
+mod visitors;
 mod wake;
 pub(crate) mod warnings;
 mod webhooks;
@@ -79,6 +82,7 @@ pub(crate) fn router(state: Arc<ApiState>) -> Router {
             guarded = guarded.route(route.path, handler.route_layer((check, warn)));
         }
     }
+    let open = open.route_layer(from_fn_with_state(state.clone(), forward::forward));
     let guarded = guarded
         .method_not_allowed_fallback(async || ApiError::MethodNotAllowed)
         .layer(from_fn_with_state(state.clone(), forward::forward))

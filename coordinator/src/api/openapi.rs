@@ -100,7 +100,7 @@ fn parameters(route: &Route, schemas: &mut SchemaGenerator) -> Vec<Value> {
     let in_path = route.path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
     let mut all: Vec<Value> = in_path.map(path_parameter).collect();
     all.extend(route.queries.iter().flat_map(|query| query_parameters(*query, schemas)));
-    if route.path.starts_with("/v1/runs/") || route.id == "listRuns" {
+    if route.path.starts_with("/v1/runs/") || route.path.starts_with("/v1/repositories") || route.id == "listRuns" {
         all.push(optional("query", ("tenant", "For an admin: another tenant than the token's, or `*` for all.")));
     }
     all.extend(route.headers.iter().map(|header| optional("header", *header)));
@@ -109,7 +109,7 @@ fn parameters(route: &Route, schemas: &mut SchemaGenerator) -> Vec<Value> {
 
 fn path_parameter(name: &str) -> Value {
     let schema = match name {
-        "run" | "session" => json!({ "type": "string", "format": "uuid" }),
+        "run" | "session" | "event" => json!({ "type": "string", "format": "uuid" }),
         "hash" => json!({ "type": "string", "pattern": "^[0-9a-f]{64}$", "description": "BLAKE3 of the content." }),
         _ => json!({ "type": "string", "minLength": 1 }),
     };

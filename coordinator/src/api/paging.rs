@@ -10,7 +10,7 @@ const PAGE: u32 = 50;
 const PAGE_MAX: u32 = 1_000;
 
 #[derive(Debug, Deserialize, JsonSchema)]
-pub(super) struct Page {
+pub(crate) struct Page {
     /// How many at most: 50, or up to 1,000.
     pub(super) limit: Option<u32>,
     /// The `next_cursor` of the page before.

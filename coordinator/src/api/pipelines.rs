@@ -20,7 +20,7 @@ use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
 use super::auth::Caller;
 use super::error::ApiError;
 use super::state::ApiState;
-use super::submit::{Ticket, answer, hash};
+use super::submit::{Ticket, answer, check_reserved, hash};
 use super::types::SubmittedRun;
 use super::warnings::Warnings;
 use crate::accounts::Usage;
@@ -130,19 +130,33 @@ impl ApiState {
             file.plan(run, archive.transpose().map_err(|error| unusable(&error))?)
         })
         .await?;
+        check_reserved(&planned.pipeline)?;
+        planned.warnings.into_iter().for_each(|warning| warnings.add(warning));
+        let tenant = ticket.tenant.clone();
+        let submitted =
+            self.submit_planned(ticket, (planned.pipeline, sources), (FILE_NAME, &text), request_hash).await;
+        submitted.inspect(|_| self.uploads.release(&tenant, &named))
+    }
+
+    /// Stores the packs of a pipeline that was planned here, from the file with this name and text, and submits it.
+    pub(crate) async fn submit_planned(
+        &self,
+        ticket: Ticket,
+        (pipeline, sources): (Pipeline, Sources),
+        (file_name, text): (&str, &str),
+        request_hash: String,
+    ) -> Result<(bool, RunSummary), ApiError> {
         // Before its packs take room.
-        validate(&planned.pipeline).map_err(ApiError::InvalidPipeline)?;
-        self.admit(&ticket.tenant, Usage::of(&planned.pipeline))?;
-        let at_lines = |breaches: &[_]| format!("{:#}", locate(FILE_NAME, &text, breaches));
-        self.check_policy(&ticket.tenant, &planned.pipeline, at_lines).await?;
+        validate(&pipeline).map_err(ApiError::InvalidPipeline)?;
+        self.admit(&ticket.tenant, Usage::of(&pipeline))?;
+        let at_lines = |breaches: &[_]| format!("{:#}", locate(file_name, text, breaches));
+        self.check_policy(&ticket.tenant, &pipeline, at_lines).await?;
         for packed in sources.into_packs() {
             let pieces = ReaderStream::with_capacity(tokio::fs::File::from_std(packed.file), PIECE_BYTES);
             self.blobs.put(&packed.hash, BlobKind::Source, pieces).await?;
             self.give_blob(&ticket.tenant, &packed.hash).await?;
         }
-        planned.warnings.into_iter().for_each(|warning| warnings.add(warning));
-        let tenant = ticket.tenant.clone();
-        self.submit(ticket, planned.pipeline, request_hash).await.inspect(|_| self.uploads.release(&tenant, &named))
+        self.submit(ticket, pipeline, request_hash).await
     }
 }
 
@@ -163,12 +177,13 @@ impl PipelineFile {
             parameters: pairs("parameter", &self.lists.parameter)?,
             parameter_flag: Some("parameter="),
             checkout: Some(Arc::<Uploaded>::clone(&uploaded)),
+            ..Submission::default()
         };
         let Planned { pipeline, warnings } = parse_for(&submission, FILE_NAME, &self.text)
             .map_err(|errors| ApiError::InvalidFile(format!("{errors:#}")))?;
         let (name, labels) = (submission.name.unwrap_or(pipeline.name), pairs("label", &self.lists.label)?);
         let mut pipeline = Pipeline { name, labels: labels.into_iter().collect(), no_cache, ..pipeline };
-        let sources = uploaded.pack(&mut pipeline).map_err(ApiError::InvalidPipeline)?;
+        let sources = uploaded.pack(&mut pipeline)?;
         Ok((Planned { pipeline, warnings }, sources))
     }
 }

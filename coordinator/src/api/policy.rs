@@ -9,7 +9,7 @@ use longshore_core::journal::Entry;
 use longshore_pipeline::{Pipeline, StepBreach, breaches, parse_policy};
 use longshore_protocol::RunId;
 use longshore_protocol::encoding::{SAVE_AS_UTF8, decode};
-use longshore_protocol::policy::Policy;
+use longshore_protocol::policy::{FORK_TENANTS, Policy};
 use longshore_protocol::process::blocking;
 
 use super::auth::Caller;
@@ -63,8 +63,8 @@ impl ApiState {
     }
 
     /// Likewise before a stored run gets workers again. Released ones would not check.
-    pub(super) async fn check_policy_again(&self, run: RunId) -> Result<(), ApiError> {
-        if self.policy().await?.pools.is_empty() {
+    pub(super) async fn check_policy_again(&self, run: RunId, tenant: &str) -> Result<(), ApiError> {
+        if self.policy().await?.pools.is_empty() && !tenant.starts_with(FORK_TENANTS) {
             return Ok(());
         }
         match self.store.entries_to_recall(run).await?.into_iter().next() {

@@ -38,10 +38,11 @@ impl ApiState {
         run: RunId,
         only: Vec<NotPassed>,
     ) -> Result<RunSummary, ApiError> {
-        if self.own_run_of(caller, run).await?.summary.labels.contains_key(SANDBOX_LABEL) {
+        let RunSummary { labels, tenant, .. } = self.own_run_of(caller, run).await?.summary;
+        if labels.contains_key(SANDBOX_LABEL) {
             return Err(ApiError::NothingToRetry("a sandbox never runs again"));
         }
-        self.check_policy_again(run).await?;
+        self.check_policy_again(run, &tenant).await?;
         let deed = (Action::Retry, Some(run), String::new());
         self.audited(caller, deed, |reply| Request::Retry { run, only, reply }).await?.map_err(
             |refused| match refused {

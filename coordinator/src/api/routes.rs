@@ -9,16 +9,18 @@ use longshore_protocol::policy::Policy;
 
 use super::route::{Content, Route};
 use super::types::{
-    AuditList, DeliveryList, LogEvent, LogLines, LogMatches, LogOutline, NewArchive, NewToken, NewWebhook, Problem,
-    RetryRequest, RunEvent, RunList, SecretList, SnapshotList, StepList, SubmitRequest, SubmittedRun, TokenList,
-    TokenRequest, WebhookList, WebhookRequest, WorkerList,
+    Approval, AuditList, DeliveryList, LogEvent, LogLines, LogMatches, LogOutline, NewArchive, NewToken, NewWebhook,
+    Problem, RemovedRepository, RepositoryList, RepositoryRequest, RepositoryView, RetryRequest, RunEvent, RunList,
+    SecretList, SignInRequest, SignInSet, SnapshotList, StartRequest, StepList, SubmitRequest, SubmittedRun, TokenList,
+    TokenRequest, TriggerList, WebhookList, WebhookRequest, WorkerList,
 };
 use super::{
-    audit, blobs, cleanup, debug, events, health, log_lines, logs, paging, passes, pipelines, policy, results, retry,
-    runs, secrets, steps, submit, tokens, webhooks, workers,
+    audit, blobs, cleanup, debug, deliveries, events, health, log_lines, logs, paging, passes, pipelines, policy,
+    repositories, results, retry, runs, secrets, steps, submit, tokens, webhooks, workers,
 };
 use crate::accounts::Scope::{Admin, Cancel, Debug, Read, Secrets, Submit, Worker};
 use crate::logs::parts;
+use crate::repositories::Trigger;
 use crate::results::{ChangeList, Format, RowList, Summaries};
 use crate::retention::Garbage;
 
@@ -27,7 +29,7 @@ const TEXT: Content = Content::Raw("text/plain");
 const RESUME: &str = "The id of the last event that the client has: the stream continues after it.";
 
 /// The routes by topic, with the name of each topic.
-pub(super) fn by_topic() -> [(&'static str, Vec<Route>); 9] {
+pub(super) fn by_topic() -> [(&'static str, Vec<Route>); 10] {
     [
         ("Runs", of_runs()),
         ("Steps", of_steps()),
@@ -35,6 +37,7 @@ pub(super) fn by_topic() -> [(&'static str, Vec<Route>); 9] {
         ("Logs", of_logs()),
         ("Debugging", of_debugging()),
         ("Blobs", of_blobs()),
+        ("Repositories", of_repositories()),
         ("Accounts", of_accounts()),
         ("Webhooks", of_webhooks()),
         ("Fleet", of_fleet()),
@@ -223,6 +226,52 @@ fn of_blobs() -> Vec<Route> {
     ]
 }
 
+fn of_repositories() -> Vec<Route> {
+    use repositories::{connect, events};
+    vec![
+        Route::new(Method::POST, "/v1/repositories", &[Admin], connect::add)
+            .named("addRepository", "Connect a repository, or give it a new token and settings")
+            .takes(Content::json::<RepositoryRequest>())
+            .json::<RepositoryView>(201, "It can be cloned, takes statuses, and has its webhook.")
+            .json::<RepositoryView>(200, "The same for one that was connected."),
+        Route::new(Method::GET, "/v1/repositories", &[Read], repositories::list)
+            .named("listRepositories", "List the repositories")
+            .json::<RepositoryList>(200, "All of the tenant's."),
+        Route::new(Method::GET, "/v1/repositories/{id}", &[Read], repositories::show)
+            .named("getRepository", "Get a repository with its pipelines and its problems")
+            .json::<RepositoryView>(200, "The repository."),
+        Route::new(Method::DELETE, "/v1/repositories/{id}", &[Admin], connect::remove)
+            .named("removeRepository", "Remove a repository and its webhook; its runs stay")
+            .json::<RemovedRepository>(200, "It is removed."),
+        Route::new(Method::PUT, "/v1/repositories/{id}/sign-in", &[Admin], connect::set_sign_in)
+            .named("setSignIn", "Let people sign in with the forge of this repository")
+            .takes(Content::json::<SignInRequest>())
+            .json::<SignInSet>(200, "They can."),
+        Route::new(Method::GET, "/v1/repositories/{id}/events", &[Read], events::list)
+            .named("listEvents", "List a repository's events, newest first, with the runs that they have started")
+            .query::<paging::Page>()
+            .json::<TriggerList>(200, "One page."),
+        Route::new(Method::GET, "/v1/repositories/{id}/events/{event}", &[Read], events::show)
+            .named("getEvent", "Get one event")
+            .json::<Trigger>(200, "The event."),
+        Route::new(Method::POST, "/v1/repositories/{id}/events", &[Submit], events::start)
+            .named("startPipeline", "Start a pipeline that has `manual` under `on`")
+            .takes_at_most(Content::json::<StartRequest>(), events::START_BYTES_MAX)
+            .json::<Trigger>(202, "Its event. Once that is done, it has the run, or why there is none."),
+        Route::new(Method::POST, "/v1/repositories/{id}/approvals", &[Submit], events::approve)
+            .named("approveCommit", "Let one commit of a first-time author's pull request run")
+            .takes(Content::json::<Approval>())
+            .json::<TriggerList>(202, "Its events are queued."),
+        Route::new(Method::POST, "/v1/repositories/{id}/deliveries", &[], deliveries::receive)
+            .named("deliver", "Deliver an event, as the repository's forge")
+            .header("X-GitHub-Event", "Its kind.")
+            .header("X-Hub-Signature-256", "`sha256=` and the HMAC of the body under the webhook's secret.")
+            .takes(BYTES)
+            .answers(202, "It is stored.", None)
+            .answers(200, "It starts nothing, or has come before.", None),
+    ]
+}
+
 fn of_accounts() -> Vec<Route> {
     vec![
         Route::new(Method::POST, "/v1/tokens", &[Admin], tokens::add)
@@ -246,8 +295,14 @@ fn of_accounts() -> Vec<Route> {
             .named("listAudit", "List who did what, newest first")
             .query::<paging::Page>()
             .json::<AuditList>(200, "One page."),
-        Route::new(Method::PUT, "/v1/secrets/{name}", &[Secrets], secrets::set)
+        Route::new(Method::PUT, "/v1/secrets/{name}", &[Secrets], secrets::set::<false>)
             .named("setSecret", "Store a secret of the tenant, or replace it")
+            .takes(BYTES)
+            .answers(204, "It is stored.", None),
+        // A coordinator that would ignore the limits lacks this route.
+        Route::new(Method::PUT, "/v2/secrets/{name}", &[Secrets], secrets::set::<true>)
+            .named("setLimitedSecret", "The same, for the runs of some branches and tags alone")
+            .query::<secrets::Limits>()
             .takes(BYTES)
             .answers(204, "It is stored.", None),
         Route::new(Method::GET, "/v1/secrets", &[Secrets], secrets::list)

@@ -20,6 +20,8 @@ use super::types::RunList;
 use super::warnings::Warnings;
 use crate::accounts::Action;
 use crate::driver::request::Request;
+use crate::repositories::id_of;
+use crate::repositories::labels::REPOSITORY;
 use crate::store::runs::{Cursor, RunFilter, RunPhase};
 
 /// Which runs the client wants.
@@ -31,6 +33,8 @@ pub(crate) struct Wanted {
     pub(crate) state: Option<RunPhase>,
     /// Only runs with this label, `key=value`.
     pub(crate) label: Option<String>,
+    /// And with this one.
+    pub(crate) also: Option<String>,
     /// How many at most: 50, or up to 1,000.
     pub(crate) limit: Option<u32>,
     /// The `next_cursor` of the page before.
@@ -42,7 +46,7 @@ pub(crate) struct Wanted {
 impl ApiState {
     /// The caller's runs, newest first.
     pub(crate) async fn runs(&self, caller: &Caller, wanted: Wanted) -> Result<RunList, ApiError> {
-        let Wanted { name, state, label, limit, cursor, before } = wanted;
+        let Wanted { name, state, label, also, limit, cursor, before } = wanted;
         let before = match (cursor, before) {
             (Some(cursor), _) => Some(cursor.parse().map_err(ApiError::BadRequest)?),
             (None, Some(run)) => match self.find(run).await? {
@@ -51,8 +55,16 @@ impl ApiState {
             },
             (None, None) => None,
         };
-        let filter = RunFilter { tenant: caller.only().map(str::to_owned), name, state, label, before };
-        let (runs, last) = page(limit, |limit| self.list_runs(&filter, limit), Cursor::at).await?;
+        // The runs of a repository are those of two tenants.
+        let of_repository = label.as_deref().and_then(|label| label.strip_prefix(REPOSITORY)?.strip_prefix('='));
+        let tenant = match of_repository {
+            Some(name) if self.repository(caller, &id_of(name)).await.is_ok() => None,
+            _ if caller.repositories.is_some() => return Ok(RunList::default()),
+            _ => caller.only().map(str::to_owned),
+        };
+        let filter = RunFilter { tenant, name, state, labels: label.into_iter().chain(also).collect(), before };
+        let (mut runs, last) = page(limit, |limit| self.list_runs(&filter, limit), Cursor::at).await?;
+        runs.retain(|run| caller.sees_run(run));
         let (next, next_cursor) = (last.map(|last| last.run), last.map(|last| last.to_string()));
         Ok(RunList { runs, next, next_cursor, warnings: Vec::new() })
     }

@@ -9,6 +9,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::audience::Audiences;
+use super::deliveries::Refusals;
 use super::error::ApiError;
 use super::forwarder::Forwarder;
 use super::log_events::Events;
@@ -20,6 +21,7 @@ use crate::driver::request::{Request, ask};
 use crate::history::History;
 use crate::logs::chunks::ChunkFiles;
 use crate::logs::parts::LogPart;
+use crate::repositories::RepositoryConfig;
 use crate::retention::Collector;
 use crate::secrets::SecretSource;
 use crate::store::Store;
@@ -41,11 +43,15 @@ pub(crate) struct ApiState {
     pub(super) strict_workers: bool,
     pub(super) guesses: Arc<Guesses>,
     pub(super) uploads: Uploads,
-    pub(super) secrets: Arc<SecretSource>,
+    pub(crate) secrets: Arc<SecretSource>,
+    pub(crate) repositories: Option<Arc<RepositoryConfig>>,
+    /// What links to the page begin with.
+    url: Arc<str>,
+    pub(super) refusals: Arc<Refusals>,
     pub(super) metrics: Option<PrometheusHandle>,
     pub(super) sessions: Sessions,
     /// Limits how many pipeline files are planned at once.
-    pub(super) planning: Arc<Semaphore>,
+    pub(crate) planning: Arc<Semaphore>,
     pub(super) event_audiences: Arc<Audiences<Events>>,
     pub(super) part_audiences: Arc<Audiences<LogPart>>,
     /// `None` for a past run's file, which nobody writes.
@@ -81,6 +87,9 @@ impl ApiState {
             guesses: Arc::default(),
             uploads: Uploads::default(),
             secrets: Arc::default(),
+            repositories: None,
+            url: Arc::default(),
+            refusals: Arc::default(),
             metrics: None,
             sessions: Sessions::default(),
             planning: Arc::new(Semaphore::new(PLANNING_MAX)),
@@ -109,6 +118,17 @@ impl ApiState {
     pub(crate) fn with_secrets(mut self, secrets: Arc<SecretSource>) -> Self {
         self.secrets = secrets;
         self
+    }
+
+    pub(crate) fn with_repositories(mut self, config: Option<RepositoryConfig>, own_url: String) -> Self {
+        self.url = config.as_ref().and_then(|config| config.public_url.clone()).unwrap_or(own_url).into();
+        self.repositories = config.map(Arc::new);
+        self
+    }
+
+    /// The whole address of a path, for those who are not on the page.
+    pub(crate) fn link(&self, path: &str) -> String {
+        format!("{}{path}", self.url)
     }
 
     pub(crate) fn with_metrics(mut self, metrics: Option<PrometheusHandle>) -> Self {

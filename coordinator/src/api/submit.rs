@@ -19,6 +19,8 @@ use super::types::{IDEMPOTENCY_KEY, SANDBOX_LABEL, SubmitRequest, SubmittedRun};
 use super::warnings::{Lenient, Warnings};
 use crate::accounts::{Action, Usage};
 use crate::driver::request::{Request, Submit, SubmitReply};
+use crate::repositories::labels::REPOSITORY;
+use crate::repositories::scope::check_unscoped;
 use crate::store::documents::Kind;
 use crate::store::runs::Submitted;
 
@@ -57,11 +59,18 @@ pub(super) async fn submit(
             "`spec.extras.sandbox` must be empty: the coordinator fills it".to_owned(),
         ));
     }
-    if pipeline.labels.contains_key(SANDBOX_LABEL) {
-        return Err(ApiError::InvalidPipeline(format!("the label `{SANDBOX_LABEL}` marks the runs of sandboxes")));
-    }
+    check_reserved(&pipeline)?;
     let (ticket, pipeline_hash) = (Ticket::of(caller, run, &headers)?, hash(&pipeline)?);
     Ok(answer(state.submit(ticket, pipeline, pipeline_hash).await?, &warnings))
+}
+
+/// Others trust the runs that have these labels.
+pub(super) fn check_reserved(pipeline: &Pipeline) -> Result<(), ApiError> {
+    let reserved = [(SANDBOX_LABEL, "sandboxes"), (REPOSITORY, "repositories")];
+    match reserved.into_iter().find(|(label, _)| pipeline.labels.contains_key(*label)) {
+        Some((label, of)) => Err(ApiError::InvalidPipeline(format!("the label `{label}` marks the runs of {of}"))),
+        None => check_unscoped(pipeline).map_err(ApiError::InvalidPipeline),
+    }
 }
 
 pub(super) fn answer((is_new, summary): (bool, RunSummary), warnings: &Warnings) -> (StatusCode, Json<SubmittedRun>) {

@@ -6,6 +6,7 @@ use axum::extract::rejection::{JsonRejection, PathRejection};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::{Extension, Json};
+use longshore_protocol::policy::FORK_TENANTS;
 use longshore_protocol::process::wall_ms;
 
 use super::auth::Caller;
@@ -39,15 +40,10 @@ pub(super) async fn add(
         return Err(ApiError::NoTokens);
     }
     let tenant = tenant.unwrap_or_else(|| caller.grant.tenant.clone());
-    let is_text = |text: &str| (1..=NAME_CHARS_MAX).contains(&text.chars().count()) && !text.contains(char::is_control);
-    if !is_text(&name) || !is_text(&tenant) {
-        return Err(ApiError::BadRequest(format!(
-            "a name and a tenant have 1 to {NAME_CHARS_MAX} printable characters"
-        )));
+    if !is_text(&name) {
+        return Err(ApiError::BadRequest(format!("a name has 1 to {NAME_CHARS_MAX} printable characters")));
     }
-    if tenant == "*" || tenant.contains(char::is_whitespace) {
-        return Err(ApiError::BadRequest("a tenant is one word, and not `*`".to_owned()));
-    }
+    check_tenant(&tenant)?;
     if scopes.is_empty() {
         return Err(ApiError::BadRequest("a token needs at least one scope".to_owned()));
     }
@@ -95,4 +91,19 @@ fn described(TokenInfo { id, name, grant, .. }: &TokenInfo) -> String {
 
 async fn all(state: &ApiState) -> Result<Vec<StoredToken>, ApiError> {
     Ok(state.store.read_all(DocumentRange::first(Kind::Token, u32::MAX)).await?)
+}
+
+pub(super) fn check_tenant(tenant: &str) -> Result<(), ApiError> {
+    if !is_text(tenant) {
+        return Err(ApiError::BadRequest(format!("a tenant has 1 to {NAME_CHARS_MAX} printable characters")));
+    }
+    if tenant == "*" || tenant.contains(char::is_whitespace) || tenant.starts_with(FORK_TENANTS) {
+        let reason = format!("a tenant is one word, is not `*`, and does not begin with `{FORK_TENANTS}`");
+        return Err(ApiError::BadRequest(reason));
+    }
+    Ok(())
+}
+
+fn is_text(text: &str) -> bool {
+    (1..=NAME_CHARS_MAX).contains(&text.chars().count()) && !text.contains(char::is_control)
 }

@@ -11,9 +11,11 @@ use longshore_protocol::{BlobHash, RunId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub use super::repositories::types::*;
 use crate::accounts::{AuditEntry, Scope, TokenInfo};
 pub use crate::logs::event::{LogEvent, LogLine, Missing, PartialLine};
 pub use crate::logs::scan::{LogMark, LogMatches, LogOutline};
+use crate::repositories::SecretRule;
 use crate::retention::KeptSnapshot;
 use crate::webhooks::{Delivery, Webhook, WebhookEvent};
 
@@ -27,8 +29,12 @@ pub(super) const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// reads every row. `path` may have a query.
 pub fn answer_timeout(path: &str, usual: Duration) -> Duration {
     match path.split('?').next() {
-        Some("/v1/gc" | "/v1/snapshots" | "/v1/pipelines") => Duration::from_hours(1),
+        Some("/v1/gc" | "/v1/snapshots" | "/v1/pipelines" | "/v1/repositories") => Duration::from_hours(1),
         Some(path) if path.ends_with("/results/summary") || path.starts_with(E2B_API_PATH) => Duration::from_hours(1),
+        // These wait for a forge.
+        Some(path) if path.starts_with("/v1/repositories/") || path == "/signed-in" => {
+            usual.max(Duration::from_mins(1))
+        }
         _ => usual,
     }
 }
@@ -181,6 +187,9 @@ pub struct SecretInfo {
     pub name: String,
     /// When it was set last, in milliseconds since the Unix epoch.
     pub set_at_ms: u64,
+    /// The branches and tags that it is limited to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub only: Option<SecretRule>,
 }
 
 /// The answer to `GET /v1/snapshots`.

@@ -56,14 +56,14 @@ pub struct Restored {
     pub replaced: Option<PathBuf>,
 }
 
-/// A token, secret or webhook, without its value.
+/// A token, secret, webhook or repository, without its value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Credential {
-    /// `token`, `secret` or `webhook`.
+    /// `token`, `secret`, `webhook`, `repository` or `sign_in_app`.
     pub kind: String,
     /// By which it is removed: a secret's name, else its id.
     pub id: String,
-    /// What a token is for.
+    /// What a token is for; the name of a repository or a forge.
     pub name: Option<String>,
     /// Whose it is.
     pub tenant: Option<String>,
@@ -198,14 +198,16 @@ fn without_sessions(credentials: &Credentials) -> Credentials {
 /// Those of the backup that the newer database does not have as they are.
 fn differing(backup: &Credentials, newer: Option<&Credentials>) -> Vec<Credential> {
     let Credentials { mut documents, mut secrets } = without_sessions(backup);
+    documents.retain(|(kind, ..)| ![Kind::SecretRule, Kind::Tip, Kind::Overview].map(Kind::word).contains(&&**kind));
     if let Some(newer) = newer {
         documents.retain(|document| !newer.documents.contains(document));
         secrets.retain(|secret| !newer.secrets.contains(secret));
     }
     let documents = documents.into_iter().map(|(kind, id, _, json)| {
         let document: Value = serde_json::from_str(&json).unwrap_or_default();
-        let text = |field| document["info"][field].as_str().or(document["webhook"][field].as_str()).map(str::to_owned);
-        Credential { kind, id, name: text("name"), tenant: text("tenant") }
+        let text = |field| ["info", "webhook", "repository"].iter().find_map(|part| document[part][field].as_str());
+        let name = text("name").or(document["root"].as_str());
+        Credential { kind, id, name: name.map(str::to_owned), tenant: text("tenant").map(str::to_owned) }
     });
     let secret = |(tenant, id, _, _)| Credential { kind: "secret".to_owned(), id, name: None, tenant: Some(tenant) };
     documents.chain(secrets.into_iter().map(secret)).collect()

@@ -9,12 +9,15 @@ use longshore_protocol::{Attempt, ExecutionId, RunId, StepName};
 use parking_lot::Mutex;
 
 use crate::logs::event::PartialLine;
+use crate::store::documents::{DocumentChanges, Kind};
 use crate::store::log_rows::Selection;
 
 /// The streams that follow a run. It only signals *that* something was saved: they read the store.
 #[derive(Debug, Default)]
 pub(crate) struct Feed {
     runs: Mutex<HashMap<RunId, watch::Sender<()>>>,
+    /// Who waits for documents, by their kind and the first part of their ids.
+    documents: Mutex<BTreeMap<(Kind, String), watch::Sender<()>>>,
     /// Unfinished lines, by log.
     partials: Mutex<BTreeMap<LogKey, Vec<Partial>>>,
 }
@@ -52,6 +55,29 @@ impl Feed {
             sender.send_replace(());
             if sender.is_closed() {
                 runs.remove(&run);
+            }
+        }
+    }
+
+    /// Likewise for the list of repositories, and for a repository's triggers or statuses.
+    pub(crate) fn subscribe_documents(&self, kind: Kind, repository: &str) -> watch::Receiver<()> {
+        let mut all = self.documents.lock();
+        all.retain(|_, sender| !sender.is_closed());
+        all.entry((kind, repository.to_owned())).or_insert_with(|| watch::Sender::new(())).subscribe()
+    }
+
+    /// Wakes those who have work because of these documents.
+    pub(crate) fn documents_saved(&self, changes: &DocumentChanges) {
+        for ((kind, id), document) in changes {
+            let repository = id.split('/').next().unwrap_or_default();
+            let (kind, repository) = match (kind, document) {
+                (Kind::Repository, _) => (Kind::Repository, ""),
+                (Kind::ForgeDelivery | Kind::DueTrigger, Some(_)) => (Kind::DueTrigger, repository),
+                (Kind::DueStatus, Some(_)) => (Kind::DueStatus, repository),
+                _ => continue,
+            };
+            if let Some(sender) = self.documents.lock().get(&(kind, repository.to_owned())) {
+                sender.send_replace(());
             }
         }
     }

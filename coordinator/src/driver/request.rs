@@ -46,8 +46,8 @@ pub(crate) enum Request {
     BlobsInUse { reply: oneshot::Sender<BTreeSet<BlobHash>> },
     /// Pin a run, or unpin it.
     Pin { run: RunId, pinned: bool, reply: oneshot::Sender<()> },
-    /// Store a secret, or remove it.
-    Secret { tenant: String, name: String, sealed: Option<Sealed>, reply: oneshot::Sender<()> },
+    /// Store a secret, or remove it. `rule` changes its document with it.
+    Secret { tenant: String, name: String, sealed: Option<Sealed>, rule: DocumentChanges, reply: oneshot::Sender<()> },
     /// Store or remove documents.
     Documents { changes: DocumentChanges, reply: oneshot::Sender<()> },
     /// Drain a worker, or no longer. `false` if it is lost, or too old for that.

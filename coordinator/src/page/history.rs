@@ -5,12 +5,13 @@ use longshore_protocol::StepName;
 
 use crate::api::find::FoundRun;
 use crate::api::{ApiError, ApiState};
+use crate::repositories::labels::REPOSITORY;
 use crate::store::runs::{Cursor, RunFilter};
 
 /// The history covers so many earlier runs of the pipeline.
 const HISTORY: u32 = 20;
 
-/// The step in the tenant's earlier runs of the same name, newest first.
+/// The step in the tenant's earlier runs of the same name and repository, newest first.
 pub(super) async fn earlier(
     state: &ApiState,
     run: &RunSummary,
@@ -19,6 +20,7 @@ pub(super) async fn earlier(
     let filter = RunFilter {
         tenant: Some(run.tenant.clone()),
         name: Some(run.name.clone()),
+        labels: run.labels.get(REPOSITORY).map(|name| format!("{REPOSITORY}={name}")).into_iter().collect(),
         before: Some(Cursor::at(run)),
         ..RunFilter::default()
     };

@@ -3,15 +3,17 @@
 //! A page asks the same functions as the [API](crate::api), with the same [`Caller`](crate::api::auth::Caller). Its
 //! buttons are plain forms.
 //!
-//! * [`runs`], [`run`], [`step`], [`rows`], [`matrix`], [`sandboxes`], [`workers`], [`submit`] and [`reference`] are the pages,
-//!   [`session`] signs in and out;
+//! * [`runs`], [`run`], [`step`], [`rows`], [`matrix`], [`repositories`], [`sandboxes`], [`workers`], [`submit`] and [`reference`] are the pages,
+//!   [`session`] and [`forge_sign_in`] sign in and out, and a [`badge`] is for the pages of others;
 //! * [`progress`], [`failures`] and [`table`] are what rows and matrices have in common;
 //! * [`graph`], [`timeline`] and [`grid`] lay out the pictures of a run, [`status`] names states, [`usual`] compares
 //!   with the past; [`summaries`] are what steps wrote as [`markdown`];
 //! * [`render`] fills the templates in `coordinator/page/templates`, [`assets`] serves what is beside them.
 
 mod assets;
+mod badge;
 mod failures;
+mod forge_sign_in;
 mod graph;
 mod grid;
 mod history;
@@ -20,6 +22,7 @@ mod matrix;
 mod progress;
 mod reference;
 mod render;
+mod repositories;
 mod rows;
 mod run;
 mod runs;
@@ -43,6 +46,7 @@ use axum::routing::{get, post};
 use longshore_pipeline::FILE_BYTES_MAX;
 
 use crate::api::forward::forward;
+use crate::api::repositories::events::START_BYTES_MAX;
 use crate::api::{ApiState, body_limit, origin};
 
 /// A form may have three bytes for each of a pipeline's.
@@ -62,6 +66,14 @@ pub(crate) fn router(state: Arc<ApiState>) -> Router {
             "/submit",
             get(submit::form).post(submit::submit).route_layer(from_fn_with_state(FORM_BYTES_MAX, body_limit::read)),
         )
+        .route("/repositories", get(repositories::list))
+        .route("/repositories/{id}", get(repositories::show))
+        .route(
+            "/repositories/{id}/events",
+            post(repositories::start).route_layer(from_fn_with_state(START_BYTES_MAX, body_limit::read)),
+        )
+        .route("/repositories/{id}/events/{event}", get(repositories::event))
+        .route("/repositories/{id}/approvals", post(repositories::approve))
         .route("/sandboxes", get(sandboxes::list))
         .route("/workers", get(workers::list))
         .route("/workers/{worker}/drain", post(workers::drain::<true>))
@@ -72,10 +84,13 @@ pub(crate) fn router(state: Arc<ApiState>) -> Router {
         .route_layer(from_fn_with_state(state.clone(), session::require))
         .layer(DefaultBodyLimit::max(FORM_BYTES_MAX));
     let check_sign_in = from_fn_with_state(state.clone(), session::check_sign_in);
-    let sign_in = post(session::sign_in).route_layer(to_leader).route_layer(check_sign_in);
+    let sign_in = post(session::sign_in).route_layer(to_leader.clone()).route_layer(check_sign_in);
     let open = Router::new()
         .route("/sign-in", sign_in.get(session::form))
+        .route("/sign-in-with", get(forge_sign_in::there))
+        .route("/signed-in", get(forge_sign_in::back).route_layer(to_leader))
         .route("/openapi.json", get(reference::document))
         .route("/assets/{file}", get(assets::get));
-    signed_in.merge(open).route_layer((map_response(origin::protect), from_fn(render::fill))).with_state(state)
+    let pages = signed_in.merge(open).route_layer((map_response(origin::protect), from_fn(render::fill)));
+    pages.route("/badges/{name}", get(badge::show)).with_state(state)
 }

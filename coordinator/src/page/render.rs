@@ -21,6 +21,7 @@ use crate::accounts::Scope;
 use crate::api::ApiError;
 use crate::api::auth::{Caller, KnownBy};
 use crate::format;
+use crate::repositories::id_of;
 use crate::results::RowState;
 
 macro_rules! templates {
@@ -38,6 +39,7 @@ static TEMPLATES: LazyLock<Environment<'static>> = LazyLock::new(|| {
     all.add_filter("number", format::number);
     all.add_filter("percent", format::percent);
     all.add_filter("encoded", encoded);
+    all.add_filter("repository_id", id_of);
     all.add_filter("in_query", |text: &str| percent_encoded(text));
     all.add_filter("timestamp", |ms: i64| Timestamp::from_millisecond(ms).unwrap_or_default().to_string());
     let sources = templates![
@@ -52,6 +54,10 @@ static TEMPLATES: LazyLock<Environment<'static>> = LazyLock::new(|| {
         "matrix.html",
         "grid.html",
         "step.html",
+        "repositories.html",
+        "repository.html",
+        "event.html",
+        "events.html",
         "sandboxes.html",
         "workers.html",
         "submit.html",
@@ -79,8 +85,11 @@ struct Unfilled {
 /// What every page knows of who looks at it.
 #[derive(Serialize)]
 struct Viewer<'a> {
+    /// Of a visitor, their name.
     tenant: &'a str,
     signed_in: bool,
+    /// Whether they see only repositories.
+    is_visitor: bool,
     /// The scopes that have buttons, and that the viewer has.
     may: Vec<Scope>,
 }
@@ -93,8 +102,9 @@ struct Context<'a, T> {
 }
 
 pub(super) fn page<T: Serialize>(template: &'static str, caller: Option<&Caller>, page: &T) -> Response {
-    let viewer = caller.map(|Caller { grant, known_by, .. }| Viewer {
-        tenant: &grant.tenant,
+    let viewer = caller.map(|caller @ Caller { grant, known_by, repositories, .. }| Viewer {
+        tenant: if repositories.is_some() { caller.name() } else { &grant.tenant },
+        is_visitor: repositories.is_some(),
         signed_in: *known_by == KnownBy::Session,
         may: [Scope::Submit, Scope::Cancel, Scope::Admin].into_iter().filter(|scope| grant.allows(*scope)).collect(),
     });
@@ -109,12 +119,13 @@ pub(super) async fn fill(request: Request, next: Next) -> Response {
         0 | 1 => ".".to_owned(),
         depth => vec![".."; depth - 1].join("/"),
     };
+    let here = request.uri().path().to_owned();
     let mut response = next.run(request).await;
     if let Some(location) = response.headers_mut().get_mut(LOCATION).filter(|to| to.as_bytes().starts_with(b"/")) {
         *location = HeaderValue::from_bytes(&[root.as_bytes(), location.as_bytes()].concat()).expect("it was a header");
     }
     let Some(Unfilled { template, context }) = response.extensions_mut().remove() else { return response };
-    let context = context! { root => Value::from_safe_string(root), ..context };
+    let context = context! { root => Value::from_safe_string(root), here, ..context };
     match TEMPLATES.get_template(template).and_then(|template| template.render(context)) {
         Ok(html) => (response.status(), [(CACHE_CONTROL, "no-store")], Html(html)).into_response(),
         Err(error) => ApiError::Internal(format!("a page cannot be rendered: {error:#}")).into_response(),

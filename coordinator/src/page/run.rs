@@ -18,12 +18,14 @@ use super::grid::Grid;
 use super::matrix::{WithRows, by_name_in_file};
 use super::progress::Progress;
 use super::render::{Answer, page};
+use super::repositories::forge_url;
 use super::status::Status;
 use super::summaries::Summaries;
 use super::timeline::Timeline;
 use crate::accounts::{AuditEntry, Scope};
 use crate::api::auth::Caller;
 use crate::api::{ApiError, ApiState};
+use crate::repositories::labels;
 use crate::store::runs::RunState;
 
 /// Instances with rows that are listed for one step of the file. Its own page has all.
@@ -70,7 +72,12 @@ pub(super) async fn show(
     let open = view.summary.retried_at_ms.unwrap_or(0)..=view.summary.settled_at_ms.unwrap_or(u64::MAX);
     let mut cancels = if found.is_own { AuditEntry::cancels_of(&*state.store, run).await? } else { Vec::new() };
     cancels.retain(|cancel| open.contains(&cancel.at_ms));
+    let repository = match labels::repository_of(&view.summary) {
+        Some(id) => state.repository(&caller, &id).await.ok(),
+        None => None,
+    };
     let shown = json!({
+        "forge_url": repository.and_then(|stored| forge_url(&stored.repository)),
         "cancels": cancels,
         "run": view.summary,
         "status": Status::of_run(&view.summary),

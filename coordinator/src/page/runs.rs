@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
+use axum::response::{IntoResponse as _, Redirect};
 use indexmap::IndexMap;
 use longshore_core::journal::Millis;
 use longshore_core::view::{RunOutcome, RunSummary};
@@ -39,10 +40,16 @@ pub(super) struct Filter {
 }
 
 #[derive(Serialize)]
-struct Row<'a> {
+pub(super) struct Row<'a> {
     run: &'a RunSummary,
     status: Status,
     took_ms: Option<Millis>,
+}
+
+impl<'a> Row<'a> {
+    pub(super) fn of(run: &'a RunSummary) -> Self {
+        Self { run, status: Status::of_run(run), took_ms: run.took_ms() }
+    }
 }
 
 #[derive(Serialize)]
@@ -63,14 +70,16 @@ pub(super) async fn list(
     Extension(caller): Extension<Caller>,
     filter: Result<Query<Filter>, QueryRejection>,
 ) -> Answer {
+    if caller.repositories.is_some() {
+        return Ok(Redirect::to("/repositories").into_response());
+    }
     let Query(filter) = filter?;
     let given = |text: &str| Some(text.trim().to_owned()).filter(|text| !text.is_empty());
     let of_pipelines = || Wanted { name: given(&filter.name), label: given(&filter.label), ..Wanted::default() };
     let phase = RunPhase::VARIANTS.iter().copied().find(|phase| phase.word() == filter.state);
     let listed = state.runs(&caller, Wanted { state: phase, cursor: given(&filter.cursor), ..of_pipelines() }).await?;
     let recent = state.runs(&caller, Wanted { limit: Some(RECENT), ..of_pipelines() }).await?.runs;
-    let rows: Vec<_> =
-        listed.runs.iter().map(|run| Row { run, status: Status::of_run(run), took_ms: run.took_ms() }).collect();
+    let rows: Vec<_> = listed.runs.iter().map(Row::of).collect();
     let shown = json!({
         "filter": filter, "states": RunPhase::VARIANTS, "rows": rows, "older": listed.next_cursor, "pipelines": pipelines(&recent),
     });

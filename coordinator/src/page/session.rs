@@ -5,7 +5,8 @@ use std::sync::Arc;
 use axum::Form;
 use axum::extract::rejection::{FormRejection, QueryRejection};
 use axum::extract::{FromRequest as _, Query, Request, State};
-use axum::http::header::{ORIGIN, SET_COOKIE};
+use axum::http::header::{ACCEPT, ORIGIN, SET_COOKIE};
+use axum::http::request::Parts;
 use axum::http::{Extensions, HeaderMap, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Redirect};
@@ -14,12 +15,14 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::render::{Answer, encoded, page};
-use crate::accounts::{SESSION_MS, Scope, Session};
-use crate::api::auth::{SESSION_COOKIE, session_cookie};
+use crate::accounts::{SESSION_MS, Scope, Session, SignedIn};
+use crate::api::auth::{KnownBy, SESSION_COOKIE, session_cookie};
 use crate::api::forward::AnswerHere;
 use crate::api::origin::{Sender, sender};
 use crate::api::port::Peer;
 use crate::api::{ApiError, ApiState, body_limit};
+use crate::forges::SignInApp;
+use crate::store::documents::{DocumentRange, Kind};
 
 /// Anybody may send this form. A token and a path fit.
 const SIGN_IN_BYTES_MAX: usize = 16 * 1024;
@@ -36,16 +39,31 @@ pub(super) struct SignIn {
 /// Adds the caller to a request. Sends those who have no session to the form.
 pub(super) async fn require(State(state): State<Arc<ApiState>>, request: Request, next: Next) -> Answer {
     let (mut parts, body) = request.into_parts();
-    let caller = match state.caller(&parts).await {
-        Err(ApiError::Unauthorized) => {
-            let asked = parts.uri.path_and_query().filter(|_| parts.method.is_safe()).map_or("/", |path| path.as_str());
+    let caller = state.caller(&parts).await;
+    let is_unknown =
+        caller.as_ref().map_or_else(|it| matches!(it, ApiError::Unauthorized), |it| it.known_by == KnownBy::Stranger);
+    if is_unknown {
+        let asked = parts.uri.path_and_query().filter(|_| parts.method.is_safe()).map_or("/", |path| path.as_str());
+        if let Some(forge) = forge_to_ask_again(&state, &parts).await? {
+            return Ok(Redirect::to(&format!("/sign-in-with?forge={forge}&next={}", encoded(asked))).into_response());
+        } else if caller.is_err() {
             return Ok(Redirect::to(&format!("/sign-in?next={}", encoded(asked))).into_response());
         }
-        caller => caller?,
-    };
+    }
+    let caller = caller?;
     caller.require(Scope::Read)?;
     parts.extensions.insert(caller);
     Ok(next.run(Request::from_parts(parts, body)).await)
+}
+
+/// For somebody whose rights are old. Only a browser that opens a page may follow us there: no form, and no script.
+async fn forge_to_ask_again(state: &ApiState, request: &Parts) -> Result<Option<String>, ApiError> {
+    let opens_page = request.headers.get(ACCEPT).is_some_and(|accept| accept.as_bytes().starts_with(b"text/html"));
+    let Some(secret) = session_cookie(&request.headers).filter(|_| opens_page && request.method.is_safe()) else {
+        return Ok(None);
+    };
+    let found = Session::find(&*state.store, &state.tokens, secret, wall_ms()).await?;
+    Ok(if let Some(SignedIn::Stale(forge)) = found { Some(forge) } else { None })
 }
 
 /// Another page must not sign its visitor in as somebody else.
@@ -67,7 +85,17 @@ pub(super) async fn form(State(state): State<Arc<ApiState>>, query: Result<Query
     if state.tokens.is_empty() {
         return Ok(Redirect::to("/").into_response());
     }
-    Ok(page("sign-in.html", None, &json!({ "next": query?.next, "problem": null })))
+    show(&state, &query?.next, None).await
+}
+
+async fn show(state: &ApiState, next: &str, problem: Option<&str>) -> Answer {
+    let apps: Vec<SignInApp> = state.store.read_all(DocumentRange::first(Kind::SignInApp, u32::MAX)).await?;
+    let forges: Vec<_> = apps.iter().map(|app| (&app.id, app.root.split("://").last())).collect();
+    Ok(page("sign-in.html", None, &json!({ "next": next, "problem": problem, "forges": forges })))
+}
+
+pub(super) async fn refuse(state: &ApiState, next: &str, problem: &str) -> Answer {
+    Ok((StatusCode::FORBIDDEN, show(state, next, Some(problem)).await?).into_response())
 }
 
 pub(super) async fn sign_in(
@@ -81,7 +109,7 @@ pub(super) async fn sign_in(
         Ok(holder) if holder.grant.allows(Scope::Read) => {
             let (secret, changes) = Session::begin(holder, token.trim(), wall_ms());
             state.save(changes).await?;
-            let cookie = cookie(&secret, SESSION_MS / 1000, &headers);
+            let cookie = cookie(SESSION_COOKIE, &secret, SESSION_MS / 1000, has_tls(&headers));
             return Ok(([(SET_COOKIE, cookie)], Redirect::to(own_path(&next))).into_response());
         }
         Ok(_) => "This token lacks the scope read.",
@@ -89,27 +117,30 @@ pub(super) async fn sign_in(
         Err(ApiError::Expired) => "This token has expired.",
         Err(error) => return Err(error.into()),
     };
-    Ok((StatusCode::FORBIDDEN, page("sign-in.html", None, &json!({ "next": next, "problem": problem })))
-        .into_response())
+    refuse(&state, &next, problem).await
 }
 
 pub(super) async fn sign_out(State(state): State<Arc<ApiState>>, headers: HeaderMap) -> Answer {
     if let Some(secret) = session_cookie(&headers) {
         state.save(Session::end(secret)).await?;
     }
-    Ok(([(SET_COOKIE, cookie("", 0, &headers))], Redirect::to("/sign-in")).into_response())
+    Ok(([(SET_COOKIE, cookie(SESSION_COOKIE, "", 0, has_tls(&headers)))], Redirect::to("/sign-in")).into_response())
 }
 
-/// `Lax`, so that a link from a chat opens the run. TLS may end at a proxy, so only `Origin` tells of it. Without `Path`, it is
-/// for the directory of the form: a prefix, if the proxy has one.
-fn cookie(secret: &str, secs: u64, headers: &HeaderMap) -> String {
-    let has_tls = headers.get(ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"https://"));
+/// `Lax`, so that a link from a chat opens the run. Without `Path`, it is for the directory of the form: a prefix, if the
+/// proxy has one.
+pub(super) fn cookie(name: &str, secret: &str, secs: u64, has_tls: bool) -> String {
     let secure = if has_tls { "; Secure" } else { "" };
-    format!("{SESSION_COOKIE}={secret}; Max-Age={secs}; HttpOnly; SameSite=Lax{secure}")
+    format!("{name}={secret}; Max-Age={secs}; HttpOnly; SameSite=Lax{secure}")
+}
+
+/// TLS may end at a proxy, so only `Origin` tells of it.
+fn has_tls(headers: &HeaderMap) -> bool {
+    headers.get(ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"https://"))
 }
 
 /// A link to the form must not lead on to another host, as `//host` and `/\host` would.
-fn own_path(next: &str) -> &str {
+pub(super) fn own_path(next: &str) -> &str {
     let is_plain = next.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
     if is_plain && next.starts_with('/') && !next.starts_with("//") { next } else { "/" }
 }

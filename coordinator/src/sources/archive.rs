@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use walkdir::WalkDir;
 
 use super::directory::{Directory, ENTRY_COST};
-use super::{Sources, cache_files};
+use super::{SourceError, Sources, cache_files};
 
 /// The header of an entry with its long names, which are read into memory.
 const HEADER_BYTES_MAX: u64 = 1 << 20;
@@ -34,7 +34,17 @@ const READ_BYTES_MIN: u64 = 1 << 30;
 #[derive(Debug)]
 pub struct Archive {
     directory: Directory,
-    _files: TempDir,
+    /// `None` for a checkout, which stays.
+    _files: Option<TempDir>,
+}
+
+/// Whose fault it is.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NotPacked {
+    #[error("{0}")]
+    Pipeline(String),
+    #[error("the coordinator cannot write the sources to its disk: {0}")]
+    Disk(io::Error),
 }
 
 /// Reads no more than `left` says.
@@ -58,16 +68,25 @@ impl Archive {
         if !directory.follow(directory.path()).is_ok_and(|real| real.is_dir()) {
             return Err(io::Error::other(format!("it has no directory `{}`", base.display())));
         }
-        Ok(Self { directory, _files: files })
+        Ok(Self { directory, _files: Some(files) })
     }
 
-    /// As [`Sources::pack`]. The error is for the pipeline's author.
-    pub(crate) fn pack(&self, pipeline: &mut Pipeline) -> Result<Sources, String> {
-        Sources::pack(pipeline, &self.directory).map_err(|error| self.directory.shown(&error.to_string()))
+    /// The checkout of a commit with so many entries and bytes, in the same bounds.
+    pub(crate) fn of_checkout(root: &Path, scratch: &Path, (entries, bytes): (u64, u64)) -> io::Result<Self> {
+        let work = (READS_MAX * (bytes + entries * ENTRY_COST)).max(READ_BYTES_MIN);
+        Ok(Self { directory: Directory::within(root, Path::new(""), scratch, work)?.of_commit(), _files: None })
+    }
+
+    /// As [`Sources::pack`].
+    pub(crate) fn pack(&self, pipeline: &mut Pipeline) -> Result<Sources, NotPacked> {
+        Sources::pack(pipeline, &self.directory).map_err(|error| match error {
+            SourceError::Write { error, .. } => NotPacked::Disk(error),
+            error => NotPacked::Pipeline(self.directory.shown(&error.to_string())),
+        })
     }
 }
 
-/// What the planner knows of a pipeline file that came over HTTP. It runs no git: the submitter says what that would.
+/// What the planner knows of a pipeline file that came over HTTP, or from a commit. It runs no git: the submitter says what that would.
 #[derive(Debug)]
 pub(crate) struct Uploaded {
     pub(crate) archive: Option<Archive>,
@@ -79,13 +98,13 @@ impl Uploaded {
         "use `longshore submit`, or upload the project to /v1/blobs/archives and name it as `archive`";
 
     /// Packs the directories that the pipeline names.
-    pub(crate) fn pack(&self, pipeline: &mut Pipeline) -> Result<Sources, String> {
+    pub(crate) fn pack(&self, pipeline: &mut Pipeline) -> Result<Sources, NotPacked> {
         match &self.archive {
             Some(archive) => archive.pack(pipeline),
-            None if pipeline.reads_files() => Err(format!(
+            None if pipeline.reads_files() => Err(NotPacked::Pipeline(format!(
                 "`sources`, `build`, `cache.files` and the file of `for_each` need files: {}",
                 Self::NO_ARCHIVE
-            )),
+            ))),
             None => Ok(Sources::default()),
         }
     }

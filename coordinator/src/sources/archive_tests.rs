@@ -33,7 +33,7 @@ fn plan(tar: &[u8], base: &str, scratch: &Path, keys: &str) -> Result<Pipeline, 
     let archive = Archive::unpack(tar, base, scratch, LIMIT).map_err(|error| error.to_string())?;
     let text = format!("{{name: p, defaults: {{image: i}}, steps: [{{name: a, run: x, {keys}}}]}}");
     let mut pipeline = longshore_pipeline::parse("p.yaml", &text).unwrap();
-    archive.pack(&mut pipeline).map(|_| pipeline)
+    archive.pack(&mut pipeline).map(|_| pipeline).map_err(|error| error.to_string())
 }
 
 #[test]

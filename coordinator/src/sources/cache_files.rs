@@ -85,7 +85,10 @@ pub fn hash(pattern: &str, base: &Directory) -> Result<BlobHash, String> {
     }
     match (hasher.count(), pattern.contains('\\')) {
         (0, true) => Err("no file matches; write `/` between directories".to_owned()),
-        (0, false) => Err("no file matches; patterns are relative to the pipeline file".to_owned()),
+        (0, false) => {
+            Err("no file matches; patterns are relative to the pipeline file, or with `on` to the repository"
+                .to_owned())
+        }
         _ => Ok(BlobHash::finish(&hasher)),
     }
 }

@@ -28,7 +28,7 @@ use longshore_protocol::dockerfile::Dockerfile;
 use longshore_protocol::features::Build;
 
 pub use self::archive::Archive;
-pub(crate) use self::archive::Uploaded;
+pub(crate) use self::archive::{NotPacked, Uploaded};
 pub use self::cache_files::hash as hash_files;
 pub use self::directory::Directory;
 use self::directory::PARSED_BYTE_COST;

@@ -237,7 +237,8 @@ impl<'d> Packer<'d> {
         // A file that fits the buffer is read before its header is written: its size is right whatever others do.
         self.buffer.clear();
         let read = Read::by_ref(&mut file).take(BUFFER_BYTES as u64).read_to_end(&mut self.buffer);
-        read.map_err(|error| self.unreadable(path, error))?;
+        read.and_then(|_| self.base.refuse_pointer(path, &self.buffer))
+            .map_err(|error| self.unreadable(path, error))?;
         let head = self.buffer.len() as u64;
         let size = if self.buffer.len() < BUFFER_BYTES { head } else { metadata.len().max(head) };
         let rest = BufReader::with_capacity(if size > head { BUFFER_BYTES } else { 0 }, file);

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::fs::File;
 use std::io;
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use longshore_pipeline::{ForEach, Pipeline, RowSource};
 
-use super::directory::{Directory, ENTRY_COST};
+use super::directory::{Directory, ENTRY_COST, LFS_POINTER};
 use super::error::SourceError;
 use super::in_scratch;
 use super::pack::Packed;
@@ -56,6 +57,10 @@ fn read(path: &Path, for_each: &ForEach, base: &Directory) -> Result<Written, Ro
         }
         _ => RowsError::Read(error),
     })?;
+    let mut beginning = [0; LFS_POINTER.len()];
+    if file.read_exact_at(&mut beginning, 0).is_ok() {
+        base.refuse_pointer(path, &beginning).map_err(RowsError::Read)?;
+    }
     let room = Room { scratch: base.scratch(), bytes_max: BYTES_MAX, spend: &|bytes| base.spend(bytes) };
     rows::read(file, path, for_each, room)
 }

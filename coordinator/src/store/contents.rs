@@ -20,7 +20,7 @@ pub struct Contents {
 /// Rows as they are stored.
 #[derive(Clone, Debug, Default)]
 pub struct Credentials {
-    /// Tokens, sessions and webhooks: kind, id, expiry and content.
+    /// Tokens, sessions, webhooks, repositories and the limits of secrets: kind, id, expiry and content.
     pub documents: Vec<(String, String, Option<i64>, String)>,
     /// Tenant, name, when it was set, and the sealed value.
     pub secrets: Vec<(String, String, i64, String)>,

@@ -42,6 +42,30 @@ pub enum Kind {
     BuildUpload,
     /// A snapshot of a sandbox that is to be removed.
     UnwantedSnapshot,
+    /// A connected repository.
+    Repository,
+    /// What its default branch has.
+    Overview,
+    /// Where one of its refs was last.
+    Tip,
+    /// What its forge has delivered, until that is worked on.
+    ForgeDelivery,
+    /// The hash of such a delivery, by which a replay is known.
+    SeenDelivery,
+    /// One of its events, in the log.
+    Trigger,
+    /// The same in the queue.
+    DueTrigger,
+    /// The same while it waits for an approval.
+    WaitingTrigger,
+    /// The status of one of its commits, in the outbox.
+    DueStatus,
+    /// What went wrong with it.
+    Note,
+    /// Our application at a forge, with which people sign in.
+    SignInApp,
+    /// The branches and tags that a secret is limited to.
+    SecretRule,
 }
 
 impl Kind {

@@ -18,8 +18,8 @@ pub struct RunFilter {
     pub name: Option<String>,
     /// Those in this state.
     pub state: Option<RunPhase>,
-    /// Those with this label, `key=value`.
-    pub label: Option<String>,
+    /// Those with all of these labels, each `key=value`.
+    pub labels: Vec<String>,
     /// Those that come after this place in a list: older ones.
     pub before: Option<Cursor>,
 }
@@ -27,11 +27,11 @@ pub struct RunFilter {
 impl RunFilter {
     /// What [`Store::list_runs`](super::Store::list_runs) asks the database.
     pub(crate) fn matches(&self, run: &RunSummary) -> bool {
-        let Self { tenant, name, state, label, before } = self;
+        let Self { tenant, name, state, labels, before } = self;
         tenant.as_ref().is_none_or(|tenant| *tenant == run.tenant)
             && name.as_ref().is_none_or(|name| *name == run.name)
             && state.is_none_or(|state| state == RunPhase::of(run))
-            && label.as_ref().is_none_or(|label| run.label_texts().any(|text| text == *label))
+            && labels.iter().all(|label| run.label_texts().any(|text| text == *label))
             && before.is_none_or(|before| Cursor::at(run) < before)
     }
 }

@@ -71,15 +71,8 @@ impl<'a> Receiver<'a> {
     }
 }
 
-/// Follows no redirects: only an admin says where requests go.
 fn client(url: &str) -> Result<Client, Box<dyn Error>> {
-    let url = Url::parse(url)?;
-    let mut builder = http::for_address(url.as_str())?;
-    if http::is_loopback(&url) {
-        builder = builder.no_proxy();
-    }
-    let agent = concat!("longshore/", env!("CARGO_PKG_VERSION"));
-    Ok(builder.user_agent(agent).redirect(reqwest::redirect::Policy::none()).timeout(ANSWER_MAX).build()?)
+    Ok(http::outgoing(&Url::parse(url)?, ANSWER_MAX)?)
 }
 
 fn signature(key: &[u8], id: &str, secs: u64, body: &str) -> String {

@@ -62,7 +62,7 @@ pub async fn runs_are_found_by_name_state_and_label(database: &impl TestDatabase
         (None, None, text("branch=a"), vec![]),
         (text("\0"), None, None, vec![]),
     ] {
-        let filter = RunFilter { name, state, label, ..RunFilter::default() };
+        let filter = RunFilter { name, state, labels: Vec::from_iter(label), ..RunFilter::default() };
         let found: Vec<RunId> = store.list_runs(&filter, 10).await.unwrap().iter().map(|run| run.run).collect();
         assert_eq!(found, expected, "{filter:?}");
     }

@@ -62,7 +62,8 @@ impl Writer {
                 changes.batch.pins.insert(run, pinned);
                 changes.replies.saved.push(reply);
             }
-            Request::Secret { tenant, name, sealed, reply } => {
+            Request::Secret { tenant, name, sealed, rule, reply } => {
+                changes.batch.documents.extend(rule);
                 let row = sealed.map(|sealed| SecretRow { sealed, set_at_ms: self.now });
                 changes.batch.secrets.insert((tenant, name), row);
                 changes.replies.saved.push(reply);

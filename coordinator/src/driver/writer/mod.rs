@@ -16,6 +16,7 @@ mod reports;
 mod rows;
 mod save;
 mod secrets;
+mod statuses;
 mod submit;
 mod webhooks;
 

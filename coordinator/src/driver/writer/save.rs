@@ -21,6 +21,7 @@ impl Writer {
     pub(super) async fn save(&mut self, mut changes: Changes, inputs: usize) -> Result<(), StoreError> {
         self.add_views(&mut changes);
         self.add_deliveries(&mut changes);
+        self.add_statuses(&mut changes);
         // Only new documents make their table grow.
         changes.batch.expire_documents = (!changes.batch.documents.is_empty()).then_some(self.now);
         changes.batch.outbox_done = std::mem::take(&mut self.confirmed);
@@ -65,6 +66,7 @@ impl Writer {
     pub(super) async fn after_save(&mut self, mut changes: Changes) {
         self.publish(&mut changes);
         self.wake_webhook_sender(&changes.batch);
+        self.shared.feed.documents_saved(&changes.batch.documents);
         std::mem::take(&mut changes.replies).send();
         self.wake_readers(&changes);
         for stream in [Stream::Stdout, Stream::Stderr] {

@@ -3,13 +3,17 @@
 use std::collections::BTreeMap;
 
 use longshore_core::journal::{Effect, SecretsWanted};
+use longshore_protocol::RunId;
 use longshore_protocol::control::Control;
+use longshore_protocol::policy::FORK_TENANTS;
 use longshore_protocol::secret::{SecretValue, SecretsAnswer};
 
 use super::{Changes, Writer};
 use crate::accounts::WorkerPass;
+use crate::repositories::SecretRule;
 use crate::secrets::SecretSource;
-use crate::store::StoreError;
+use crate::store::documents::Kind;
+use crate::store::{StoreError, from_json};
 
 /// A secret, or why there is none, for the step's author.
 type Found = Result<SecretValue, String>;
@@ -31,6 +35,10 @@ impl Writer {
                 continue;
             }
             for name in names {
+                if let Some(reason) = self.why_not(claim.run, &tenant, &name).await? {
+                    values.push(Err(reason));
+                    continue;
+                }
                 let id = (tenant.clone(), name);
                 if !found.contains_key(&id) {
                     found.insert(id.clone(), self.find_secret(&id.0, &id.1).await?);
@@ -46,6 +54,19 @@ impl Writer {
             );
         }
         Ok(())
+    }
+
+    /// Asked for each attempt, so a rule also holds for the retry of an older run.
+    async fn why_not(&self, run: RunId, tenant: &str, name: &str) -> Result<Option<String>, StoreError> {
+        if tenant.starts_with(FORK_TENANTS) {
+            let hint = "skip the step with `when: not event.fork`";
+            return Ok(Some(format!("it needs the secret {name}, and pull requests from forks get none; {hint}")));
+        }
+        let id = SecretRule::id(tenant, name);
+        let Some(json) = self.shared.store.document_for_writer(Kind::SecretRule, &id).await? else { return Ok(None) };
+        let rule: SecretRule = from_json("the rule of a secret", &json)?;
+        let is_allowed = self.core.run_summary(run).is_some_and(|run| rule.allows(&run.labels));
+        Ok((!is_allowed).then(|| format!("the secret {name} is only for runs on {rule}, and not for pull requests")))
     }
 
     async fn find_secret(&self, tenant: &str, name: &str) -> Result<Found, StoreError> {

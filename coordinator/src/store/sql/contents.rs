@@ -4,9 +4,11 @@ use super::{Connection, SqlStore};
 use crate::store::contents::{Adjustment, Contents, Credentials};
 use crate::store::{StoreError, count, from_json, sql};
 
+// A repository keeps its tips and timers, or its pushes and schedules would start their runs again.
 macro_rules! credentials {
     () => {
-        "FROM documents WHERE kind IN ('token', 'session', 'webhook')"
+        "FROM documents WHERE kind IN
+         ('token', 'session', 'webhook', 'secret_rule', 'sign_in_app', 'repository', 'tip', 'overview')"
     };
 }
 

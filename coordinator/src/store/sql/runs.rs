@@ -14,8 +14,8 @@ use crate::store::{StoreError, count, from_json, sql};
 impl SqlStore {
     /// Without a name, a state and a label it also reads the files of older formats, which nobody migrates.
     pub(super) async fn list_runs(&self, filter: &RunFilter, limit: u32) -> Result<Vec<RunSummary>, StoreError> {
-        let RunFilter { tenant, name, state, label, before } = filter;
-        if [tenant, name, label].into_iter().flatten().any(|text| text.contains('\0')) {
+        let RunFilter { tenant, name, state, labels, before } = filter;
+        if [tenant, name].into_iter().flatten().chain(labels).any(|text| text.contains('\0')) {
             return Ok(Vec::new()); // Postgres rejects such a text
         }
         let mut query = QueryBuilder::<Db>::new("SELECT summary FROM runs WHERE TRUE");
@@ -28,7 +28,7 @@ impl SqlStore {
         if let Some(state) = state {
             query.push(" AND state = ").push_bind(state.word());
         }
-        if let Some(label) = label {
+        for label in labels {
             query.push(" AND run IN (SELECT run FROM labels WHERE label = ").push_bind(label.clone()).push(")");
         }
         if let Some(before) = before {

@@ -319,7 +319,7 @@ impl Tables {
             filter.tenant.as_ref().is_none_or(|tenant| run.tenant == *tenant)
                 && filter.name.as_ref().is_none_or(|name| run.name == *name)
                 && filter.state.is_none_or(|state| RunPhase::of(run) == state)
-                && filter.label.as_ref().is_none_or(|label| run.label_texts().any(|text| text == *label))
+                && filter.labels.iter().all(|label| run.label_texts().any(|text| text == *label))
                 && filter.before.is_none_or(|before| Cursor::at(run) < before)
         };
         let mut runs: Vec<RunSummary> = self.runs.values().map(|row| &row.summary).filter(matches).cloned().collect();

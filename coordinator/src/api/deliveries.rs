@@ -1,0 +1,95 @@
+//! The webhook of a repository: a delivery is verified, stored and answered. Its [watcher](crate::triggers) works on it.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use longshore_core::journal::Millis;
+use longshore_protocol::process::{ordered_id, wall_ms};
+use parking_lot::Mutex;
+
+use super::body_limit;
+use super::error::ApiError;
+use super::state::ApiState;
+use crate::forges::{DELIVERY_BYTES_MAX, Delivery, EVENT_HEADER, Hint, SIGNATURE_HEADER, is_signed};
+use crate::format;
+use crate::repositories::{StoredRepository, Topic};
+use crate::store::documents::{Document, Kind};
+
+/// For so long a replay is named. A later one finds nothing new either.
+const SEEN_MS: Millis = 7 * 24 * 60 * 60 * 1000;
+
+/// Anybody can be refused, so that is noted only once in this time.
+const NOTE_INTERVAL_MS: Millis = 10_000;
+
+/// When a refusal was last noted, by repository and topic.
+#[derive(Default)]
+pub(crate) struct Refusals(Mutex<HashMap<(String, Topic), Millis>>);
+
+/// 202 if it is stored, 200 if there is nothing to do.
+pub(super) async fn receive(
+    State(state): State<Arc<ApiState>>,
+    id: Result<Path<String>, PathRejection>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<StatusCode, ApiError> {
+    let Path(id) = id?;
+    let stored: StoredRepository =
+        state.store.read(Kind::Repository, &id).await?.ok_or(ApiError::NotFound("repository"))?;
+    let credentials =
+        stored.credentials(state.secrets.key()).map_err(|reason| ApiError::Internal(reason.to_owned()))?;
+    let body = body_limit::whole(body, DELIVERY_BYTES_MAX).await;
+    if let Err(ApiError::TooLarge(_)) = body {
+        let limit = format::bytes(DELIVERY_BYTES_MAX as u64);
+        state.note(&id, Topic::Delivery, &format!("a delivery of more than {limit} was refused; {CATCH_UP}")).await;
+    }
+    let (body, header) = (body?, |name| headers.get(name).map_or(&b""[..], HeaderValue::as_bytes));
+    if !is_signed(&credentials.webhook_secret, header(SIGNATURE_HEADER), &body) {
+        let hint = "if the forge has sent it, add the repository again";
+        state.note(&id, Topic::Signature, &format!("a delivery with a wrong signature was refused; {hint}")).await;
+        return Err(ApiError::WrongSignature);
+    }
+    let hint = match Hint::read(&String::from_utf8_lossy(header(EVENT_HEADER)), &body) {
+        Ok(Some(hint)) => hint,
+        Ok(None) => return Ok(StatusCode::OK),
+        Err(error) => {
+            let message = format!("a delivery is not the JSON of its event ({error}); {CATCH_UP}");
+            state.note(&id, Topic::Delivery, &message).await;
+            return Err(ApiError::BadRequest(message));
+        }
+    };
+    // By its body: the id in its headers is not signed.
+    let seen = format!("{id}/{}", blake3::hash(&body));
+    if state.store.document(Kind::SeenDelivery, &seen).await?.is_some() {
+        state.note(&id, Topic::Replay, "a delivery came again, and was ignored").await;
+        return Ok(StatusCode::OK);
+    }
+    let delivery = Delivery { id: format!("{id}/{}", ordered_id().simple()), hint };
+    let seen = ((Kind::SeenDelivery, seen), Some(Document::of(&(), Some(wall_ms() + SEEN_MS))));
+    state
+        .save([seen, ((Kind::ForgeDelivery, delivery.id.clone()), Some(Document::of(&delivery, None)))].into())
+        .await?;
+    Ok(StatusCode::ACCEPTED)
+}
+
+const CATCH_UP: &str = "the next comparison of refs finds its commit";
+
+impl ApiState {
+    async fn note(&self, repository: &str, topic: Topic, message: &str) {
+        let now = wall_ms();
+        {
+            let mut all = self.refusals.0.lock();
+            all.retain(|_, noted| now < *noted + NOTE_INTERVAL_MS);
+            if all.contains_key(&(repository.to_owned(), topic)) {
+                return;
+            }
+            all.insert((repository.to_owned(), topic), now);
+        }
+        if let Err(error) = self.save(topic.note(repository, Some(message))).await {
+            tracing::debug!(%error, "cannot note a delivery that was refused");
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! The pipeline files of a commit.
+
+use longshore_pipeline::{Triggers, triggers_of};
+use longshore_protocol::process::blocking;
+
+use crate::git::{GitError, Mirror};
+use crate::repositories::PIPELINES_DIR;
+
+/// Each may be a run and a status for every push.
+const FILES_MAX: usize = 50;
+
+pub(super) struct File {
+    /// In its directory.
+    pub(super) name: String,
+    pub(super) text: String,
+    /// `None` without `on`. The error is for its author, a line for each.
+    pub(super) triggers: Result<Option<Triggers>, String>,
+}
+
+impl File {
+    /// From the repository's root.
+    pub(super) fn path(&self) -> String {
+        format!("{PIPELINES_DIR}/{}", self.name)
+    }
+
+    /// By name. The first one beyond the limit stands for the rest.
+    pub(super) async fn all(mirror: &Mirror, commit: &str) -> Result<Vec<Self>, GitError> {
+        let mut files: Vec<Self> = Vec::new();
+        let listed = mirror.files_in(commit, PIPELINES_DIR).await?.into_iter();
+        for (name, id) in listed.filter(|(name, _)| stem(name).is_some()).take(FILES_MAX + 1) {
+            let text = match id {
+                _ if files.len() == FILES_MAX => Err(format!("a commit has at most {FILES_MAX} pipeline files")),
+                // One would hide the other's status.
+                _ if files.iter().any(|other| stem(&other.name) == stem(&name)) => {
+                    Err("another file has this name with another ending".to_owned())
+                }
+                Some(id) => mirror.text(&id).await?,
+                None => Err("it is a link; a pipeline must be a file".to_owned()),
+            };
+            files.push(blocking(move || Self::read(name, text)).await);
+        }
+        Ok(files)
+    }
+
+    fn read(name: String, text: Result<String, String>) -> Self {
+        let file = Self { name, text: String::new(), triggers: Ok(None) };
+        match text {
+            Ok(text) => {
+                let triggers = triggers_of(&file.path(), &text).map_err(|errors| format!("{errors:#}"));
+                Self { text, triggers, ..file }
+            }
+            Err(reason) => Self { triggers: Err(format!("{}: {reason}", file.path())), ..file },
+        }
+    }
+}
+
+/// `None` for a README, a script and their like.
+fn stem(name: &str) -> Option<&str> {
+    let (stem, ending) = name.rsplit_once('.')?;
+    ["yaml", "yml", "json"].iter().any(|known| ending.eq_ignore_ascii_case(known)).then_some(stem)
+}

@@ -1,0 +1,133 @@
+//! Turns the events of [repositories](crate::repositories) into runs, and their outcomes into statuses (P35). Only the
+//! leader does that, with two tasks for each repository, so that none waits for another.
+//!
+//! ```text
+//!  forge ─▶ API: verify ─▶ deliveries ─┐
+//!                        the next poll ┴▶ watcher: git, forge ─▶ triggers ─▶ watcher: plan ─▶ runs
+//!                                       a schedule, a person ────┘                  │          │
+//!  forge ◀──────────── reporter ◀──────────────── outbox ◀── a broken file ─────────┴─ writer ─┘
+//! ```
+//!
+//! Each arrow into a queue is one transaction, which also removes what it has come from.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | [`watcher`] | the task that does the following, in turns |
+//! | [`refs`], [`pulls`] | make a trigger of each branch, tag and pull request that has moved |
+//! | [`overview`] | reads the default branch's files, and makes a trigger of each schedule that is due |
+//! | [`start`], [`files`], [`plan`] | find a trigger's files, plan them, and submit their runs |
+//! | [`reporter`] | the task that empties the outbox |
+//! | [`problem`] | what holds them up, and when they try again |
+
+mod files;
+mod overview;
+mod plan;
+mod problem;
+mod pulls;
+mod refs;
+mod reporter;
+mod start;
+mod watcher;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use longshore_protocol::process::blocking;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::timeout;
+
+use self::reporter::Reporter;
+use self::watcher::Watcher;
+use crate::api::{ApiError, ApiState};
+use crate::repositories::{RepositoryConfig, StoredRepository, Topic};
+use crate::store::documents::{DocumentRange, Kind};
+
+/// After the store has failed, or a task has panicked.
+const LOOK_AGAIN: Duration = Duration::from_secs(10);
+
+/// Serves the repositories in each term of this coordinator.
+pub(crate) async fn run(api: ApiState) {
+    let (Some(live), Some(config)) = (api.live.clone(), api.repositories.clone()) else { return };
+    let mut leading = live.leading;
+    while leading.wait_for(|leading| *leading).await.is_ok() {
+        let mut term = Term { api: &api, config: &config, tasks: JoinSet::new(), served: BTreeMap::new() };
+        let mut changed = live.feed.subscribe_documents(Kind::Repository, "");
+        let serve = async {
+            loop {
+                changed.mark_unchanged();
+                if let Err(error) = term.catch_up().await {
+                    tracing::warn!(%error, "cannot read the repositories");
+                }
+                timeout(LOOK_AGAIN, changed.changed()).await.ok();
+            }
+        };
+        tokio::select! {
+            biased;
+            _ = leading.changed() => {}
+            () = serve => {}
+        }
+        term.tasks.shutdown().await;
+    }
+}
+
+struct Term<'a> {
+    api: &'a ApiState,
+    config: &'a Arc<RepositoryConfig>,
+    tasks: JoinSet<()>,
+    served: BTreeMap<String, (StoredRepository, AbortHandle)>,
+}
+
+impl Term<'_> {
+    /// Ends the tasks of repositories that have changed, and starts those that are missing.
+    async fn catch_up(&mut self) -> Result<(), ApiError> {
+        let all: Vec<StoredRepository> =
+            self.api.store.read_all(DocumentRange::first(Kind::Repository, u32::MAX)).await?;
+        let all: BTreeMap<_, _> = all.into_iter().map(|stored| (stored.repository.id.clone(), stored)).collect();
+        let is_over =
+            |id: &String, (stored, task): &mut (_, AbortHandle)| task.is_finished() || all.get(id) != Some(stored);
+        for (id, (_, task)) in self.served.extract_if(.., is_over).collect::<Vec<_>>() {
+            task.abort();
+            while !task.is_finished() {
+                self.tasks.join_next().await;
+            }
+            if !all.contains_key(&id) {
+                let home = self.config.dir.join(id);
+                blocking(move || std::fs::remove_dir_all(home)).await.ok();
+            }
+        }
+        for (id, stored) in all {
+            self.served.entry(id).or_insert_with(|| {
+                let task = self.tasks.spawn(serve(self.api.clone(), Arc::clone(self.config), stored.clone()));
+                (stored, task)
+            });
+        }
+        Ok(())
+    }
+}
+
+async fn serve(api: ApiState, config: Arc<RepositoryConfig>, stored: StoredRepository) {
+    let repository = &stored.repository;
+    let served = async {
+        // What an earlier task has asked the writer for may not be saved yet. After this it is.
+        api.save([].into()).await?;
+        let connection = match api.connection(&stored) {
+            Ok(connection) => connection,
+            Err(reason) => {
+                api.save(Topic::Fetch.note(&repository.id, Some(&reason))).await?;
+                return std::future::pending().await;
+            }
+        };
+        let watcher = Watcher::load(&api, &config, repository, &connection).await?;
+        let reporter = async {
+            if let Some(forge) = &connection.forge {
+                Reporter { api: &api, repository, forge }.run().await;
+            }
+        };
+        tokio::join!(watcher.run(), reporter);
+        Ok::<_, ApiError>(())
+    };
+    if let Err(error) = served.await {
+        tracing::warn!(%error, repository = repository.name, "cannot serve a repository, and tries again");
+    }
+}

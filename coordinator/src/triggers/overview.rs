@@ -1,0 +1,74 @@
+//! Keeps what the default branch has, and fires its schedules. A schedule's next time is saved with its trigger, so it
+//! fires once. All times that have passed while nobody led make one trigger.
+
+use longshore_core::journal::Millis;
+use longshore_pipeline::{EventName, Schedule};
+use longshore_protocol::process::wall_ms;
+
+use super::files::File;
+use super::problem::Problem;
+use super::watcher::Watcher;
+use crate::repositories::{Overview, PipelineInfo, Timer, Trigger};
+use crate::store::documents::DocumentChanges;
+
+impl Watcher<'_> {
+    pub(super) async fn keep_overview(&mut self) -> Result<(), Problem> {
+        let (mut overview, mut changes, now) = (self.overview.clone(), DocumentChanges::new(), wall_ms());
+        let branch = format!("refs/heads/{}", overview.default_branch);
+        let Some(commit) = self.tips.get(&branch).cloned() else {
+            return self.set_overview(Overview { commit: None, pipelines: Vec::new(), ..overview }, changes).await;
+        };
+        // The next fetch brings it, or the branch's next commit.
+        if overview.commit.as_ref() != Some(&commit) && self.mirror.commit(&commit).await?.is_some() {
+            let files = File::all(&self.mirror, &commit).await?;
+            overview.pipelines = files.into_iter().map(|file| self.info(file, now)).collect();
+            overview.commit = Some(commit.clone());
+        }
+        for PipelineInfo { file, timers, .. } in &mut overview.pipelines {
+            let mut is_due = false;
+            for timer in timers.iter_mut().filter(|timer| timer.due_at_ms.is_some_and(|due| due <= now)) {
+                (is_due, timer.due_at_ms) = (true, timer.schedule.next_after(now));
+            }
+            if is_due {
+                let trigger = Trigger::new(EventName::Schedule, branch.clone(), commit.clone());
+                Trigger { file: Some(file.clone()), ..trigger }.save(&self.repository.id, &mut changes);
+            }
+        }
+        self.set_overview(overview, changes).await
+    }
+
+    pub(super) fn next_schedule(&self) -> Option<Millis> {
+        self.overview.pipelines.iter().flat_map(|info| &info.timers).filter_map(|timer| timer.due_at_ms).min()
+    }
+
+    /// Saves it with these changes, if it differs.
+    pub(super) async fn set_overview(
+        &mut self,
+        overview: Overview,
+        mut changes: DocumentChanges,
+    ) -> Result<(), Problem> {
+        if overview != self.overview {
+            overview.save(&self.repository.id, &mut changes);
+            self.api.save(changes).await?;
+            self.overview = overview;
+        }
+        Ok(())
+    }
+
+    /// A schedule that was there before keeps its time.
+    fn info(&self, File { name, triggers, .. }: File, now: Millis) -> PipelineInfo {
+        let before = self.overview.pipelines.iter().find(|info| info.file == name);
+        let timer = |schedule: Schedule| {
+            let known = before.and_then(|info| info.timers.iter().find(|timer| timer.schedule == schedule));
+            known.cloned().unwrap_or_else(|| Timer { due_at_ms: schedule.next_after(now), schedule })
+        };
+        let info = PipelineInfo { file: name, ..PipelineInfo::default() };
+        match triggers {
+            Ok(Some(on)) => {
+                PipelineInfo { manual: on.manual, timers: on.schedules.into_iter().map(timer).collect(), ..info }
+            }
+            Ok(None) => PipelineInfo { problem: Some("it has no `on`, so nothing starts it".to_owned()), ..info },
+            Err(errors) => PipelineInfo { problem: Some(errors), ..info },
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! Plans the files of a trigger in a checkout of its commit, and submits them. What a run may do follows from its trigger,
+//! never from its file.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use longshore_pipeline::{Event, Git, Pipeline, Planned, Submission, Triggers, parse_for};
+use longshore_protocol::BlobHash;
+use longshore_protocol::process::blocking;
+
+use super::files::File;
+use super::problem::Problem;
+use super::watcher::Watcher;
+use crate::api::ApiError;
+use crate::api::auth::Caller;
+use crate::api::submit::Ticket;
+use crate::git::{GitError, Wanted};
+use crate::repositories::scope::{check_unscoped, scope_caches, scoped};
+use crate::repositories::{SecretRule, Started, Trigger};
+use crate::sources::{Archive, Sources, Uploaded};
+use crate::store::documents::Kind;
+
+/// Each is a request to the forge, twice.
+const STEP_STATUSES_MAX: usize = 100;
+
+/// The directory of a checkout, with what it has and how large it is.
+struct Checkout {
+    has: (bool, bool),
+    root: PathBuf,
+    size: (u64, u64),
+}
+
+impl Watcher<'_> {
+    /// What has come of each file. After an error, a repeat submits only those that have no run yet.
+    pub(super) async fn submit_all(
+        &mut self,
+        trigger: &Trigger,
+        event: &Event,
+        files: Vec<File>,
+    ) -> Result<Vec<Started>, Problem> {
+        let (mut all, mut checkout) = (Vec::new(), None);
+        let tenant = if trigger.is_fork() { self.repository.fork_tenant() } else { self.repository.tenant.clone() };
+        for file in files {
+            let run = trigger.run_of(&self.repository.id, &file.name);
+            let ticket = Ticket { by: Caller::acting_for(&tenant), tenant: tenant.clone(), run, key: None };
+            let submitted = match &file.triggers {
+                _ if self.api.store.submitted(run).await?.is_some() => Ok(Vec::new()),
+                Ok(Some(on)) => match self.submit(ticket, (trigger, event), (&file, on), &mut checkout).await {
+                    Err(problem) => Err(for_author(problem, &file)?),
+                    Ok(warnings) => Ok(warnings),
+                },
+                Ok(None) => continue,
+                Err(errors) => Err(errors.clone()),
+            };
+            let run = submitted.is_ok().then_some(run);
+            all.push(Started { file: file.name, run, messages: submitted.map_or_else(|it| it, |it| it.join("\n")) });
+        }
+        Ok(all)
+    }
+
+    /// Returns the planner's warnings.
+    async fn submit(
+        &mut self,
+        ticket: Ticket,
+        (trigger, event): (&Trigger, &Event),
+        (file, on): (&File, &Triggers),
+        checkout: &mut Option<Checkout>,
+    ) -> Result<Vec<String>, Problem> {
+        let Checkout { root, size, .. } = match checkout.take().filter(|it| it.has == (on.submodules, on.history)) {
+            Some(same) => checkout.insert(same),
+            None => checkout.insert(self.check_out(trigger, on).await?),
+        };
+        let archive = Archive::of_checkout(root, &self.api.blobs.scratch(), *size).map_err(GitError::from)?;
+        let [branch, tag] = [trigger.branch(), trigger.tag()].map(|name| name.unwrap_or_default().to_owned());
+        let git = Some(Git { commit: trigger.commit.clone(), branch, tag });
+        let uploaded = Arc::new(Uploaded { archive: Some(archive), git });
+        let submission = Submission {
+            run: Some(ticket.run),
+            parameters: trigger.parameters.clone(),
+            event: event.clone(),
+            checkout: Some(Arc::<Uploaded>::clone(&uploaded)),
+            ..Submission::default()
+        };
+        let (path, text, step_statuses) = (file.path(), file.text.clone(), on.step_statuses);
+        let turn = Arc::clone(&self.api.planning).acquire_owned().await;
+        let (mut planned, sources) = blocking(move || -> Result<(Planned, Sources), ApiError> {
+            let _turn = turn;
+            let planned = parse_for(&submission, &path, &text);
+            let mut planned = planned.map_err(|errors| ApiError::InvalidFile(format!("{errors:#}")))?;
+            if step_statuses && planned.pipeline.steps.len() > STEP_STATUSES_MAX {
+                let reason = format!("with `statuses: steps` it may have at most {STEP_STATUSES_MAX} steps");
+                return Err(ApiError::InvalidPipeline(reason));
+            }
+            let sources = uploaded.pack(&mut planned.pipeline)?;
+            Ok((planned, sources))
+        })
+        .await?;
+        planned.pipeline.labels = trigger.labels(self.repository, &file.name, step_statuses);
+        self.keep_apart(&mut planned.pipeline, trigger).await?;
+        let hash = BlobHash::of(ticket.run.0.as_bytes()).to_string();
+        self.api.submit_planned(ticket, (planned.pipeline, sources), (&file.path(), &file.text), hash).await?;
+        Ok(planned.warnings)
+    }
+
+    async fn check_out(&mut self, trigger: &Trigger, on: &Triggers) -> Result<Checkout, Problem> {
+        // A fork could name as its submodule any repository that our token can read.
+        let remote = if trigger.is_fork() { self.connection.anonymous() } else { self.connection.remote().await? };
+        let branch = trigger.branch().filter(|_| !trigger.is_fork()).unwrap_or_default();
+        let wanted = Wanted { submodules: on.submodules.then_some(&remote), history: on.history.then_some(branch) };
+        let (root, size) = self.tree.check_out(&self.mirror, &trigger.commit, wanted).await?;
+        Ok(Checkout { has: (on.submodules, on.history), root, size: (size.entries, size.bytes) })
+    }
+
+    /// Two repositories with the same file do not cancel each other's runs, and a fork holds up only itself.
+    async fn keep_apart(&self, pipeline: &mut Pipeline, trigger: &Trigger) -> Result<(), ApiError> {
+        check_unscoped(pipeline).map_err(ApiError::InvalidPipeline)?;
+        let (repository, own) = (&self.repository.id, format!("{}:{}", self.repository.id, trigger.reference));
+        if let Some(run) = &mut pipeline.concurrency {
+            run.group = scoped(&run.group, if trigger.is_fork() { &own } else { repository });
+        }
+        for step in pipeline.steps.iter_mut().filter_map(|step| step.concurrency.as_mut()).filter(|_| trigger.is_fork())
+        {
+            step.group = scoped(&step.group, &own);
+        }
+        if trigger.is_fork() || self.gets_limited_secret(pipeline).await? {
+            scope_caches(pipeline, &own);
+        }
+        Ok(())
+    }
+
+    async fn gets_limited_secret(&self, pipeline: &Pipeline) -> Result<bool, ApiError> {
+        let secrets = pipeline.steps.iter().flat_map(|step| &step.spec.features.secrets);
+        for name in secrets.map(|secret| &secret.name).collect::<BTreeSet<_>>() {
+            let id = SecretRule::id(&self.repository.tenant, name);
+            let rule: Option<SecretRule> = self.api.store.read(Kind::SecretRule, &id).await?;
+            if rule.is_some_and(|rule| rule.allows(&pipeline.labels)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// The message for a failure that the commit has caused. Any other is tried again.
+fn for_author(problem: Problem, file: &File) -> Result<String, Problem> {
+    match problem {
+        Problem::Own(ApiError::InvalidFile(lines) | ApiError::Breaches(lines, _)) => Ok(lines),
+        Problem::Git(GitError::Failed(reason) | GitError::TooLarge(reason))
+        | Problem::Own(ApiError::InvalidPipeline(reason) | ApiError::TooLarge(reason)) => {
+            Ok(format!("{}: {reason}", file.path()))
+        }
+        passing => Err(passing),
+    }
+}

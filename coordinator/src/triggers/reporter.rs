@@ -1,0 +1,111 @@
+//! The task that sends the statuses of one repository, in the order of its outbox. One leaves that only when the forge
+//! has it, or will never take it.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use tokio::time::{sleep_until, timeout};
+
+use super::problem::{Problem, Retries};
+use super::refs::short;
+use crate::api::ApiState;
+use crate::forges::{Forge, ForgeError};
+use crate::repositories::{DueStatus, Repository, State, Status, Topic, range};
+use crate::store::documents::{DocumentChanges, DocumentRange, Kind};
+
+/// Statuses in one read.
+const AT_ONCE: u32 = 100;
+
+/// When so many commits have failed in one round, it is not their fault.
+const FAILED_COMMITS_MAX: usize = 10;
+
+/// More than a check has room for.
+const SUMMARIES_BYTES_MAX: usize = 64 * 1024;
+
+/// An idle outbox is looked at this often.
+const LOOK_AGAIN: Duration = Duration::from_mins(5);
+
+pub(super) struct Reporter<'a> {
+    pub(super) api: &'a ApiState,
+    pub(super) repository: &'a Repository,
+    pub(super) forge: &'a Forge,
+}
+
+impl Reporter<'_> {
+    pub(super) async fn run(self) {
+        let Some(live) = &self.api.live else { return };
+        let mut queued = live.feed.subscribe_documents(Kind::DueStatus, &self.repository.id);
+        let mut retries = Retries::new(Topic::Statuses);
+        loop {
+            queued.mark_unchanged();
+            retries.after(self.send_all().await, self.api, self.repository).await;
+            match retries.next {
+                Some(next) => sleep_until(next).await,
+                None => drop(timeout(LOOK_AGAIN, queued.changed()).await),
+            }
+        }
+    }
+
+    /// A status on which the forge fails holds up only those of its commit.
+    async fn send_all(&self) -> Result<(), Problem> {
+        let (prefix, mut after) = (self.repository.prefix(), String::new());
+        let (mut failed, mut result) = (BTreeSet::new(), Ok(()));
+        loop {
+            let next = DocumentRange { after: &after, ..range(Kind::DueStatus, &prefix, AT_ONCE) };
+            let due: Vec<DueStatus> = self.api.store.read_all(next).await?;
+            let Some(last) = due.last() else { return result };
+            let end = last.id[prefix.len()..].to_owned();
+            for DueStatus { id, status } in due {
+                if failed.contains(&status.commit) {
+                    continue;
+                }
+                match self.send(id, &status).await {
+                    Ok(()) => {}
+                    Err(Problem::Forge(error @ ForgeError::Failed(_))) if failed.len() < FAILED_COMMITS_MAX => {
+                        failed.insert(status.commit);
+                        result = Err(error.into());
+                    }
+                    Err(problem) => return Err(problem),
+                }
+            }
+            // From the start, if all have left: an event's status may have come since, and must go before its run's.
+            after = if failed.is_empty() { String::new() } else { end };
+        }
+    }
+
+    async fn send(&self, id: String, status: &Status) -> Result<(), Problem> {
+        let mut changes = DocumentChanges::from([((Kind::DueStatus, id), None)]);
+        let (repository, commit) = (&self.repository.id, short(&status.commit));
+        match self.forge.report(status, &self.api.link(&status.page), &self.summaries(status).await).await {
+            Ok(true) => {}
+            Ok(false) => {
+                let message = format!("the forge no longer has commit {commit}, which gets no status");
+                changes.extend(Topic::Gone.note(repository, Some(&message)));
+            }
+            // As GitHub does after 1,000 of one name on one commit.
+            Err(error @ ForgeError::Rejected(_)) => {
+                let message = format!("commit {commit} did not get its status `{}`: {error}", status.context);
+                changes.extend(Topic::Refused.note(repository, Some(&message)));
+            }
+            Err(error) => return Err(error.into()),
+        }
+        Ok(self.api.save(changes).await?)
+    }
+
+    /// What the steps of a status have written, as Markdown. A status is not held up for them.
+    async fn summaries(&self, status: &Status) -> String {
+        let mut text = String::new();
+        let run = status.run.filter(|_| self.forge.shows_summaries() && status.state != State::Running);
+        let Some(run) = run else { return text };
+        let steps = self.api.store.run(run).await.ok().flatten().map(|state| state.view.steps).unwrap_or_default();
+        for step in steps.iter().filter(|step| status.step.as_ref().is_none_or(|only| *only == step.step)) {
+            if text.len() < SUMMARIES_BYTES_MAX
+                && let Ok(Some(summary)) = self.api.summary_of(step).await
+            {
+                let _ = write!(text, "### `{}`\n\n{summary}\n\n", step.step.as_str().replace('`', "'"));
+            }
+        }
+        text
+    }
+}

@@ -1,0 +1,155 @@
+//! The task that follows one repository. It alone uses the mirror and moves the tips.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use longshore_protocol::process::wall_ms;
+use tokio::time::{Instant, timeout_at};
+
+use super::problem::{Problem, Retries};
+use crate::api::{ApiError, ApiState};
+use crate::forges::{Connection, Delivery, ForgeError, Hint};
+use crate::git::{self, Mirror, Refs, Tree};
+use crate::repositories::{Overview, Repository, RepositoryConfig, Tip, Topic, range};
+use crate::store::documents::{DocumentChanges, Kind};
+
+/// Deliveries that one fetch serves.
+const DELIVERIES_AT_ONCE: u32 = 200;
+
+/// Schedules go by the wall clock, which may be set meanwhile.
+const SLEEP_MAX: Duration = Duration::from_secs(30);
+
+pub(super) struct Watcher<'a> {
+    pub(super) api: &'a ApiState,
+    pub(super) repository: &'a Repository,
+    pub(super) connection: &'a Connection,
+    pub(super) mirror: Mirror,
+    pub(super) tree: Tree,
+    /// INVARIANT: these two are as in the store.
+    pub(super) tips: BTreeMap<String, String>,
+    pub(super) overview: Overview,
+    compare_at: Instant,
+}
+
+impl<'a> Watcher<'a> {
+    pub(super) async fn load(
+        api: &'a ApiState,
+        config: &RepositoryConfig,
+        repository: &'a Repository,
+        connection: &'a Connection,
+    ) -> Result<Self, ApiError> {
+        let tips = api.store.read_all(range(Kind::Tip, &repository.prefix(), u32::MAX)).await?;
+        let overview = api.store.read(Kind::Overview, &repository.id).await?.unwrap_or_default();
+        let home = config.dir.join(&repository.id);
+        let (mirror, tree) = (Mirror::new(home.join("mirror"), config.bytes_max), Tree::new(home));
+        let (tips, compare_at) = (Tip::by_name(tips), Instant::now());
+        Ok(Self { api, repository, connection, mirror, tree, tips, overview, compare_at })
+    }
+
+    pub(super) async fn run(mut self) {
+        let Some(live) = &self.api.live else { return };
+        let mut news = live.feed.subscribe_documents(Kind::DueTrigger, &self.repository.id);
+        let (mut fetching, mut starting) = (Retries::new(Topic::Fetch), Retries::new(Topic::Start));
+        loop {
+            news.mark_unchanged();
+            if !fetching.must_wait_long() {
+                fetching.after(self.look().await, self.api, self.repository).await;
+            }
+            if !starting.must_wait_long() {
+                let started = self.start_queued().await;
+                let fired = self.keep_overview().await;
+                starting.after(started.and(fired), self.api, self.repository).await;
+            }
+            let timer = self.next_schedule().filter(|_| starting.next.is_none());
+            let sleep =
+                timer.map_or(SLEEP_MAX, |at| Duration::from_millis(at.saturating_sub(wall_ms())).min(SLEEP_MAX));
+            let wakeups = [fetching.next.or(Some(self.compare_at)), starting.next];
+            timeout_at(wakeups.into_iter().flatten().fold(Instant::now() + sleep, Ord::min), news.changed()).await.ok();
+        }
+    }
+
+    /// Works on all deliveries, and then compares everything if that is due: forges do not deliver again.
+    async fn look(&mut self) -> Result<(), Problem> {
+        let prefix = self.repository.prefix();
+        loop {
+            let first = range(Kind::ForgeDelivery, &prefix, DELIVERIES_AT_ONCE);
+            let deliveries: Vec<Delivery> = self.api.store.read_all(first).await?;
+            if deliveries.is_empty() {
+                break;
+            }
+            let refs = self.fetch().await?;
+            for Delivery { id, hint } in deliveries {
+                let done = DocumentChanges::from([((Kind::ForgeDelivery, id), None)]);
+                match hint {
+                    Hint::Ref { name, after } => self.follow_ref(&name, after, &refs, done).await?,
+                    // Pushes need only git, and must not wait for the forge's API. The comparison tries again.
+                    Hint::Pull(number) if self.follow_pull(number, done.clone()).await.is_err() => {
+                        self.compare_at = Instant::now();
+                        self.api.save(done).await?;
+                    }
+                    Hint::Pull(_) => {}
+                }
+            }
+        }
+        if Instant::now() >= self.compare_at {
+            self.compare().await?;
+            self.compare_at = Instant::now() + Duration::from_millis(self.repository.poll_ms);
+        }
+        Ok(())
+    }
+
+    async fn compare(&mut self) -> Result<(), Problem> {
+        let asked = self.ask_about().await;
+        // If both fail, the forge says better why.
+        let (asked, refs) = match (asked, self.fetch().await) {
+            (Err(problem), Err(_)) | (_, Err(problem)) => return Err(problem),
+            (asked, Ok(refs)) => (asked, refs),
+        };
+        let gone = self.tips.keys().filter(|name| !refs.contains_key(*name) && Tip::pull_of(name).is_none());
+        let moved = refs.iter().filter(|(name, object)| self.tips.get(*name) != Some(object)).map(|(name, _)| name);
+        for name in gone.chain(moved).cloned().collect::<Vec<_>>() {
+            self.follow_ref(&name, None, &refs, [].into()).await?;
+        }
+        self.mirror.collect_garbage().await;
+        asked?;
+        self.compare_pulls().await
+    }
+
+    async fn ask_about(&mut self) -> Result<(), Problem> {
+        let (default_branch, is_private) = match &self.connection.forge {
+            Some(forge) => match forge.about().await {
+                Ok(about) => (about.default_branch.clone(), about.is_private()),
+                // It may have become private.
+                Err(hidden @ (ForgeError::NotFound | ForgeError::Denied(_))) => {
+                    self.set_overview(Overview { is_private: true, ..self.overview.clone() }, [].into()).await?;
+                    return Err(hidden.into());
+                }
+                Err(error) => return Err(error.into()),
+            },
+            None => (git::default_branch(&self.connection.remote().await?).await?, false),
+        };
+        self.set_overview(Overview { default_branch, is_private, ..self.overview.clone() }, [].into()).await
+    }
+
+    /// The branches and tags as they are now.
+    pub(super) async fn fetch(&self) -> Result<Refs, Problem> {
+        self.mirror.fetch(&self.connection.remote().await?).await?;
+        Ok(self.mirror.refs().await?)
+    }
+
+    /// Moves a tip or removes it, in one transaction with what follows from that.
+    pub(super) async fn set_tip(
+        &mut self,
+        name: &str,
+        object: Option<&str>,
+        mut changes: DocumentChanges,
+    ) -> Result<(), Problem> {
+        Tip::save(&self.repository.id, name, object, &mut changes);
+        self.api.save(changes).await?;
+        match object {
+            Some(object) => self.tips.insert(name.to_owned(), object.to_owned()),
+            None => self.tips.remove(name),
+        };
+        Ok(())
+    }
+}
