@@ -2,6 +2,10 @@
 #
 #   docker build --tag longshore:local .
 #   docker build --tag longshore:local --build-context binary=target/dist .    with a binary that is built already
+#   docker build --tag longshore:local --build-arg BASE=buildpack-deps:trixie-scm .    with git, for repositories
+
+# glibc, libgcc and root certificates. Its Debian must not be older than the one that built the binary.
+ARG BASE=gcr.io/distroless/cc-debian13
 
 # --build-context replaces this stage by its name.
 FROM rust:1.95-slim-trixie AS binary
@@ -11,13 +15,13 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
     --mount=type=cache,target=/src/target,sharing=locked \
     cargo build --profile dist --locked && cp target/dist/longshore /longshore
 
-# glibc, libgcc and root certificates. Its Debian must not be older than the one that built the binary.
-FROM gcr.io/distroless/cc-debian13
+FROM $BASE
+ARG BASE
 LABEL org.opencontainers.image.title="Longshore" \
       org.opencontainers.image.description="Runs steps in containers on a fleet of Docker hosts" \
       org.opencontainers.image.version="0.3.0" \
       org.opencontainers.image.licenses="MIT OR Apache-2.0" \
-      org.opencontainers.image.base.name="gcr.io/distroless/cc-debian13"
+      org.opencontainers.image.base.name="$BASE"
 COPY LICENSE-APACHE LICENSE-MIT /usr/share/doc/longshore/
 COPY --from=binary --chmod=755 /longshore /usr/local/bin/longshore
 

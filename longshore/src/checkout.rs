@@ -1,14 +1,21 @@
 //! What templates know of the directory of a pipeline file: `git` and `hash`.
 
+use std::collections::BTreeSet;
+use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
+use longshore_coordinator::repositories::PIPELINES_DIR;
 use longshore_coordinator::sources::{Directory, hash_files};
-use longshore_pipeline::{Checkout, Git};
+use longshore_pipeline::{Checkout, Git, has_triggers};
 use longshore_protocol::BlobHash;
 
 /// A directory of this machine.
 #[derive(Debug)]
-pub(crate) struct Local(pub(crate) Directory);
+pub(crate) struct Local {
+    directory: Directory,
+    /// Whether its pipeline has `on`.
+    is_of_repository: bool,
+}
 
 impl Checkout for Local {
     fn git(&self) -> Result<Git, String> {
@@ -28,23 +35,57 @@ impl Checkout for Local {
             "--format=%(refname)",
             "refs/tags",
         ])?;
-        Ok(Git {
-            commit: first_line(&head.stdout),
-            branch: branch.strip_prefix("refs/heads/").unwrap_or_default().to_owned(),
-            tag: first_line(&tags.stdout).strip_prefix("refs/tags/").unwrap_or_default().to_owned(),
-        })
+        let tag = first_line(&tags.stdout).strip_prefix("refs/tags/").unwrap_or_default().to_owned();
+        let branch = match branch.strip_prefix("refs/heads/") {
+            Some(branch) => branch.to_owned(),
+            None if self.is_of_repository && tag.is_empty() => self.only_branch()?,
+            None => String::new(),
+        };
+        Ok(Git { commit: first_line(&head.stdout), branch, tag })
     }
 
     fn hash(&self, pattern: &str) -> Result<BlobHash, String> {
-        hash_files(pattern, &self.0)
+        hash_files(pattern, &self.directory)
     }
 }
 
 impl Local {
+    /// The directory to which the paths of a pipeline file are relative: its own, or with `on` the root of its repository.
+    pub(crate) fn of_file(file: &Path, text: &str) -> Self {
+        let own = Self::of_directory(file.parent().unwrap_or(Path::new("")));
+        if !has_triggers(text) {
+            return own;
+        }
+        let root = match own.path().canonicalize().or_else(|_| std::env::current_dir()) {
+            Ok(dir) if dir.ends_with(PIPELINES_DIR) => dir.parent().map(Path::to_owned),
+            Ok(dir) => dir.ancestors().find(|above| above.join(".git").exists()).map(Path::to_owned),
+            Err(_) => None,
+        };
+        Self { directory: root.map_or(own.directory, Directory::own), is_of_repository: true }
+    }
+
+    pub(crate) fn of_directory(dir: &Path) -> Self {
+        Self { directory: Directory::own(dir.to_owned()), is_of_repository: false }
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        self.directory.path()
+    }
+
+    /// The branch of a detached checkout, here or at a remote, if no other is at its commit.
+    fn only_branch(&self) -> Result<String, String> {
+        let list = ["for-each-ref", "--points-at=HEAD", "--format=%(refname)", "refs/heads", "refs/remotes"];
+        let text = String::from_utf8_lossy(&self.run_git(&list)?.stdout).into_owned();
+        let of_remote = |name| Some(str::strip_prefix(name, "refs/remotes/")?.split_once('/')?.1);
+        let names = text.lines().filter_map(|name| name.strip_prefix("refs/heads/").or_else(|| of_remote(name)));
+        let names: BTreeSet<&str> = names.filter(|name| *name != "HEAD").collect();
+        Ok(names.first().filter(|_| names.len() == 1).map_or_else(String::new, |name| (*name).to_owned()))
+    }
+
     fn run_git(&self, args: &[&str]) -> Result<Output, String> {
         let mut git = Command::new("git");
         // A hook has these variables, and they name its own repository whatever the directory.
-        git.arg("-C").arg(self.0.path()).args(args).env_remove("GIT_DIR").env_remove("GIT_WORK_TREE");
+        git.arg("-C").arg(self.directory.path()).args(args).env_remove("GIT_DIR").env_remove("GIT_WORK_TREE");
         git.stdin(Stdio::null()).output().map_err(|error| format!("`git` cannot be started: {error}"))
     }
 }

@@ -1,8 +1,8 @@
 //! Reads a pipeline file and packs the sources that it names.
 
 use std::fs::File;
-use std::io::{ErrorKind, Read};
-use std::path::Path;
+use std::io::{ErrorKind, Read as _};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use longshore_coordinator::sources::{Directory, Packed, SourceError, Sources};
@@ -32,29 +32,30 @@ pub(crate) struct Prepared {
     sources: Sources,
 }
 
+/// A file that was read and planned.
+pub(crate) struct Read {
+    pub(crate) pipeline: Pipeline,
+    pub(crate) text: String,
+    /// What its paths are relative to.
+    pub(crate) dir: PathBuf,
+}
+
 /// Reads a pipeline file, or stdin for `-`, and prints its warnings. `run` and `name` are those of the run that it is for.
-pub(crate) fn read(args: &PipelineArgs, run: Option<RunId>, name: Option<&str>) -> Result<Pipeline, Failure> {
-    plan(args, &text_of(&args.file)?, run, name)
+pub(crate) fn read(args: &PipelineArgs, run: Option<RunId>, name: Option<&str>) -> Result<Read, Failure> {
+    let text = text_of(&args.file)?;
+    let checkout = Local::of_file(&args.file, &text);
+    let dir = checkout.path().to_owned();
+    let submission = Submission { parameters: args.set.clone(), ..submission(checkout, run, name) };
+    let planned = pipeline::parse_for(&submission, &args.file.display().to_string(), &text)?;
+    Ok(Read { pipeline: accept(planned, submission.name, &args.select)?, text, dir })
 }
 
-/// The same with the file's text.
-pub(crate) fn plan(
-    args: &PipelineArgs,
-    text: &str,
-    run: Option<RunId>,
-    name: Option<&str>,
-) -> Result<Pipeline, Failure> {
-    let submission = Submission { parameters: args.set.clone(), ..submission(directory_of(&args.file), run, name) };
-    let planned = pipeline::parse_for(&submission, &args.file.display().to_string(), text)?;
-    accept(planned, submission.name, &args.select)
-}
-
-/// What the templates of a pipeline in `dir` know.
-pub(crate) fn submission(dir: &Path, run: Option<RunId>, name: Option<&str>) -> Submission {
+/// What the templates of a pipeline know.
+pub(crate) fn submission(checkout: Local, run: Option<RunId>, name: Option<&str>) -> Submission {
     Submission {
         run,
         name: name.map(|name| pipeline::normalized(name).into_owned()),
-        checkout: Some(Arc::new(Local(Directory::own(dir.to_owned())))),
+        checkout: Some(Arc::new(checkout)),
         ..Submission::default()
     }
 }
@@ -71,11 +72,6 @@ pub(crate) fn accept(planned: Planned, name: Option<String>, select: &SelectArgs
     }
     pipeline.select_rows(select.limit, &select.keys()).map_err(Failure::input)?;
     Ok(pipeline)
-}
-
-/// What the paths in a pipeline file are relative to.
-pub(crate) fn directory_of(file: &Path) -> &Path {
-    file.parent().unwrap_or(Path::new(""))
 }
 
 pub(crate) fn text_of(path: &Path) -> Result<String, Failure> {

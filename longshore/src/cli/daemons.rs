@@ -137,6 +137,8 @@ pub(crate) struct CoordinatorArgs {
 
     #[command(flatten)]
     pub(crate) sandboxes: super::sandboxes::ServedArgs,
+    #[command(flatten)]
+    pub(crate) repositories: super::repositories::ServedRepositories,
 
     /// Speak TLS with this certificate and its chain, in PEM; it is read again when it changes
     #[arg(long, env = "LONGSHORE_TLS_CERT", value_name = "FILE", value_parser = OsStringValueParser::new().map(PathBuf::from))]

@@ -8,6 +8,7 @@ mod capacity;
 mod cleanup;
 mod daemons;
 mod guards;
+mod repositories;
 mod rows;
 mod sandboxes;
 mod secrets;
@@ -26,6 +27,7 @@ use self::capacity::plain_gpus;
 pub(crate) use self::cleanup::{GcArgs, KeepArgs, PinArgs, SnapshotsArgs};
 use self::daemons::SLOTS_MAX;
 pub(crate) use self::daemons::{CoordinatorArgs, FleetArgs, HealthArgs, LogFormat, PlaceArgs, WorkerArgs};
+pub(crate) use self::repositories::{AddArgs, RepoArgs, RepoCommand};
 pub(crate) use self::rows::{BatchArgs, ContainerArgs, RecordFormat, ResultsArgs, RowArgs, SelectArgs};
 pub(crate) use self::sandboxes::{ExecPlace, SandboxArgs, SandboxCommand};
 pub(crate) use self::secrets::{SecretArgs, SecretCommand};
@@ -90,6 +92,8 @@ pub(crate) enum Command {
     Why(WhyArgs),
     /// Open a shell among the files that a step left or failed with
     Debug(DebugArgs),
+    /// Connect repositories, so that their pushes, pull requests and schedules start runs
+    Repo(RepoArgs),
     /// Create and use sandboxes, or point E2B's SDKs at them
     Sandbox(SandboxArgs),
     /// Retry the steps and rows of a run that did not pass, or resume an interrupted run

@@ -46,6 +46,8 @@ pub(crate) struct UpArgs {
 
     #[command(flatten)]
     pub(crate) sandboxes: ServedArgs,
+    #[command(flatten)]
+    pub(crate) repositories: super::repositories::ServedRepositories,
 
     #[command(flatten)]
     pub(crate) keep: KeepArgs,

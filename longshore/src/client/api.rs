@@ -143,10 +143,20 @@ impl Client {
         listed.map(|SecretList { secrets }| secrets).map_err(|error| error.or_too_old("secrets"))
     }
 
-    /// Stores a secret, or replaces it. The name must be a valid one.
-    pub(crate) async fn set_secret(&self, name: &str, value: SecretValue) -> Result<(), ClientError> {
-        let request = Request::new(Method::PUT, format!("/v1/secrets/{name}"));
-        self.send(request.payload(Payload::Secret(value))).await.map(drop).map_err(|error| error.or_too_old("secrets"))
+    /// Stores a secret, or replaces it. The name must be a valid one. `limits` are parameters of the query.
+    pub(crate) async fn set_secret(
+        &self,
+        name: &str,
+        value: SecretValue,
+        limits: &[(&str, &String)],
+    ) -> Result<(), ClientError> {
+        let query: Vec<_> = limits.iter().map(|(key, value)| format!("{key}={}", percent_encoded(value))).collect();
+        let (path, what) = match query.join("&") {
+            query if query.is_empty() => (format!("/v1/secrets/{name}"), "secrets"),
+            query => (format!("/v2/secrets/{name}?{query}"), "secrets for branches and tags"),
+        };
+        let request = Request::new(Method::PUT, path).payload(Payload::Secret(value));
+        self.send(request).await.map(drop).map_err(|error| error.or_too_old(what))
     }
 
     /// Removes a secret. The name must be a valid one.

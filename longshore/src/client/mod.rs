@@ -10,6 +10,7 @@ mod error;
 pub(crate) mod events;
 pub(crate) mod feed;
 pub(crate) mod logs;
+mod repositories;
 mod results;
 pub(crate) mod sandboxes;
 pub(crate) mod stream;

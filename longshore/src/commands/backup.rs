@@ -59,7 +59,7 @@ fn report(restored: &Restored) -> String {
         let _ = writeln!(text, "the replaced database is now {}", file.display());
     }
     if *kept_credentials {
-        text.push_str("tokens, secrets and webhooks are as they were before the restore\n");
+        text.push_str("tokens, secrets, webhooks and repositories are as they were before the restore\n");
     }
     let mut list = |title: &str, lines: Vec<String>| {
         if !lines.is_empty() {

@@ -11,6 +11,7 @@ use serde_json::{Map, Value, json};
 
 use super::run::here;
 use super::{results, submit};
+use crate::checkout::Local;
 use crate::cli::{BatchArgs, ContainerArgs, Output};
 use crate::failure::{EXIT_CANCELLED, Failure};
 use crate::follow::{Host, follow};
@@ -45,7 +46,7 @@ pub(super) async fn run(args: BatchArgs, output: Output) -> Result<u8, Failure> 
 
 fn plan(args: &BatchArgs, run: RunId, dir: &Path) -> Result<Pipeline, Failure> {
     let text = Text::of(args);
-    let submission = pipeline_file::submission(dir, Some(run), args.name.as_deref());
+    let submission = pipeline_file::submission(Local::of_directory(dir), Some(run), args.name.as_deref());
     let planned = pipeline::parse_for(&submission, "batch", &text.lines).map_err(|errors| text.explain(&errors))?;
     let pipeline = pipeline_file::accept(planned, submission.name, &args.select)?;
     // Not every name of a file is one for a run.

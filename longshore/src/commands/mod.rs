@@ -19,6 +19,7 @@ mod pin;
 mod plan;
 mod policy;
 mod replay;
+mod repo;
 mod results;
 mod retry;
 mod row_name;
@@ -58,6 +59,7 @@ pub(crate) async fn run(cli: Cli) -> Result<u8, Failure> {
         Command::Ls(args) => ls::run(&args, output).await,
         Command::Why(args) => why::run(&args, output).await,
         Command::Debug(args) => Box::pin(debug::run(args)).await,
+        Command::Repo(args) => Box::pin(repo::run(args, output)).await,
         Command::Sandbox(args) => Box::pin(sandbox::run(args, output)).await,
         Command::Retry(args) => Box::pin(retry::run(args, output)).await,
         Command::Cancel(args) => cancel::run(&args, output).await,

@@ -8,7 +8,7 @@ use crate::pipeline_file;
 use crate::render::{json, screen};
 
 pub(super) fn run(args: &PlanArgs, output: Output) -> Result<u8, Failure> {
-    let pipeline = pipeline_file::read(&args.pipeline, None, None)?;
+    let pipeline = pipeline_file::read(&args.pipeline, None, None)?.pipeline;
     match (args.format, output) {
         (PlanFormat::Text, Output::Text) => screen::print(pipeline::to_text(&pipeline).as_bytes())?,
         (PlanFormat::Text, Output::Json) => json::print("pipeline", &pipeline)?,

@@ -10,16 +10,16 @@ use crate::embedded::retention::{Cleanup, Scope};
 use crate::embedded::{Embedded, Session, Settings, find_engine};
 use crate::failure::{EXIT_CANCELLED, Failure};
 use crate::follow::{Host, close, follow};
-use crate::pipeline_file::{self, Prepared};
+use crate::pipeline_file::{self, Prepared, Read};
 use crate::render::screen;
 use crate::signals::Interrupts;
 use crate::state_dir::StateDir;
 
 pub(super) async fn run(args: RunArgs, output: Output) -> Result<u8, Failure> {
     let run = RunId::new();
-    let pipeline = pipeline_file::read(&args.pipeline, Some(run), args.name.as_deref())?;
+    let Read { pipeline, dir, .. } = pipeline_file::read(&args.pipeline, Some(run), args.name.as_deref())?;
     let pipeline = Pipeline { no_cache: args.no_cache, ..pipeline };
-    here(run, pipeline, pipeline_file::directory_of(&args.pipeline.file), &args.here, output).await
+    here(run, pipeline, &dir, &args.here, output).await
 }
 
 /// Runs a pipeline whose sources are relative to `dir`, and returns the exit code.

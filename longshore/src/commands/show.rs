@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use longshore_coordinator::repositories::labels::REPOSITORY;
 use longshore_core::view::{AttemptView, RunView, StepView};
 
 use super::log_tail::{NOT_READABLE, log_tail};
@@ -60,6 +61,13 @@ fn page(run: &RunView, style: Style) -> String {
     let _ = write!(text, ", submitted {}", local_time(summary.submitted_at_ms));
     if let Some(retried) = summary.retried_at_ms {
         let _ = write!(text, ", retried {}", local_time(retried));
+    }
+    if let Some(repository) = summary.labels.get(REPOSITORY) {
+        let _ = write!(text, "\n{repository}");
+        for (key, before) in [("branch", ""), ("tag", "tag "), ("pull_request", "#"), ("commit", ""), ("author", "by ")]
+        {
+            text.extend(summary.labels.get(key).map(|value| format!("  {before}{value}")));
+        }
     }
     text.push_str("\n\n");
     text.push_str(&steps_table(run, style));

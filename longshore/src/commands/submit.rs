@@ -10,20 +10,20 @@ use crate::cli::{Output, SubmitArgs};
 use crate::client::{Client, ClientError};
 use crate::failure::Failure;
 use crate::follow::{Host, follow};
+use crate::pipeline_file::Read;
 use crate::render::{json, screen};
 use crate::signals::Interrupts;
 use crate::{pipeline_file, runs};
 
 pub(super) async fn run(args: SubmitArgs, output: Output) -> Result<u8, Failure> {
     let run = args.run_id.unwrap_or_default();
-    let (file, text) = (&args.pipeline.file, pipeline_file::text_of(&args.pipeline.file)?);
-    let pipeline = pipeline_file::plan(&args.pipeline, &text, Some(run), args.name.as_deref())?;
+    let Read { pipeline, text, dir } = pipeline_file::read(&args.pipeline, Some(run), args.name.as_deref())?;
     let pipeline = labelled(Pipeline { no_cache: args.no_cache, ..pipeline }, &args.label)?;
     let client = runs::fleet(&args.remote)?;
-    let pipeline = pipeline_file::prepare(pipeline, pipeline_file::directory_of(file)).await?.upload(&client).await?;
+    let pipeline = pipeline_file::prepare(pipeline, &dir).await?.upload(&client).await?;
     match client.submit(run, &pipeline).await {
         Err(ClientError::Breaches { breaches, .. }) => {
-            return Err(locate(&file.display().to_string(), &text, &breaches).into());
+            return Err(locate(&args.pipeline.file.display().to_string(), &text, &breaches).into());
         }
         submitted => submitted?,
     }

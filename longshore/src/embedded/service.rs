@@ -108,6 +108,7 @@ fn coordinator_config(state: &StateDir, lock: &UpLock, args: &UpArgs) -> Result<
         tokens: Tokens::default().with_admin(args.token.as_deref().unwrap_or_default()),
         deliver_webhooks: true,
         sandboxes: Some(args.sandboxes.config(PoolName::default())),
+        repositories: Some(args.repositories.config(&state.history().up_dir())),
         secrets: secrets::stored(Some(&lock.secrets_key()?))?,
         metrics: Some(metrics::install(&described, longshore_worker::BUCKETS)?),
         retention: Some(limits(args.keep)),

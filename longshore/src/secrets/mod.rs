@@ -1,7 +1,8 @@
 //! Where secrets come from: the key of a fleet's coordinator, or for a run on this machine the environment and a
-//! [`file`]. No message repeats a value.
+//! [`file`]; what a command sends is its [`input`]. No message repeats a value.
 
 mod file;
+pub(crate) mod input;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::env::{self, VarError};

@@ -1,9 +1,10 @@
 //! What only `longshore up` needs, beside its store and its address.
 //!
 //! ```text
-//! lock         held by the process that may change the directory
-//! secrets.key  encrypts the secrets in the store
-//! worker/      what its worker has on disk
+//! lock           held by the process that may change the directory
+//! repositories/  their mirrors
+//! secrets.key    encrypts the secrets in the store
+//! worker/        what its worker has on disk
 //! ```
 
 use std::fs::{File, TryLockError};

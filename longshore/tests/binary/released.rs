@@ -136,6 +136,16 @@ fn format_9_has_the_run_of_a_sandbox_and_its_snapshot() {
 }
 
 #[test]
+fn format_10_has_a_repository_with_its_event_and_a_limited_secret() {
+    let sandbox = opened("format-10");
+    assert!(printed(&sandbox, &["replay", "last"]).contains("ci  same"));
+    let _up = Daemon::start(sandbox.with_docker(&["up", "--listen", "127.0.0.1:0"]));
+    let shown = printed(&sandbox, &["repo", "show", "format-10"]);
+    assert!(shown.contains("ci.yaml  can be started") && shown.contains("ci.yaml: run "), "{shown}");
+    assert!(printed(&sandbox, &["secret", "list"]).contains("branch main"));
+}
+
+#[test]
 fn a_missing_damaged_or_outdated_index_is_made_again() {
     let sandbox = opened("format-5");
     let (listed, index) = (printed(&sandbox, &["ls"]), sandbox.state().join("index.json"));

@@ -86,6 +86,7 @@ fn config(args: &CoordinatorArgs, metrics: PrometheusHandle) -> Result<Config, F
         tokens,
         limits,
         sandboxes: Some(args.sandboxes.config(args.sandbox_pool.clone())),
+        repositories: Some(args.repositories.config(&dir)),
         deliver_webhooks: !args.pause_webhooks,
         // A tick is a second (P8).
         core: CoreConfig { lease_ticks: args.fleet.lease, weights, ..CoreConfig::default() },

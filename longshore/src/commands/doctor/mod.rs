@@ -3,6 +3,7 @@
 mod check;
 mod disk;
 mod docker;
+mod repositories;
 mod services;
 
 use std::fmt::Write as _;
@@ -14,14 +15,16 @@ use crate::render::style::{Colour, Style};
 use crate::render::{json, screen};
 
 pub(super) async fn run(args: &DoctorArgs, output: Output) -> Result<u8, Failure> {
-    let (docker, rabbitmq, postgres, coordinator) = tokio::join!(
+    let (docker, rabbitmq, postgres, coordinator, repositories) = tokio::join!(
         docker::check(args.docker.as_deref()),
         services::rabbitmq(args.amqp.as_deref()),
         services::postgres(args.database.as_deref()),
         services::coordinator(&args.remote),
+        repositories::check(&args.remote),
     );
     let mut checks = docker;
     checks.extend([rabbitmq, postgres, coordinator]);
+    checks.extend(repositories);
     checks.extend(disk::check());
     let text: String = match output {
         Output::Json => checks.iter().map(|check| json::line("check", check)).collect(),

@@ -1,0 +1,146 @@
+//! `longshore repo`: connects repositories, and starts and approves their pipelines.
+
+mod text;
+
+use std::path::Path;
+use std::time::Duration;
+
+use longshore_coordinator::api::types::{RepositoryRequest, RepositoryView, SignInRequest, StartRequest};
+use longshore_coordinator::repositories::{Access, ForgeKind, Started, Trigger, TriggerState};
+use longshore_protocol::RunId;
+use longshore_protocol::secret::SecretValue;
+use serde_json::json;
+
+use crate::cli::{AddArgs, Output, RepoArgs, RepoCommand};
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::follow::{Host, follow};
+use crate::render::sanitize::printable;
+use crate::render::{json, screen};
+use crate::secrets::input;
+use crate::signals::Interrupts;
+use crate::{pipeline_file, runs};
+
+/// Those that `show` lists.
+const EVENTS: u32 = 10;
+
+/// An event takes a fetch and a checkout. It is asked for this often, and after so many times we say that we wait.
+const EVENT_INTERVAL: Duration = Duration::from_millis(200);
+const QUIET_LOOKS: u32 = 50;
+
+pub(super) async fn run(args: RepoArgs, output: Output) -> Result<u8, Failure> {
+    let client = runs::fleet(&args.remote)?;
+    let (text, lines) = match args.command {
+        RepoCommand::Add(args) => {
+            let view = client.add_repository(&request(args)?).await?;
+            (text::added(&view), json::line("repository", &view))
+        }
+        RepoCommand::List => {
+            let all = client.repositories().await?;
+            (text::list(&all), all.iter().map(|view| json::line("repository", view)).collect())
+        }
+        RepoCommand::Show { repository } => {
+            let view = find(&client, &repository).await?;
+            let events = client.last_events(&view, EVENTS).await?;
+            (text::whole(&view, &events), json::line("repository", &view) + &event_lines(&events))
+        }
+        RepoCommand::Run { repository, file, reference, set, watch } => {
+            let view = find(&client, &repository).await?;
+            let request = StartRequest { file, reference, parameters: set.into_iter().collect(), id: None };
+            let run = run_of(&client, &view, client.start_event(&view, &request).await?).await?;
+            if watch {
+                return follow(run, Host::Fleet(&client), None, output, &mut Interrupts::catch()?).await;
+            }
+            (format!("{run}\n"), json::line("submitted", &json!({ "run": run })))
+        }
+        RepoCommand::Approve { repository, commit } => {
+            let events = client.approve(&find(&client, &repository).await?, commit.to_lowercase()).await?;
+            (format!("commit {commit} is approved, and its runs start\n"), event_lines(&events))
+        }
+        RepoCommand::SignIn { repository, client_id } => {
+            let view = find(&client, &repository).await?;
+            let app = SignInRequest { client_id, client_secret: input::value("the client secret")? };
+            let set = client.set_sign_in(&view, &app).await?;
+            let text =
+                format!("people can sign in with {}, if it sends them back to {}\n", set.forge, set.redirect_uri);
+            (text, json::line("sign_in", &set))
+        }
+        RepoCommand::Remove { repository } => {
+            let view = find(&client, &repository).await?;
+            for warning in client.remove_repository(&view).await?.warnings {
+                screen::note(&format!("longshore: warning: {}", printable(&warning)));
+            }
+            let name = view.repository.name;
+            (format!("{name} is removed\n"), json::line("repository_removed", &json!({ "name": name })))
+        }
+    };
+    screen::print(if output == Output::Json { lines } else { text }.as_bytes())?;
+    Ok(0)
+}
+
+/// Finds a repository by its id, its address, or whole parts at the end of its name.
+pub(super) async fn find(client: &Client, typed: &str) -> Result<RepositoryView, Failure> {
+    let typed = absolute(typed);
+    let end = typed.rsplit("://").next().unwrap_or_default().trim_matches('/').trim_end_matches(".git").to_lowercase();
+    let mut all = client.repositories().await?;
+    all.retain(|RepositoryView { repository, .. }| {
+        [&repository.id, &repository.url].contains(&&typed)
+            || format!("/{}", repository.name.to_lowercase()).ends_with(&format!("/{end}"))
+    });
+    let names: Vec<_> = all.iter().map(|view| view.repository.name.clone()).collect();
+    match all.pop() {
+        Some(only) if all.is_empty() => Ok(only),
+        Some(_) => {
+            Err(Failure::input(format!("`{typed}` may be {}", names.join(" or "))).hint("write more of its name"))
+        }
+        None => {
+            Err(Failure::input(format!("there is no repository `{typed}`")).hint("`longshore repo list` shows them"))
+        }
+    }
+}
+
+fn request(args: AddArgs) -> Result<RepositoryRequest, Failure> {
+    let AddArgs { url, forge_token, app_id, app_key, forge, tenant, public, poll, no_webhook } = args;
+    let token = forge_token.map(|token| token.trim().to_owned()).filter(|token| !token.is_empty());
+    let access = match (app_id.zip(app_key), token) {
+        (Some((id, file)), _) => Access::App { id, key: SecretValue(pipeline_file::text_of(&file)?) },
+        (None, Some(token)) => Access::Token(SecretValue(token)),
+        (None, None) if url.starts_with("http") && forge != Some(ForgeKind::Git) => {
+            let token = input::asked("an access token for the forge (not shown; without one, commits get no status):")?;
+            token.map(SecretValue).map_or(Access::None, Access::Token)
+        }
+        (None, None) => Access::None,
+    };
+    Ok(RepositoryRequest { url: absolute(&url), forge, access, tenant, public, no_webhook, poll_ms: poll })
+}
+
+/// The coordinator does not know our working directory.
+fn absolute(address: &str) -> String {
+    let path = Path::new(address).canonicalize().ok().filter(|_| address.starts_with('.'));
+    path.map_or_else(|| address.to_owned(), |path| path.display().to_string())
+}
+
+/// Waits until an event has started its run.
+async fn run_of(client: &Client, view: &RepositoryView, mut event: Trigger) -> Result<RunId, Failure> {
+    let mut looks = 0;
+    while event.state != TriggerState::Done {
+        tokio::time::sleep(EVENT_INTERVAL).await;
+        looks += 1;
+        if looks == QUIET_LOOKS {
+            screen::note(&format!(
+                "longshore: it has not started yet; {} says why, if something holds it up",
+                view.page
+            ));
+        }
+        event = client.event(view, &event).await?;
+    }
+    match event.started.pop() {
+        Some(Started { run: Some(run), .. }) => Ok(run),
+        Some(Started { messages, .. }) => Err(Failure::input(text::lines(&messages))),
+        None => Err(Failure::input(printable(&event.reason.unwrap_or_default()))),
+    }
+}
+
+fn event_lines(events: &[Trigger]) -> String {
+    events.iter().map(|event| json::line("event", event)).collect()
+}

@@ -1,0 +1,107 @@
+//! Repositories and their events, for people. Strangers have chosen many of these texts.
+
+use std::fmt::Write as _;
+
+use longshore_coordinator::api::types::RepositoryView;
+use longshore_coordinator::repositories::{ForgeKind, PIPELINES_DIR, Repository, Started, Trigger, TriggerState};
+use longshore_pipeline::duration_text;
+
+use crate::render::format::{counted, local_time};
+use crate::render::sanitize::printable;
+use crate::render::table::{Align, Table};
+
+pub(super) fn added(view: &RepositoryView) -> String {
+    let Repository { name, tenant, forge, .. } = &view.repository;
+    let statuses = if *forge == ForgeKind::Git { "; without a forge and its token, commits get no status" } else { "" };
+    format!(
+        "{name} is connected to tenant {tenant}\nits pushes are seen by {}{statuses}\n\
+         from now on, they start the files in {PIPELINES_DIR}/ that have `on: push`\n{}\n",
+        way(&view.repository),
+        view.page
+    )
+}
+
+pub(super) fn list(all: &[RepositoryView]) -> String {
+    if all.is_empty() {
+        return "no repositories yet; connect one with `longshore repo add URL`\n".to_owned();
+    }
+    let mut table = Table::new(["repository", "tenant", "forge", "seen by", "state"].map(|it| (it, Align::Left)));
+    for RepositoryView { repository, notes, waiting, .. } in all {
+        let state = match waiting.len() {
+            _ if notes.iter().any(|note| note.lasts) => "held up".to_owned(),
+            0 => "ok".to_owned(),
+            count => format!("{} to approve", counted(count as u64, "commit")),
+        };
+        table.row([
+            repository.name.clone(),
+            repository.tenant.clone(),
+            repository.forge.to_string(),
+            way(repository),
+            state,
+        ]);
+    }
+    table.render()
+}
+
+pub(super) fn whole(view: &RepositoryView, events: &[Trigger]) -> String {
+    let RepositoryView { repository, overview, page, notes, waiting } = view;
+    let mut text = format!("{}  tenant {}, seen by {}\n{page}\n", repository.name, repository.tenant, way(repository));
+    for note in notes {
+        let _ = write!(text, "\n{} {}  {}", if note.lasts { '✗' } else { '!' }, local_time(note.at_ms), note.message);
+    }
+    for event in waiting {
+        let (name, commit) = (&repository.name, &event.commit);
+        let _ = write!(text, "\n{} by {} waits: longshore repo approve {name} {commit}", subject(event), event.author);
+    }
+    text.push_str(if notes.is_empty() && waiting.is_empty() { "" } else { "\n" });
+    for pipeline in &overview.pipelines {
+        let timers =
+            pipeline.timers.iter().filter_map(|timer| Some(format!("next at {}", local_time(timer.due_at_ms?))));
+        let manual = pipeline.manual.iter().map(|_| "can be started".to_owned());
+        let about: Vec<_> = pipeline.problem.iter().cloned().chain(timers).chain(manual).collect();
+        let _ = write!(text, "\n{PIPELINES_DIR}/{}  {}", pipeline.file, about.join(", "));
+    }
+    text = lines(&text) + "\n";
+    if !events.is_empty() {
+        let mut table = Table::new(["when", "event", "of", "commit", "what came of it"].map(|it| (it, Align::Left)));
+        for event in events {
+            let commit = event.commit.chars().take(10).collect();
+            let cells = [local_time(event.at_ms), event.event.word().to_owned(), subject(event), commit, result(event)];
+            table.row(cells.map(|cell| printable(&cell)));
+        }
+        text = format!("{text}\n{}", table.render());
+    }
+    text
+}
+
+/// A text of several lines that can do nothing to a terminal.
+pub(super) fn lines(text: &str) -> String {
+    text.lines().map(|line| printable(line.trim_end())).collect::<Vec<_>>().join("\n")
+}
+
+fn way(repository: &Repository) -> String {
+    match repository.webhook {
+        Some(_) => "its webhook".to_owned(),
+        None => format!("a look every {}", duration_text(repository.poll_ms)),
+    }
+}
+
+fn subject(event: &Trigger) -> String {
+    match &event.pull {
+        Some(pull) => format!("#{}", pull.number),
+        None => event.reference.replacen("refs/heads/", "", 1).replacen("refs/tags/", "tag ", 1),
+    }
+}
+
+fn result(event: &Trigger) -> String {
+    let of_file = |Started { file, run, messages }: &Started| match run {
+        Some(run) => format!("{file}: run {run}"),
+        None => messages.lines().next().unwrap_or_default().to_owned(),
+    };
+    match (event.state, &event.reason) {
+        (TriggerState::Queued, _) => "about to start".to_owned(),
+        (TriggerState::Waiting, _) => "waits for an approval".to_owned(),
+        (TriggerState::Done, Some(reason)) => format!("nothing: {reason}"),
+        (TriggerState::Done, None) => event.started.iter().map(of_file).collect::<Vec<_>>().join("; "),
+    }
+}

@@ -1,0 +1,74 @@
+//! Reads a value that no argument should have, and no screen.
+
+use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
+
+use longshore_protocol::encoding::decode;
+use longshore_protocol::secret::{SECRET_BYTES_MAX, SecretValue};
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+
+use crate::failure::Failure;
+use crate::render::screen;
+
+/// All of standard input; from a terminal one line, which is not shown.
+pub(crate) fn value(what: &str) -> Result<SecretValue, Failure> {
+    let mut bytes = Vec::new();
+    let read = if io::stdin().is_terminal() {
+        prompt(&format!("{what} (one line, not shown; for more, use `< FILE`):"), &mut bytes)
+    } else {
+        // Enough to see that it is too long, even without its line end.
+        io::stdin().take(SECRET_BYTES_MAX as u64 + 3).read_to_end(&mut bytes)
+    };
+    read.map_err(|error| Failure::input(format!("standard input cannot be read: {error}")))?;
+    value_of(bytes).map_err(|reason| Failure::input(format!("{what}, from standard input: {reason}")))
+}
+
+/// One line, which is not shown. `None` if it is empty, and without a terminal.
+pub(crate) fn asked(question: &str) -> Result<Option<String>, Failure> {
+    let mut bytes = Vec::new();
+    if io::stdin().is_terminal() {
+        prompt(question, &mut bytes)
+            .map_err(|error| Failure::input(format!("the terminal cannot be read: {error}")))?;
+    }
+    Ok(Some(String::from_utf8_lossy(&bytes).trim().to_owned()).filter(|line| !line.is_empty()))
+}
+
+fn prompt(question: &str, bytes: &mut Vec<u8>) -> io::Result<usize> {
+    let (stdin, before) = (io::stdin(), tcgetattr(io::stdin())?);
+    let mut silent = before.clone();
+    silent.local_modes.remove(LocalModes::ECHO);
+    tcsetattr(&stdin, OptionalActions::Now, &silent)?;
+    screen::note(question);
+    let read = stdin.lock().read_until(b'\n', bytes);
+    // Further lines that were pasted must not reach the shell.
+    tcsetattr(&stdin, OptionalActions::Flush, &before)?;
+    read
+}
+
+/// `echo` and editors end a line that is no part of a token. A key of several lines needs its last one.
+fn value_of(bytes: Vec<u8>) -> Result<SecretValue, String> {
+    // Only a mark tells UTF-16 from a key that is no text.
+    let is_marked = matches!(*bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0xef, 0xbb, 0xbf, ..]);
+    let text = if is_marked { decode(bytes).ok() } else { String::from_utf8(bytes).ok() };
+    let text = &*text.ok_or("the value is not UTF-8 text; encode it with base64")?;
+    let line = text.strip_suffix("\r\n").or_else(|| text.strip_suffix('\n')).filter(|line| !line.contains('\n'));
+    let value = SecretValue(line.unwrap_or(text).to_owned());
+    value.check().map(|()| value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_single_line_loses_its_end() {
+        for (given, kept) in
+            [("a", "a"), ("a \n", "a "), ("\u{feff}a\r\n", "a"), ("a\nb\n", "a\nb\n"), ("a\n\n", "a\n\n")]
+        {
+            assert_eq!(value_of(given.into()).unwrap().0, kept);
+        }
+        assert_eq!(value_of(b"\xff\xfea\0\r\0\n\0".to_vec()).unwrap().0, "a", "as PowerShell writes it");
+        for (given, reason) in [(&b"\n"[..], "empty"), (b"a\0", "NUL"), (b"\xff", "UTF-8")] {
+            assert!(value_of(given.to_vec()).unwrap_err().contains(reason), "{reason}");
+        }
+    }
+}
