@@ -1,7 +1,7 @@
 # The commands for developers. Each says what it installs first, can be repeated, and leaves nothing running.
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all test-chaos test-fleet test-web test-security test-sandboxes test-harnesses fuzz test-charts test-cluster test-dashboards test-platforms test-kernel test-compose test-packages package test-sim test-released bench lint fmt clean-services
+.PHONY: help build demo test test-all test-chaos test-fleet test-web test-security test-sandboxes test-harnesses test-forge fuzz test-charts test-cluster test-dashboards test-platforms test-kernel test-compose test-packages package test-sim test-released bench lint fmt clean-services
 
 help: ## this list
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -36,6 +36,9 @@ test-sandboxes: ## E2B's Python SDK, the oldest and the newest that is served, a
 
 test-harnesses: ## Inspect's own checks, the examples of Inspect and Harbor on two hosts, and E2B's SDK for JavaScript
 	@scripts/test-sandboxes.sh harnesses
+
+test-forge: ## repositories, with a real Gitea and by GitHub's published API; ROWS=short pushes less
+	@scripts/test-forge.sh $(ROWS)
 
 fuzz: ## ten minutes of libFuzzer for each of our parsers; FOR=60 TARGETS=proxy,rows runs less
 	@scripts/fuzz.sh $(or $(FOR),600) $(TARGETS)

@@ -8,7 +8,7 @@
 #                    postgres, crane and some Python packages
 #   setup.sh human-eval
 #                    the PyPI package of that name and pandas, for the fleet's rows that run examples/batch
-#   setup.sh bench   what web needs, an image registry, and perf
+#   setup.sh bench   what web needs, an image registry, Gitea, and perf
 #   setup.sh web     what demo needs, Chromium, nginx, and the Python packages of tests/web
 #   setup.sh security
 #                    what demo needs, gVisor, the tools that fetch packages, and the Python packages of tests/security
@@ -16,6 +16,8 @@
 #                    what demo needs, what the image `base` is made of, and the Python packages of tests/sandboxes
 #   setup.sh harnesses
 #                    Inspect with our provider, Harbor, and E2B's SDK for JavaScript. Needs Node 20, and Python 3.12 or micromamba
+#   setup.sh forge   what demo needs, postgres, Chromium, Gitea, what GitHub has published, and the Python packages of
+#                    tests/forge. Needs gitea in the PATH, or micromamba
 #   setup.sh fuzz    a C++ compiler for libFuzzer
 #   setup.sh charts, setup.sh dashboards
 #                    what demo needs, postgres, prometheus, the Python packages of that suite, and helm and moto for charts
@@ -43,6 +45,7 @@ crane_version=v0.15.2 # Debian 12's Go can build it
 crane_built_version=0.21.6 # of conda-forge
 pg8000_version=1.31.8 # as in examples/ci.yaml
 human_eval_version=1.0.3 # as in examples/batch/fetch.py
+gitea_version=1.25.5
 kubernetes_version=1.34.3
 etcd_version=3.4.16
 helm_version=v3.19.0
@@ -70,13 +73,13 @@ have xz             | xz-utils
 have bzip2          | bzip2
 have curl           | curl
 END
-    if [[ $1 =~ ^(test|chaos|fleet|charts|dashboards|compose)$ ]]; then echo 'have_postgres       | postgresql'; fi
+    if [[ $1 =~ ^(test|chaos|fleet|forge|charts|dashboards|compose)$ ]]; then echo 'have_postgres       | postgresql'; fi
     if [[ $1 =~ ^(test|fleet|bench|compose)$ ]]; then echo 'have docker-registry| docker-registry'; fi
-    if [[ $1 =~ ^(test|chaos|fleet|bench|web|security|sandboxes|charts|dashboards)$ ]]; then echo 'python_venv         | python3-venv'; fi
-    if [[ $1 =~ ^(bench|web)$ ]]; then echo 'have chromium       | chromium fonts-dejavu-core'; fi
+    if [[ $1 =~ ^(test|chaos|fleet|bench|web|security|sandboxes|forge|charts|dashboards)$ ]]; then echo 'python_venv         | python3-venv'; fi
+    if [[ $1 =~ ^(bench|web|forge)$ ]]; then echo 'have chromium       | chromium fonts-dejavu-core'; fi
     if [[ $1 =~ ^(bench|web)$ ]]; then echo 'have nginx          | nginx'; fi
-    if [[ $1 =~ ^(test|bench|web|security|charts)$ ]]; then echo 'have openssl        | openssl'; fi
-    if [[ $1 =~ ^(test|chaos|bench|web|security|sandboxes)$ ]]; then echo 'have git            | git'; fi
+    if [[ $1 =~ ^(test|bench|web|security|forge|charts)$ ]]; then echo 'have openssl        | openssl'; fi
+    if [[ $1 =~ ^(test|chaos|bench|web|security|sandboxes|forge)$ ]]; then echo 'have git            | git'; fi
     if [[ $1 =~ ^(charts|dashboards|compose)$ ]]; then echo 'have prometheus     | prometheus'; fi
     if [ "$1" = packages ]; then echo 'have systemd-analyze| systemd'; fi
     if [ "$1" = kernel ]; then printf '%s\n' 'have qemu-system-x86_64 | qemu-system-x86' 'have mke2fs | e2fsprogs'; fi
@@ -84,7 +87,7 @@ END
     if [[ $1 =~ ^(chaos|bench|sandboxes)$ ]]; then echo 'have pgrep          | procps'; fi
     if [ "$1" = security ]; then echo 'have mke2fs         | e2fsprogs'; fi
     if [[ $1 =~ ^(test|security|sandboxes)$ ]]; then echo 'have runsc          | runsc'; fi
-    if [[ $1 =~ ^(bench|security)$ ]]; then echo 'have npm            | npm'; fi
+    if [[ $1 =~ ^(bench|security|forge)$ ]]; then echo 'have npm            | npm'; fi
     if [[ $1 =~ ^(chaos|bench|security|sandboxes)$ ]]; then cat <<'END'
 have sudo           | sudo
 ls /usr/share/python-wheels/pip-* | python3-venv
@@ -269,6 +272,26 @@ install_kubernetes() {
         kubernetes-{server,client}="$kubernetes_version" "etcd=$etcd_version" >/dev/null
 }
 
+# Debian has none, and `go install` would build one without its pages.
+install_gitea() (
+    take_turn gitea
+    have gitea || [ -x "$cache/bin/gitea" ] || from_conda gitea "$gitea_version" gitea ||
+        die "needs gitea in the PATH (https://about.gitea.com/products/gitea/), or micromamba, to install it from conda-forge"
+)
+
+# The description of its API and the examples of its deliveries. Each package has 400 MB of other versions.
+download_github() {
+    local dir=$cache/github
+    if [ -d "$dir" ]; then return; fi
+    say "downloading @octokit/openapi and @octokit/webhooks-examples from npm into $dir"
+    mkdir -p "$dir.new"
+    npm pack --silent --pack-destination "$dir.new" @octokit/openapi@24.0.0 @octokit/webhooks-examples@7.6.1 >/dev/null
+    tar -xzOf "$dir.new"/octokit-openapi-*.tgz package/generated/api.github.com.json >"$dir.new/api.github.com.json"
+    tar -xzOf "$dir.new"/octokit-webhooks-*.tgz package/api.github.com/index.json >"$dir.new/examples.json"
+    rm "$dir.new"/*.tgz
+    mv "$dir.new" "$dir"
+}
+
 install_crane() {
     if have crane || from_conda crane "$crane_built_version" crane; then return; fi
     have go || install_packages golang-go
@@ -370,14 +393,16 @@ take_turn "setup-${1:-}"
 # A daemon that a package starts may have inherited the lock.
 trap end_turn EXIT
 case ${1:-} in
-    demo | test | bench | chaos | fleet | web | security | sandboxes | charts | dashboards | compose | packages | kernel)
+    demo | test | bench | chaos | fleet | web | security | sandboxes | forge | charts | dashboards | compose | packages | kernel)
         # shellcheck disable=SC2046  # a list of package names
         install_packages $(needs "$1" | missing_packages)
         if [ "$1" = test ]; then install_nextest; install_human_eval; fi
         if [ "$1" = charts ]; then install_helm; install_moto; fi
         if [ "$1" = fleet ]; then install_moto; install_crane; download_ci_packages; fi
         if [[ $1 =~ ^(bench|web)$ ]]; then install_python_packages web; fi
-        if [[ $1 =~ ^(security|charts|dashboards)$ ]]; then install_python_packages "$1"; fi
+        if [[ $1 =~ ^(security|forge|charts|dashboards)$ ]]; then install_python_packages "$1"; fi
+        if [[ $1 =~ ^(bench|forge)$ ]]; then install_gitea; fi
+        if [ "$1" = forge ]; then download_github; fi
         if [ "$1" = security ]; then install_human_eval; fi
         if [ "$1" = sandboxes ]; then install_python_packages sandboxes; install_python_packages sandboxes oldest; fi
         if [ "$1" = compose ]; then install_docker_plugins; fi

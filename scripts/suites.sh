@@ -21,6 +21,7 @@ short() {
 2 platforms-short  test-platforms ROWS=short
 2 fleet-short      test-fleet ROWS=short
 3 security         test-security
+4 forge-short      test-forge ROWS=short
 END
 }
 
@@ -30,6 +31,7 @@ all() {
 - test        test
 - web         test-web
 - security    test-security
+- forge       test-forge
 - harnesses   test-harnesses
 - dashboards  test-dashboards
 - released    test-released
@@ -101,7 +103,7 @@ interrupt() {
 # Mostly downloads, which need not wait for their suites. If one fails, its suite tries again and says so.
 install_ahead() {
     local profile
-    for profile in test charts sandboxes dashboards web fleet; do scripts/setup.sh "$profile"; done
+    for profile in test charts sandboxes dashboards web forge fleet; do scripts/setup.sh "$profile"; done
     scripts/base-image.sh debian-cc-files
     scripts/debian-root.sh trixie true
 }

@@ -16,9 +16,7 @@ set -euo pipefail
 if [ "${1:-}" != --inside ]; then
     "$root/scripts/setup.sh" sandboxes
     if [ "${1:-}" = harnesses ]; then "$root/scripts/setup.sh" harnesses; fi
-    binary=$(test_binary)
-    as_root env "PATH=$PATH" "CARGO_TARGET_DIR=$target" "XDG_CACHE_HOME=${cache%/*}" "LONGSHORE_TEST_BINARY=$binary" \
-        unshare --net "$root/scripts/test-sandboxes.sh" --inside "$@"
+    again_without_network "$root/scripts/test-sandboxes.sh" "$@"
     exit
 fi
 

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# For the suites in Python: tests/web, tests/security, tests/sandboxes, tests/charts, tests/dashboards. Sourced after common.sh and session.sh.
+# For the suites in Python: tests/web, tests/security, tests/sandboxes, tests/forge, tests/charts, tests/dashboards. Sourced after common.sh and session.sh.
 
 services=''
 
@@ -33,6 +33,14 @@ start_services() {
     for engine in ${LONGSHORE_TEST_DOCKER_1:-} ${LONGSHORE_TEST_DOCKER_2:-}; do
         DOCKER_HOST=$engine "$root/scripts/base-image.sh" test
     done
+}
+
+# again_without_network SCRIPT ARGUMENTS...: runs it with --inside, as root, in a namespace that has only a loopback.
+again_without_network() {
+    local binary
+    binary=$(test_binary)
+    as_root env "PATH=$PATH" "CARGO_TARGET_DIR=$target" "XDG_CACHE_HOME=${cache%/*}" "LONGSHORE_TEST_BINARY=$binary" \
+        "SCREENSHOTS=${SCREENSHOTS:-}" "SEED=${SEED:-}" unshare --net "$1" --inside "${@:2}"
 }
 
 # pytest_of ENVIRONMENT ARGUMENTS...

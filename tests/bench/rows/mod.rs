@@ -19,6 +19,7 @@ pub(crate) mod noop;
 mod output;
 mod outputs;
 mod page;
+mod push;
 mod rerun;
 mod run;
 mod sandboxes;
@@ -65,6 +66,7 @@ pub(crate) enum Name {
     Download,
     Sandboxes,
     IdleSandboxes,
+    Push,
 }
 
 impl Name {
@@ -112,6 +114,7 @@ impl Name {
             Self::Download => download::Download::FIGURES,
             Self::Sandboxes => sandboxes::Sandboxes::FIGURES,
             Self::IdleSandboxes => sandboxes::IdleSandboxes::FIGURES,
+            Self::Push => push::Push::FIGURES,
         }
     }
 
@@ -147,6 +150,7 @@ impl Name {
             Self::Download => measure::<download::Download>(testbed, runs).await,
             Self::Sandboxes => measure::<sandboxes::Sandboxes>(testbed, runs).await,
             Self::IdleSandboxes => measure::<sandboxes::IdleSandboxes>(testbed, runs).await,
+            Self::Push => measure::<push::Push>(testbed, runs).await,
         }
     }
 }

@@ -1,0 +1,27 @@
+#!/usr/bin/env bash
+# Tests repositories against a real Gitea, with Chromium, and against what GitHub has published. Arguments go to pytest.
+# With SCREENSHOTS=DIR it writes pictures of a repository's page there.
+#
+#   test-forge.sh short   20 pushes among kills, instead of 200
+#
+# Everything runs in a new network namespace: Gitea reaches only its loopback.
+set -euo pipefail
+# shellcheck source=scripts/lib/common.sh
+. "$(dirname "$0")/lib/common.sh"
+# shellcheck source=scripts/lib/session.sh
+. "$(dirname "$0")/lib/session.sh"
+# shellcheck source=scripts/lib/pytest.sh
+. "$(dirname "$0")/lib/pytest.sh"
+
+if [ "${1:-}" != --inside ]; then
+    "$root/scripts/setup.sh" forge
+    again_without_network "$root/scripts/test-forge.sh" "$@"
+    exit
+fi
+
+shift
+ip link set lo up
+export PUSHES=200 GITHUB_PUBLISHED=$cache/github
+if [ "${1:-}" = short ]; then PUSHES=20; shift; fi
+start_services forge rabbitmq,postgres,docker-1
+pytest_of forge -rP --show-capture stdout --tb short tests/forge "$@"

@@ -1,0 +1,81 @@
+"""From a push to a step's first instruction, with a real Gitea.
+
+push.py BINARY DOCKER IMAGE WORKLOAD DIRECTORY
+
+It prints the address that the coordinator needs as --public-url, and reads the coordinator's own. Then for each line
+`ours` or `docker` it prints the milliseconds of that side.
+"""
+
+import os
+import random
+import shutil
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+from gitea import Gitea, Repository
+from relay import Relay
+
+FILES, CHANGED = 10_000, 5
+
+binary, docker, image, workload, folder = sys.argv[1:]
+dice, folder = random.Random(1), Path(folder)
+words = ["".join(dice.choices("abcdefghijklmnopqrstuvwxyz_", k=dice.randint(2, 12))) for _ in range(3000)]
+
+
+def files(numbers):
+    """Like source code: most are small, and they have 6 kB on average."""
+
+    def text():
+        lines = int(dice.lognormvariate(4.4, 1.0)) + 1
+        return "".join("    " + " ".join(dice.choices(words, k=5)) + "\n" for _ in range(lines))
+
+    return {f"src/m{n // 500}/p{n // 20}/f{n}.c": text() for n in numbers}
+
+
+def output(*command, env=None):
+    return subprocess.run(command, check=True, capture_output=True, text=True, env=env).stdout
+
+
+def ours(app, deliveries):
+    """Until a delivery arrives, only Gitea has worked."""
+    commit = app.push(files(dice.sample(range(FILES), CHANGED)))
+    status = app.status(commit)
+    assert status["status"] == "success", status
+    return int(output(binary, "logs", status["target_url"].split("/")[-1], "s").split()[0]) - deliveries[-1]
+
+
+def with_docker(app, token):
+    clone, began = folder / "clone", time.time_ns()
+    output("git", "clone", "--quiet", "--depth", "1", app.url.replace("://", f"://token:{token}@"), clone)
+    stamp = output(docker, "run", "--rm", "--network", "none", "--volume", f"{clone}:/src", image, workload, "stamp")
+    shutil.rmtree(clone)
+    return int(stamp.split()[0]) - began
+
+
+def main(gitea):
+    deliveries = []
+
+    def targets():
+        deliveries.append(time.time_ns())
+        return [os.environ["LONGSHORE_COORDINATOR"]]
+
+    print(Relay(targets).url, flush=True)
+    os.environ["LONGSHORE_COORDINATOR"] = input()
+    app = Repository(gitea, folder, gitea.user("owner"), private=True)
+    step = {"name": "s", "image": image, "sources": [{"path": ".", "target": "/src"}], "command": [workload, "stamp"]}
+    app.push(files(range(FILES)) | {".longshore/ci.yaml": {"name": "ci", "on": "push", "steps": [step]}})
+    token = gitea.token(app.owner)["sha1"]
+    output(binary, "repo", "add", app.url, env=os.environ | {"LONGSHORE_FORGE_TOKEN": token})
+    for side in sys.stdin:
+        # Neither side pays for what the other has left to write.
+        os.sync()
+        print((ours(app, deliveries) if side.strip() == "ours" else with_docker(app, token)) / 1e6, flush=True)
+
+
+server = Gitea()
+try:
+    main(server)
+finally:
+    server.remove()

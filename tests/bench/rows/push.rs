@@ -1,0 +1,84 @@
+//! From a forge's delivery to the step's first instruction (`push.py`).
+
+use std::process::Stdio;
+
+use longshore_tests::Fleet;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
+use tokio::process::{Child, ChildStdout, Command};
+
+use crate::failure::{Failure, Result};
+use crate::figure::{Figure, Goal};
+use crate::measure::Row;
+use crate::testbed::{self, IMAGE, Testbed, WORKLOAD};
+
+pub(crate) struct Push {
+    fleet: Fleet,
+    script: Script,
+}
+
+struct Script {
+    process: Child,
+    lines: Lines<BufReader<ChildStdout>>,
+}
+
+impl Row for Push {
+    const FIGURES: &'static [Figure] = &[Figure {
+        name: "push",
+        title: "from the delivery of a push to the step's first instruction, with 10,000 files and a warm mirror",
+        unit: "ms",
+        baseline: "`git clone --depth 1`, `docker run`",
+        goal: Goal::RatioAtMost(1.5),
+        limit: None,
+    }];
+
+    async fn set_up(testbed: &Testbed) -> Result<Self> {
+        let mut python = Command::new(testbed.venv.join("bin/python"));
+        python.arg(Testbed::sources().join("push.py")).arg(longshore_tests::binary::longshore());
+        python.args([&testbed.docker, IMAGE, WORKLOAD]).arg(testbed.work_dir("push")?);
+        python.env("PYTHONPATH", Testbed::sources().join("../forge")).env("PYTHONDONTWRITEBYTECODE", "1");
+        let mut process =
+            python.env("DOCKER_HOST", &testbed.engine).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        let lines = BufReader::new(process.stdout.take().expect("it is a pipe")).lines();
+        let mut script = Script { process, lines };
+        let fleet =
+            testbed.fleet(2).with_secrets().coordinator_args(&["--public-url", &script.read().await?]).start().await;
+        script.write(&fleet.url("")).await?;
+        Ok(Self { fleet, script })
+    }
+
+    async fn ours(&mut self) -> Result<Vec<f64>> {
+        self.script.measure("ours").await
+    }
+
+    async fn baseline(&mut self) -> Result<Vec<f64>> {
+        self.script.measure("docker").await
+    }
+
+    fn settings(&self) -> String {
+        "both from one Gitea on the same cores, with a token; files of 6 kB on average, 5 changed by each push; the clone is \
+         mounted, while Longshore copies the files into its container"
+            .to_owned()
+    }
+
+    async fn finish(mut self) -> Result<()> {
+        // This closes its input, and so it stops Gitea.
+        self.script.process.wait().await?;
+        testbed::stop(self.fleet).await;
+        Ok(())
+    }
+}
+
+impl Script {
+    async fn measure(&mut self, side: &str) -> Result<Vec<f64>> {
+        self.write(side).await?;
+        Ok(vec![self.read().await?.parse()?])
+    }
+
+    async fn write(&mut self, line: &str) -> Result<()> {
+        Ok(self.process.stdin.as_mut().expect("it is a pipe").write_all(format!("{line}\n").as_bytes()).await?)
+    }
+
+    async fn read(&mut self) -> Result<String> {
+        self.lines.next_line().await?.ok_or_else(|| Failure::new("push.py has ended"))
+    }
+}

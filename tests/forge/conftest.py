@@ -1,0 +1,66 @@
+"""One Gitea, one fleet and one browser for all tests. `scripts/test-forge.sh` sets the variables."""
+
+import os
+import shutil
+
+import pytest
+from fleet import Fleet
+from gitea import Gitea, Repository
+from playwright.sync_api import expect, sync_playwright
+
+TIMEOUT_MS = 120_000  # far longer than anything here takes
+
+
+@pytest.fixture(scope="session")
+def gitea():
+    server = Gitea()
+    yield server
+    server.remove()
+
+
+@pytest.fixture(scope="session")
+def fleet(tmp_path_factory):
+    own = Fleet(tmp_path_factory.mktemp("fleet")).serve("--repository-bytes", "8MiB")
+    yield own
+    own.stop()
+
+
+@pytest.fixture
+def app(gitea, fleet, tmp_path):
+    """A repository with one commit, which is connected."""
+    repository = Repository(gitea, tmp_path, gitea.user("owner"))
+    repository.push({"README": "an app"})
+    fleet.connect(repository)
+    yield repository
+    fleet.call("repo", "remove", repository.name)
+
+
+@pytest.fixture(scope="session")
+def browser():
+    expect.set_options(timeout=TIMEOUT_MS)
+    with sync_playwright() as playwright:
+        yield playwright.chromium.launch(executable_path=os.environ.get("CHROMIUM") or shutil.which("chromium"))
+
+
+@pytest.fixture
+def new_page(browser, fleet):
+    """Each has its own cookies. A script's error on one of our pages, or a refusal by its policy, fails the test."""
+    contexts, problems = [], []
+
+    def opened():
+        contexts.append(browser.new_context(base_url=fleet.url, viewport={"width": 1200, "height": 800}))
+        page = contexts[-1].new_page()
+        page.set_default_timeout(TIMEOUT_MS)
+        page.on("pageerror", lambda error: page.url.startswith(fleet.url) and problems.append(error.stack))
+        page.on("console", lambda said: "Content Security Policy" in said.text and problems.append(said.text))
+        return page
+
+    yield opened
+    for context in contexts:
+        context.close()
+    assert problems == []
+
+
+def pytest_collection_modifyitems(items):
+    """A schedule waits for the next minute, which passes while the others run."""
+    items.sort(key=lambda item: {"test_a_schedule_is_read": 0, "test_a_schedule_fires_once": 2}.get(item.name, 1))

@@ -1,0 +1,202 @@
+"""Stands in for GitHub's Enterprise Server. It checks each request by GitHub's published description of its API, and
+answers with that description's examples. git reaches the repository through `git http-backend`."""
+
+import base64
+import hashlib
+import hmac
+import json
+import os
+import re
+import subprocess
+import threading
+import time
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from urllib.parse import parse_qsl, urlsplit
+
+import jsonschema
+import requests
+
+PUBLISHED = Path(os.environ["GITHUB_PUBLISHED"])
+API = json.loads((PUBLISHED / "api.github.com.json").read_text())
+EXAMPLES = json.loads((PUBLISHED / "examples.json").read_text())
+TOKEN, INSTALLED, APP_ID = "a-token", "an-installation's-token", "1234"
+
+
+def followed(node):
+    while "$ref" in node:
+        path, node = node["$ref"].split("/")[1:], API
+        for key in path:
+            node = node[key]
+    return node
+
+
+def operation_of(method, path):
+    """A fixed part of a path comes before a parameter."""
+    for template in sorted(API["paths"], key=lambda it: it.count("{")):
+        found = re.fullmatch(re.sub(r"\\\{[\w\\-]+\\\}", "([^/]+)", re.escape(template)), path)
+        if found and method in API["paths"][template]:
+            return API["paths"][template][method], found.groups()
+    raise AssertionError(f"GitHub has no {method} {path}")
+
+
+def check(operation, query, body):
+    """Stricter than the description: it also refuses what that does not name."""
+    parameters = {
+        it["name"]: it["schema"] for it in map(followed, operation.get("parameters", [])) if it["in"] == "query"
+    }
+    for name, text in query.items():
+        validate(int(text) if parameters[name].get("type") == "integer" else text, parameters[name])
+    if body is not None or operation.get("requestBody", {}).get("required"):
+        schema = followed(operation["requestBody"]["content"]["application/json"]["schema"])
+        validate(body, schema)
+        assert set(body) <= set(schema["properties"]), body
+
+
+def validate(value, schema):
+    jsonschema.Draft4Validator(schema | {"components": API["components"]}).validate(value)
+
+
+def example(operation, status):
+    content = followed(operation["responses"][str(status)]).get("content")
+    return content and followed(next(iter(content["application/json"]["examples"].values())))["value"]
+
+
+class GitHub(ThreadingHTTPServer):
+    def __init__(self, folder):
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.folder, self.url = folder, f"http://127.0.0.1:{self.server_port}"
+        self.bare, self.key = folder / "octo/app.git", folder / "app.pem"
+        subprocess.run(["git", "init", "--quiet", "--bare", "--initial-branch", "main", self.bare], check=True)
+        subprocess.run(["openssl", "genrsa", "-traditional", "-out", self.key, "2048"], check=True, capture_output=True)
+        self.hooks, self.pulls, self.statuses, self.checks = {}, {}, [], []
+        self.used, self.invalid, self.refusals, self.quiet_until = set(), [], [], 0
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def __exit__(self, *_):
+        self.shutdown()
+        self.server_close()
+
+    def deliver(self, event, payload):
+        [config], body = self.hooks.values(), json.dumps(payload).encode()
+        signature = hmac.new(config["secret"].encode(), body, hashlib.sha256).hexdigest()
+        headers = {"X-GitHub-Event": event, "X-Hub-Signature-256": f"sha256={signature}"}
+        return requests.post(config["url"], data=body, headers=headers, timeout=60).status_code
+
+    def has(self, commit):
+        return subprocess.run(["git", "-C", self.bare, "cat-file", "-e", commit], capture_output=True).returncode == 0
+
+    def check_app(self, token):
+        signed, _, signature = token.rpartition(".")
+        (self.folder / "signature").write_bytes(base64.urlsafe_b64decode(signature + "=="))
+        verify = ["openssl", "dgst", "-sha256", "-prverify", self.key, "-signature", self.folder / "signature"]
+        subprocess.run(verify, input=signed.encode(), check=True, capture_output=True)
+        header, claims = (json.loads(base64.urlsafe_b64decode(part + "==")) for part in signed.split("."))
+        assert (header["alg"], claims["iss"]) == ("RS256", APP_ID)
+        assert claims["iat"] <= time.time() < claims["exp"] <= time.time() + 600
+
+    def answer(self, operation, parts, query, body, token):
+        """A status, and what differs from the example for it."""
+        name = operation["operationId"]
+        if name.startswith("apps/"):
+            self.check_app(token)
+        else:
+            assert token in ([INSTALLED] if name.startswith("checks/") else [TOKEN, INSTALLED])
+        match name:
+            case "meta/get" | "apps/get-repo-installation" | "users/get-authenticated":
+                return 200, {}
+            case "apps/create-installation-access-token":
+                return 201, {"token": INSTALLED}
+            case "repos/get":
+                return 200, {"default_branch": "main"}
+            case "repos/list-webhooks":
+                return 200, [example(operation, 200)[0] | {"id": n, "config": it} for n, it in self.hooks.items()]
+            case "repos/create-webhook":
+                self.hooks[len(self.used)] = body["config"]
+                return 201, {}
+            case "repos/delete-webhook":
+                del self.hooks[int(parts[-1])]
+                return 204, None
+            case "pulls/list":
+                return 200, [example(operation, 200)[0] | it for it in self.pulls.values() if it["state"] == "open"]
+            case "pulls/get":
+                return (200, self.pulls[int(parts[-1])]) if int(parts[-1]) in self.pulls else (404, None)
+            case "git/get-commit":
+                return (200, {}) if self.has(parts[-1]) else (404, None)
+            case "repos/create-commit-status" | "checks/create" if not self.has(body.get("head_sha", parts[-1])):
+                return 422, None
+            case "repos/create-commit-status":
+                assert len(body["description"]) <= 140
+                self.statuses.append(body | {"commit": parts[-1]})
+                return 201, {}
+            case "checks/create":
+                self.checks.append(body | {"id": len(self.checks)})
+                return 201, self.checks[-1]
+            case "checks/update":
+                self.checks[int(parts[-1])] |= body
+                return 200, {}
+            case "checks/list-for-ref":
+                found = [it for it in self.checks if (it["head_sha"], it["name"]) == (parts[-1], query["check_name"])]
+                return 200, {"check_runs": [example(operation, 200)["check_runs"][0] | it for it in found]}
+        raise AssertionError(name)
+
+
+class Handler(BaseHTTPRequestHandler):
+    def do_GET(self):
+        url, body = urlsplit(self.path), self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        try:
+            if url.path.startswith("/api/v3/"):
+                self.api(url.path.removeprefix("/api/v3"), dict(parse_qsl(url.query)), json.loads(body or "null"))
+            elif url.path.startswith("/octo/"):
+                self.git(url, body)
+            # The description has only the API. These two follow GitHub's manual.
+            elif url.path == "/login/oauth/authorize":
+                query = dict(parse_qsl(url.query))
+                self.reply(302, b"", {"Location": f"{query['redirect_uri']}?code=a-code&state={query['state']}"})
+            elif url.path == "/login/oauth/access_token":
+                is_good = json.loads(body).items() >= {"code": "a-code", "client_secret": "a-secret"}.items()
+                self.reply(200, json.dumps({"access_token": TOKEN} if is_good else {"error": "bad"}).encode())
+            else:
+                self.reply(404, b"")
+        except (AssertionError, KeyError, jsonschema.ValidationError, subprocess.CalledProcessError) as error:
+            self.server.invalid.append(f"{self.command} {self.path}: {error!r}")
+            self.reply(400, b"")
+
+    do_POST = do_PATCH = do_DELETE = do_GET
+
+    def api(self, path, query, body):
+        github, (operation, parts) = self.server, operation_of(self.command.lower(), path)
+        check(operation, query, body)
+        assert self.headers["User-Agent"]
+        assert time.monotonic() >= github.quiet_until, "the rate limit is ignored"
+        github.used.add(operation["operationId"])
+        if github.refusals and operation["operationId"] == "repos/create-commit-status":
+            status, headers = github.refusals.pop(0)
+            github.quiet_until = time.monotonic() + (0.9 if headers else 0)
+            return self.reply(status, b'{"message": "not now"}', headers() if headers else {})
+        token = self.headers["Authorization"].removeprefix("Bearer ")
+        status, own = github.answer(operation, parts, query, body, token)
+        own = example(operation, status) | own if isinstance(own, dict) else own
+        return self.reply(status, b"" if own is None else json.dumps(own).encode())
+
+    def git(self, url, body):
+        password = base64.b64decode(self.headers.get("Authorization", " ").split(" ")[1]).decode()
+        if password not in (f"x-access-token:{TOKEN}", f"x-access-token:{INSTALLED}"):
+            return self.reply(401, b"")
+        env = {"GIT_PROJECT_ROOT": str(self.server.folder), "GIT_HTTP_EXPORT_ALL": "1", "PATH": os.environ["PATH"]}
+        env |= {"PATH_INFO": url.path, "QUERY_STRING": url.query, "REQUEST_METHOD": self.command}
+        env |= {name.upper().replace("-", "_"): self.headers.get(name, "") for name in ("Content-Type", "Git-Protocol")}
+        env["HTTP_CONTENT_ENCODING"] = self.headers.get("Content-Encoding", "")
+        done = subprocess.run(["git", "http-backend"], env=env, input=body, capture_output=True, check=False)
+        head, _, content = done.stdout.partition(b"\r\n\r\n")
+        return self.reply(200, content, dict(line.split(": ", 1) for line in head.decode().split("\r\n")))
+
+    def reply(self, status, body, headers=None):
+        self.send_response(status)
+        for name, value in ({"Content-Length": len(body)} | (headers or {})).items():
+            self.send_header(name, value)
+        self.end_headers()
+        self.wfile.write(body)
+
+    def log_message(self, *_):
+        pass

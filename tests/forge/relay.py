@@ -1,0 +1,39 @@
+"""Stands between a forge and the coordinators. It keeps each delivery, and can hold it back or drop it."""
+
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import requests
+
+
+class Relay(ThreadingHTTPServer):
+    def __init__(self, targets):
+        """`targets` gives the addresses that get the next delivery."""
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.targets, self.seen, self.open = targets, [], threading.Event()
+        self.url = f"http://127.0.0.1:{self.server_port}"
+        self.open.set()
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def __exit__(self, *_):
+        self.shutdown()
+        self.server_close()
+
+
+class Handler(BaseHTTPRequestHandler):
+    def do_POST(self):
+        body = self.rfile.read(int(self.headers["Content-Length"]))
+        headers = {name: value for name, value in self.headers.items() if name.startswith(("X-", "Content-Type"))}
+        self.server.seen.append((headers, body))
+        self.server.open.wait()
+        status = 502
+        for target in self.server.targets():
+            try:
+                status = requests.post(target + self.path, headers=headers, data=body, timeout=30).status_code
+            except requests.RequestException:
+                continue
+        self.send_response(status)
+        self.end_headers()
+
+    def log_message(self, *_):
+        pass

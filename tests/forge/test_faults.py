@@ -1,0 +1,117 @@
+"""Each fault has its message, and none stops another repository."""
+
+import os
+
+import requests
+from fleet import Fleet, pipeline
+from gitea import Clone, Repository, until
+from relay import Relay
+
+CI = ".longshore/ci.yaml"
+
+
+def test_a_repository_that_cannot_be_used_is_not_added(gitea, fleet, tmp_path):
+    own = Repository(gitea, tmp_path, gitea.user("owner"), private=True)
+    own.push({"README": ""})
+    good, reading = (gitea.token(own.owner, [f"{it}:repository"])["sha1"] for it in ("write", "read"))
+    for url, flags, reason in [
+        (own.url, ["--forge-token", "wrong"], "refuses the token"),
+        (own.url, ["--forge-token", reading], "cannot take statuses"),
+        (own.url, [], "cannot be cloned"),
+        (own.url, ["--forge-token", good, "--public"], "private at its forge"),
+        (own.url.replace("app", "other"), ["--forge-token", good], "no such repository"),
+        (own.remote, [], "a user or a password"),
+        ("http://127.0.0.1:1/a/b", ["--forge-token", good], "does not answer"),
+    ]:
+        assert reason in fleet.refused("repo", "add", url, *flags)
+    assert "lacks the scope `admin`" in fleet.refused("repo", "add", own.url, token=fleet.token("user"))
+    assert own.name not in fleet.ok("repo", "list")
+    for _ in range(2):
+        fleet.add(own.url, good, "--tenant", "red")
+    assert len(own.api("GET", "/hooks")) == 1
+    assert own.name not in fleet.ok("repo", "list", token=fleet.token("other"))
+    fleet.ok("repo", "remove", own.name)
+    assert own.api("GET", "/hooks") == []
+    assert good.encode() not in b"".join(it.read_bytes() for it in fleet.home.glob("**/*.db*"))
+
+
+def test_wrong_replayed_and_huge_deliveries_start_nothing(fleet, app):
+    with Relay(lambda: [fleet.url]) as relay:
+        [hook] = app.api("GET", "/hooks")
+        url = hook["config"]["url"]
+        app.api(
+            "PATCH", f"/hooks/{hook['id']}", {"config": {"url": url.replace(fleet.url, relay.url)}, "events": ["push"]}
+        )
+        first = app.push({CI: pipeline("push", "true")})
+        app.status(first)
+        app.status(app.push({"a": ""}))
+        headers, body = next(it for it in relay.seen if first.encode() in it[1])
+
+    assert requests.post(url, headers=headers, data=body, timeout=60).status_code == 200
+    fleet.noted(app.view, "replay", "came again")
+    assert requests.post(url, headers=headers, data=body + b" ", timeout=60).status_code == 401
+    fleet.noted(app.view, "signature", "wrong signature")
+    assert requests.post(url, headers=headers, data=b" " * 6_000_000, timeout=60).status_code == 413
+    fleet.noted(app.view, "delivery", "more than 5.2 MB")
+    assert len(fleet.runs(app.view)) == 2
+
+
+def test_a_forced_push_a_commit_that_is_gone_and_a_deleted_branch(fleet, app):
+    base = app.push({CI: pipeline("push", "cat n"), "n": "base"}, to="work")
+    app.status(base)
+    with Relay(lambda: [fleet.url]) as relay:
+        [hook] = app.api("GET", "/hooks")
+        url = hook["config"]["url"].replace(fleet.url, relay.url)
+        app.api("PATCH", f"/hooks/{hook['id']}", {"config": {"url": url}, "events": ["push", "delete"]})
+        relay.open.clear()
+        gone = app.push({"n": "gone"}, to="work")
+        app.git("reset", "--quiet", "--hard", "HEAD~2")
+        forced = app.push({CI: pipeline("push", "cat n"), "n": "forced"}, to="work")
+        relay.open.set()
+        assert fleet.log(app.status(forced)) == ["forced"]
+        fleet.noted(app.view, "gone", f"{gone[:10]} was pushed to the branch work, and is no longer on it")
+        fleet.noted(app.view, "force_push", f"forced from {base[:10]} to {forced[:10]}")
+        app.git("push", "--quiet", app.remote, ":work")
+        fleet.noted(app.view, "deleted", "the branch work was deleted")
+    assert [it["labels"]["commit"] for it in fleet.runs(app.view)] == [forced, base]
+
+
+def test_a_huge_repository_and_a_revoked_token_stop_only_their_own(gitea, fleet, app, tmp_path):
+    huge, revoked = (Repository(gitea, tmp_path, gitea.user("owner"), private=True) for _ in range(2))
+    for repository in (huge, revoked):
+        repository.push({CI: pipeline("push", "true")})
+        fleet.connect(repository)
+    huge.push({"noise": os.urandom(9 << 20)})
+    fleet.noted(huge.view, "fetch", "the repository has more than 8.4 MB")
+    gitea.api(revoked.owner, "DELETE", f"/users/{revoked.owner}/tokens/{revoked.token['id']}")
+    waiting = revoked.push({"a": ""})
+    fleet.noted(revoked.view, "fetch", "revoked")
+    assert fleet.call("doctor")[0] != 0
+
+    assert app.status(app.push({CI: pipeline("push", "true")}))["status"] == "success"
+    zeros = app.status(app.push({"zeros": bytes(9 << 20)}))
+    assert (zeros["status"], "the files of the commit have more than" in zeros["description"]) == ("failure", True)
+
+    fleet.connect(revoked)
+    assert revoked.status(waiting)["status"] == "success"
+    until("the note is gone", lambda: fleet.notes(revoked.view) == {})
+    for repository in (huge, revoked):
+        fleet.ok("repo", "remove", repository.name)
+
+
+def test_a_restore_repeats_no_push_and_lifts_no_limit(tmp_path):
+    fleet, clone = Fleet(tmp_path), Clone(tmp_path / "clone", str(tmp_path / "remote.git"))
+    clone.git("init", "--quiet", "--bare", "--initial-branch", "main", clone.remote)
+    try:
+        view = fleet.serve().add(clone.remote, None, "--poll", "1s")
+        fleet.ok("backup", "copy")
+        fleet.ok("secret", "set", "KEY", "--branch", "main", stdin="value")
+        fleet.event(view, clone.push({CI: pipeline("push", "true")}))
+        fleet.stop()
+        assert "repositories are as they were" in fleet.ok("restore", "copy", "--replace")
+        later = clone.push({"a": ""}, to="next")
+        fleet.serve().event(view, later)
+        assert [it["labels"]["commit"] for it in fleet.runs(view)] == [later]
+        assert "branch main" in fleet.ok("secret", "list")
+    finally:
+        fleet.stop()

@@ -1,0 +1,105 @@
+"""Pushes, while two coordinators and Gitea are killed and deliveries are dropped or doubled."""
+
+import collections
+import os
+import random
+import threading
+import uuid
+
+from fleet import Fleet, pipeline
+from gitea import Gitea, Repository, free_port, until
+from harness import ADMIN
+from relay import Relay
+
+PUSHES = int(os.environ["PUSHES"])
+PUSHES_OF_BRANCH = 4
+
+# After so many pushes, one process is killed: the coordinators in turn, and Gitea every third time.
+KILL_EVERY = 6
+
+
+class Coordinator:
+    def __init__(self, fleet, *flags):
+        self.fleet, self.address = fleet, f"127.0.0.1:{free_port()}"
+        self.url, self.flags = f"http://{self.address}", ["--listen", self.address, *flags]
+        self.start()
+
+    def start(self):
+        _, self.process = self.fleet.start("listens on", "coordinator", *self.flags, token=ADMIN)
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
+
+
+def test_each_final_commit_has_one_run_and_its_status(tmp_path):
+    seed = os.environ.get("SEED") or uuid.uuid4().hex
+    print(f"SEED={seed}")
+    dice, fleet, gitea, fates = random.Random(seed), Fleet(tmp_path), Gitea(), collections.Counter()
+
+    def targets():
+        times = dice.choices([0, 1, 2], [3, 6, 1])[0]
+        fates[("dropped", "delivered", "doubled")[times]] += 1
+        return [dice.choice(coordinators).url for _ in range(times)]
+
+    with Relay(targets) as relay:
+        try:
+            flags = ["--database", os.environ["LONGSHORE_TEST_POSTGRES"], "--public-url", relay.url]
+            coordinators = [Coordinator(fleet, *flags) for _ in range(2)]
+            fleet.url = fleet.env["LONGSHORE_COORDINATOR"] = coordinators[0].url
+            fleet.env["LONGSHORE_TOKEN"] = ADMIN
+            fleet.worker(ADMIN, "--slots", "4")
+            app = Repository(gitea, tmp_path, gitea.user("owner"))
+            app.push({".longshore/ci.yaml": pipeline("push", "test $(($(cat n) % 3)) != 0")})
+            fleet.connect(app, "--poll", "3s")
+            finals = push_all(app, [*coordinators, gitea], dice, fates)
+            check(fleet, app, finals, fates)
+        finally:
+            fleet.stop()
+            gitea.remove()
+
+
+def push_all(app, victims, dice, fates):
+    """Returns the last commit of each branch, with its number."""
+    finals, killing = {}, None
+    for n in range(PUSHES):
+        if n % KILL_EVERY == KILL_EVERY // 2:
+            if killing:
+                killing.join()
+            victim = victims[n // KILL_EVERY % len(victims)]
+            fates[f"kills of {type(victim).__name__}"] += 1
+            # At any moment of the next push, and of what follows from the last ones.
+            killing = threading.Timer(dice.uniform(0, 1), lambda it: (it.kill(), it.start()), [victim])
+            killing.start()
+        branch, commit = f"b{n // PUSHES_OF_BRANCH}", app.commit({"n": str(n)})
+        until("the push is taken", lambda branch=branch: pushed(app, branch))
+        finals[branch] = (commit, n)
+    killing.join()
+    return finals.values()
+
+
+def pushed(app, branch):
+    try:
+        return app.push(to=branch)
+    except ChildProcessError as error:
+        # What Gitea's own git has left when it was killed.
+        if ".lock" in str(error):
+            for lock in app.gitea.home.glob("data/gitea-repositories/**/*.lock"):
+                lock.unlink(missing_ok=True)
+        return None
+
+
+def check(fleet, app, finals, fates):
+    for commit, n in finals:
+        status = app.status(commit)
+        [run] = fleet.runs(app.view, commit)
+        assert (status["status"], run["outcome"]) == (("success", "passed") if n % 3 else ("failure", "failed"))
+        assert status["target_url"].endswith(run["run"])
+    runs = fleet.runs(app.view)
+    assert max(collections.Counter(run["labels"]["commit"] for run in runs).values()) == 1
+    for run in runs:
+        app.status(run["labels"]["commit"])
+        states = [it["status"] == "pending" for it in app.history(run["labels"]["commit"], "ci (push)")]
+        assert states[0]
+        assert states == sorted(states, reverse=True), "none is pending after its result"
+    print(f"\n{PUSHES} pushes, {len(finals)} final commits, {len(runs)} runs; {dict(fates)}")
