@@ -1,10 +1,16 @@
 """Each fault has its message, and none stops another repository."""
 
+import contextlib
 import os
+import select
+import socket
+import socketserver
+import threading
 
 import requests
 from fleet import Fleet, pipeline
 from gitea import Clone, Repository, until
+from harness import ADMIN
 from relay import Relay
 
 CI = ".longshore/ci.yaml"
@@ -115,3 +121,30 @@ def test_a_restore_repeats_no_push_and_lifts_no_limit(tmp_path):
         assert "branch main" in fleet.ok("secret", "list")
     finally:
         fleet.stop()
+
+
+def test_a_download_of_sources_that_breaks_off_is_repeated_at_once(tmp_path):
+    fleet = Fleet(tmp_path)
+
+    def has_failed():
+        return 'is retried operation="inject"' in (tmp_path / "1.log").read_text()
+
+    class Line(socketserver.BaseRequestHandler):
+        def handle(self):
+            with socket.create_connection(("127.0.0.1", fleet.url.split(":")[-1])) as far, contextlib.suppress(OSError):
+                while data := (side := select.select([self.request, far], [], [])[0][0]).recv(65536):
+                    if data.startswith(b"GET /v1/blobs/") and not has_failed():
+                        return
+                    (self.request if side is far else far).sendall(data)
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Line) as line:
+        threading.Thread(target=line.serve_forever, daemon=True).start()
+        try:
+            fleet.coordinator().worker(ADMIN, "--coordinator", f"http://127.0.0.1:{line.server_address[1]}")
+            (tmp_path / "src").mkdir()
+            (tmp_path / "src/file").write_text("whole")
+            ended = fleet.run({"sources": [{"path": "src", "target": "/src"}], "run": "cat /src/file"}, token=ADMIN)
+            assert (ended.outcome(), len(ended.steps["s"]["attempts"]), has_failed()) == ("passed", 1, True)
+        finally:
+            fleet.stop()
+            line.shutdown()

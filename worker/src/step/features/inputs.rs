@@ -1,6 +1,7 @@
 //! Puts a step's sources, and the outputs of other steps, into a container.
 
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::sync::OnceLock;
 
 use longshore_engine::clock::now_ms;
@@ -61,12 +62,32 @@ async fn inject_source<E: Engine>(
             let (rest, to_inject) = duplex(CHUNK_BYTES);
             let filtered = hide(BufReader::with_capacity(CHUNK_BYTES, tar), rest, &hidden);
             let filtered = async { filtered.await.map_err(|error| EngineError::Input { reason: error.to_string() }) };
-            tokio::try_join!(biased; inject(to_inject), filtered).map(|((), first)| first)
+            feeding(filtered, inject(to_inject)).await.map(|(first, ())| first)
         };
         // Both must succeed: a truncated tar may look whole to the Engine.
-        tokio::try_join!(biased; copied, injected).map(|((), first)| first)
+        feeding(copied, injected).await.map(|((), first)| first)
     };
     context.retrying("inject", call).await.map_err(End::unprepared)
+}
+
+/// Runs the two ends of a pipe. The first error wins. The reader still gets to its end: an injection that is dropped
+/// leaves the supervisor waiting for the rest of its tar, and the next one waiting for that.
+async fn feeding<W, R>(
+    writer: impl Future<Output = Result<W, EngineError>>,
+    reader: impl Future<Output = Result<R, EngineError>>,
+) -> Result<(W, R), EngineError> {
+    let (mut writer, mut reader) = (pin!(writer), pin!(reader));
+    tokio::select! {
+        biased;
+        written = &mut writer => {
+            let read = reader.await;
+            Ok((written?, read?))
+        }
+        read = &mut reader => {
+            let read = read?;
+            Ok((writer.await?, read))
+        }
+    }
 }
 
 async fn inject_input<E: Engine>(
@@ -86,8 +107,7 @@ async fn inject_input<E: Engine>(
             selected.map_err(|error| broken(error.to_string()))
         };
         let injected = context.engine.inject(container, user, target, to_inject);
-        // In this order: if the blob or the Engine fails, the selection between them only sees a closed pipe.
-        tokio::try_join!(biased; copied, injected, selected).map(|((), (), selected)| selected)
+        feeding(copied, feeding(selected, injected)).await.map(|((), (selected, ()))| selected)
     };
     match context.retrying("inject", call).await {
         Ok(Selected::Found) => Ok(()),
