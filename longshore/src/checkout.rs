@@ -47,6 +47,10 @@ impl Checkout for Local {
     fn hash(&self, pattern: &str) -> Result<BlobHash, String> {
         hash_files(pattern, &self.directory)
     }
+
+    fn text(&self, path: &str) -> Result<String, String> {
+        self.directory.text(path)
+    }
 }
 
 impl Local {

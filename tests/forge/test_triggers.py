@@ -278,3 +278,15 @@ def test_the_guide_leads_from_up_to_a_green_mark(gitea, tmp_path):
         assert app.api("GET", "/hooks") == []
     finally:
         user.stop()
+
+
+def test_a_file_includes_others_of_its_commit_and_nothing_outside(fleet, app, tmp_path):
+    own = pipeline("push", {"extends": "x-greet"}, include=".longshore/parts/shared.yaml")
+    first = app.push({CI: own, ".longshore/parts/shared.yaml": "x-greet: {run: echo included}"})
+    assert fleet.log(app.status(first)) == ["included"]
+    assert "included" in fleet.ok("run", app.folder / CI)
+    (tmp_path / "outside.yaml").write_text("x-greet: {run: echo outside}")
+    (app.folder / ".longshore/parts/shared.yaml").unlink()
+    (app.folder / ".longshore/parts/shared.yaml").symlink_to(tmp_path / "outside.yaml")
+    assert "there is no such file" in app.status(app.push({}))["description"]
+    assert "leads outside" in fleet.refused("plan", app.folder / CI)

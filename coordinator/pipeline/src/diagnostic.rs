@@ -3,9 +3,10 @@
 use std::collections::HashSet;
 use std::fmt;
 use std::ops::Range;
-use std::sync::Arc;
 
-use miette::{LabeledSpan, NamedSource, SourceCode};
+use miette::{LabeledSpan, SourceCode};
+
+use crate::file::texts::Texts;
 
 /// A range of bytes in the file.
 pub(super) type Span = Range<usize>;
@@ -66,6 +67,7 @@ pub(super) fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) 
     let lower = Some(word).filter(|word| word.len() <= 300)?.to_lowercase();
     known
         .into_iter()
+        .filter(|candidate| candidate.len() <= 4 * (lower.len() + 3))
         .map(|candidate| (strsim::damerau_levenshtein(&lower, &candidate.to_lowercase()), candidate))
         // About a third of the letters may differ. Beyond that, a suggestion is a guess.
         .filter(|(distance, candidate)| {
@@ -119,6 +121,16 @@ impl Diagnostics {
         }
     }
 
+    /// Adds those of a file that begins at this offset.
+    pub(super) fn add_moved(&mut self, others: Self, offset: usize) {
+        for mut other in others.found {
+            for (span, _) in &mut other.labels {
+                *span = span.start + offset..span.end + offset;
+            }
+            self.add(other);
+        }
+    }
+
     /// Ends the stage that reads keys and values. If it found errors, this drops those that may follow from others,
     /// also from later stages.
     pub(super) fn end_of_shape(&mut self) {
@@ -132,15 +144,17 @@ impl Diagnostics {
         self.found.is_empty()
     }
 
-    pub(super) fn into_errors(self, file_name: &str, text: &str) -> PipelineErrors {
+    pub(super) fn into_errors(self, source: Texts) -> PipelineErrors {
         let mut diagnostics = self.found;
         diagnostics.sort_by_key(Diagnostic::offset);
         for (span, _) in diagnostics.iter_mut().flat_map(|diagnostic| &mut diagnostic.labels) {
-            *span = one_line(text, span);
+            let (_, start, text) = source.at(span.start);
+            let within = one_line(text, &(span.start - start..span.end.saturating_sub(start)));
+            *span = within.start + start..within.end + start;
         }
         let left_out = diagnostics.len().saturating_sub(SHOWN_MAX);
         diagnostics.truncate(SHOWN_MAX);
-        PipelineErrors { source: NamedSource::new(file_name, Arc::from(text)), diagnostics, left_out }
+        PipelineErrors { source, diagnostics, left_out }
     }
 }
 
@@ -158,7 +172,7 @@ fn one_line(text: &str, span: &Span) -> Span {
 /// the number of errors. `{:#}` is plain text, one line for each error.
 #[derive(Debug)]
 pub struct PipelineErrors {
-    source: NamedSource<Arc<str>>,
+    source: Texts,
     /// INVARIANT: at least one, in the order of the file.
     diagnostics: Vec<Diagnostic>,
     left_out: usize,
@@ -172,14 +186,19 @@ impl PipelineErrors {
 
     /// Line and column of an error, both from 1. Columns count characters.
     pub fn place(&self, diagnostic: &Diagnostic) -> Option<(usize, usize)> {
-        let before = self.source.inner().get(..diagnostic.offset()?)?;
+        let (_, start, text) = self.source.at(diagnostic.offset()?);
+        let before = text.get(..diagnostic.offset()? - start)?;
         let line = before.matches('\n').count() + 1;
         let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
         Some((line, column))
     }
 
+    fn file_of(&self, diagnostic: &Diagnostic) -> &str {
+        self.source.at(diagnostic.offset().unwrap_or(0)).0
+    }
+
     fn write_line(&self, f: &mut fmt::Formatter<'_>, diagnostic: &Diagnostic) -> fmt::Result {
-        f.write_str(self.source.name())?;
+        f.write_str(self.file_of(diagnostic))?;
         if let Some((line, column)) = self.place(diagnostic) {
             write!(f, ":{line}:{column}")?;
         }
@@ -215,6 +234,9 @@ impl fmt::Display for PipelineErrors {
                     write!(f, " ({SHOWN_MAX} are shown)")?;
                 }
                 match self.place(first) {
+                    Some((line, _)) if self.file_of(first) != self.source.name() => {
+                        write!(f, ", the first in line {line} of {}: {first}", self.file_of(first))
+                    }
                     Some((line, _)) => write!(f, ", the first in line {line}: {first}"),
                     None => write!(f, ", the first: {first}"),
                 }

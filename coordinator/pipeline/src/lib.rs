@@ -83,6 +83,7 @@ pub use units::{duration_ms, duration_text, size_bytes};
 pub use validate::validate;
 
 use diagnostic::Diagnostics;
+use file::texts::{Texts, without_mark};
 
 /// A file that was read.
 #[derive(Debug)]
@@ -107,7 +108,7 @@ pub fn parse(file_name: &str, text: &str) -> Result<Pipeline, PipelineErrors> {
 /// # Errors
 /// Everything that is wrong with the file, each error with its place.
 pub fn parse_for(submission: &Submission, file_name: &str, text: &str) -> Result<Planned, PipelineErrors> {
-    checked(file_name, text, |text, diagnostics| read(submission, text, diagnostics))
+    checked(file_name, text, |texts, diagnostics| read(submission, texts, diagnostics))
 }
 
 /// Reads only what starts a pipeline; `None` if the file has no `on`.
@@ -115,36 +116,33 @@ pub fn parse_for(submission: &Submission, file_name: &str, text: &str) -> Result
 /// # Errors
 /// What is wrong with its syntax, its keys and its triggers.
 pub fn triggers_of(file_name: &str, text: &str) -> Result<Option<Triggers>, PipelineErrors> {
-    checked(file_name, text, |text, diagnostics| {
-        let (raw, root) = file::read(text, diagnostics)?;
+    checked(file_name, text, |texts, diagnostics| {
+        let (raw, root) = file::read_alone(texts.all(), diagnostics)?;
         Some(triggers::read::triggers(&raw, &root, diagnostics))
     })
 }
 
 /// Whether a file has `on`, whatever else is wrong with it.
 pub fn has_triggers(text: &str) -> bool {
-    let has_key = |text: &str, found: &mut Diagnostics| Some(syntax::tree::parse(text, found)?.get("on").is_some());
-    checked("", text, has_key).unwrap_or(false)
+    syntax::tree::parse(without_mark(text), &mut Diagnostics::default()).is_some_and(|root| root.get("on").is_some())
 }
 
 fn checked<T>(
     file_name: &str,
     text: &str,
-    read: impl FnOnce(&str, &mut Diagnostics) -> Option<T>,
+    read: impl FnOnce(&mut Texts, &mut Diagnostics) -> Option<T>,
 ) -> Result<T, PipelineErrors> {
-    // The byte-order mark that Windows writes does not count for lines and columns.
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    let mut diagnostics = Diagnostics::default();
-    match read(text, &mut diagnostics) {
+    let (mut texts, mut diagnostics) = (Texts::new(file_name, text), Diagnostics::default());
+    match read(&mut texts, &mut diagnostics) {
         Some(value) if diagnostics.is_empty() => Ok(value),
-        _ => Err(diagnostics.into_errors(file_name, text)),
+        _ => Err(diagnostics.into_errors(texts)),
     }
 }
 
 /// `None` only after an error was added.
-fn read(submission: &Submission, text: &str, diagnostics: &mut Diagnostics) -> Option<Planned> {
-    let (raw, root) = file::read(text, diagnostics)?;
-    let pipeline = resolve::resolve(submission, &raw, &root, text, diagnostics)?;
+fn read(submission: &Submission, texts: &mut Texts, diagnostics: &mut Diagnostics) -> Option<Planned> {
+    let (raw, root) = file::read(texts, submission.checkout.as_deref(), diagnostics)?;
+    let pipeline = resolve::resolve(submission, &raw, &root, texts.all(), diagnostics)?;
     if diagnostics.is_empty()
         && let Err(message) = validate(&pipeline)
     {

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::deferred::Part;
 use crate::diagnostic::{Diagnostic, Diagnostics, PipelineErrors};
+use crate::file::texts::{Texts, without_mark};
 use crate::file::{keys, shape};
 use crate::model::{Parent, Pipeline, PlannedStep};
 use crate::normalize::normalized;
@@ -35,7 +36,7 @@ pub fn parse_policy(file_name: &str, text: &str) -> Result<Policy, PipelineError
     let (text, mut diagnostics) = (without_mark(text), Diagnostics::default());
     match read(text, &mut diagnostics) {
         Some(policy) if diagnostics.is_empty() => Ok(policy),
-        _ => Err(diagnostics.into_errors(file_name, text)),
+        _ => Err(diagnostics.into_errors(Texts::new(file_name, text))),
     }
 }
 
@@ -111,18 +112,17 @@ pub fn locate(file_name: &str, text: &str, breaches: &[StepBreach]) -> PipelineE
         let place = root.as_ref().and_then(|root| {
             let is_it = |node: &&Node| node.get("name").is_some_and(|name| normalized(name.text()) == **step);
             let node = root.get("steps")?.items().iter().find(is_it)?;
-            let key = [Some(node), root.get("defaults")].into_iter().flatten().find_map(|it| it.entry(&breach.key));
+            let key = [Some(node), root.get("defaults").filter(|_| node.get("extends").is_none())]
+                .into_iter()
+                .flatten()
+                .find_map(|it| it.entry(&breach.key));
             Some(key.map_or_else(|| node.head(), |entry| entry.key_span.clone()))
         });
         let diagnostic = Diagnostic::new(&breach.message);
         diagnostics.add(match place {
             Some(place) => diagnostic.at(place, format!("in step `{step}`")),
-            None => diagnostic,
+            None => diagnostic.hint(format!("in step `{step}`")),
         });
     }
-    diagnostics.into_errors(file_name, text)
-}
-
-fn without_mark(text: &str) -> &str {
-    text.strip_prefix('\u{feff}').unwrap_or(text)
+    diagnostics.into_errors(Texts::new(file_name, text))
 }

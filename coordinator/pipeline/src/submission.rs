@@ -31,6 +31,9 @@ pub trait Checkout: fmt::Debug + Send + Sync {
 
     /// The hash of the files that match a pattern, as for `cache.files`.
     fn hash(&self, pattern: &str) -> Result<BlobHash, String>;
+
+    /// The text of a file within it, for `include`.
+    fn text(&self, path: &str) -> Result<String, String>;
 }
 
 /// The state of a git repository.

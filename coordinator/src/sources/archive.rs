@@ -119,6 +119,10 @@ impl Checkout for Uploaded {
         let Archive { directory, .. } = self.archive.as_ref().ok_or(Self::NO_ARCHIVE)?;
         cache_files::hash(pattern, directory).map_err(|reason| directory.shown(&reason))
     }
+
+    fn text(&self, path: &str) -> Result<String, String> {
+        self.archive.as_ref().ok_or(Self::NO_ARCHIVE)?.directory.text(path)
+    }
 }
 
 fn decompressed<'a>(mut tar: impl BufRead + 'a) -> io::Result<Box<dyn Read + 'a>> {

@@ -4,6 +4,8 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use longshore_protocol::encoding::decode;
+
 /// What a look at one entry costs, counted as bytes: about as long as reading these.
 pub(super) const ENTRY_COST: u64 = 16 * 1024;
 
@@ -98,6 +100,22 @@ impl Directory {
         }
         self.spend(bytes)?;
         std::fs::read(path)
+    }
+
+    /// The text of a file that a pipeline includes. No link leads out, on the submitter's machine either.
+    pub fn text(&self, path: &str) -> Result<String, String> {
+        let read = || {
+            let real = self.follow(&self.base.join(path))?;
+            if !real.starts_with(self.follow(&self.base.join("."))?) || !real.is_file() {
+                return Err(io::Error::other("it is no file, or a link that leads outside"));
+            }
+            self.read(&real)
+        };
+        let bytes = read().map_err(|error| match error.kind() {
+            ErrorKind::NotFound => "there is no such file".to_owned(),
+            _ => self.shown(&error.to_string()),
+        })?;
+        decode(bytes).map_err(|error| error.to_string())
     }
 
     /// An ignore file.

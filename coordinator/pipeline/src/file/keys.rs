@@ -29,7 +29,7 @@ use crate::triggers::keys::{RawCheckout, RawOn, RawStatuses};
 /// A Longshore pipeline: steps that run in containers, and can continue with the files of other steps.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[schemars(title = "Longshore pipeline")]
+#[schemars(title = "Longshore pipeline", extend("patternProperties" = {"^x-": {"description": "For anchors and `extends`."}}))]
 pub(crate) struct RawPipeline {
     /// The pipeline's name: up to 100 characters in any language, except `/ \ [ ] * ? ~ | $`.
     pub(crate) name: String,
@@ -41,6 +41,9 @@ pub(crate) struct RawPipeline {
     pub(crate) checkout: RawCheckout,
     /// `run` (the default): the commit gets one status. `steps`: also one for each step.
     pub(crate) statuses: Option<RawStatuses>,
+    /// Files whose `steps`, `defaults`, `env` and `x-` keys count as if they stood here.
+    #[expect(dead_code, reason = "they are joined before the keys are read")]
+    include: Option<Either<String, Vec<String>>>,
     /// Values that the submitter gives with `--set NAME=VALUE`. Templates know them as `parameters.NAME`.
     #[serde(default)]
     pub(crate) parameters: IndexMap<String, RawParameter>,
@@ -132,6 +135,9 @@ pub(crate) struct RawDefaults {
 pub(crate) struct RawStep {
     /// The step's name, unique in the file: up to 100 characters in any language, except `/ \ [ ] * ? ~ | $`.
     pub(crate) name: String,
+    /// Steps, or keys of the file that begin with `x-`, whose keys this step has unless it has its own.
+    #[expect(dead_code, reason = "they are joined before the keys are read")]
+    extends: Option<Either<String, Vec<String>>>,
     /// Image that the step starts from, or how to build it. Not together with `from`.
     pub(crate) image: Option<RawImage>,
     /// Step whose files this one continues with, once it has passed. Not together with `image`.

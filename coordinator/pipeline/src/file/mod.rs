@@ -1,23 +1,49 @@
 //! The text of a pipeline file to its keys and values.
 //!
-//! 1. [`shape`] checks the tree against the schema: [`unknown`] keys, missing keys, wrong kinds of values;
-//! 2. [`keys`] and [`nested_keys`] have a type for each value. They define the schema, so it cannot differ from what is read.
+//! 1. [`include`] and [`extends`] make one tree of what stands in several places and [`texts`];
+//! 2. [`shape`] checks the tree against the schema: [`unknown`] keys, missing keys, wrong kinds of values;
+//! 3. [`keys`] and [`nested_keys`] have a type for each value. They define the schema, so it cannot differ from what is read.
 
+mod extends;
+mod include;
 pub(super) mod keys;
 pub(super) mod nested_keys;
 pub(super) mod shape;
+pub(super) mod texts;
 mod unknown;
 
 use serde::Deserialize;
 
 use super::diagnostic::{Diagnostic, Diagnostics};
-use crate::syntax::tree::{self, Node};
+use crate::submission::Checkout;
+use crate::syntax::tree::{self, Entry, Node, Value};
 use keys::RawPipeline;
 pub use keys::json_schema;
+use texts::Texts;
 
 /// The keys of a file, and the tree with their places. `None` only after an error was added.
-pub(super) fn read(text: &str, diagnostics: &mut Diagnostics) -> Option<(RawPipeline, Node)> {
-    let root = tree::parse(text, diagnostics)?;
+pub(super) fn read(
+    texts: &mut Texts,
+    checkout: Option<&dyn Checkout>,
+    diagnostics: &mut Diagnostics,
+) -> Option<(RawPipeline, Node)> {
+    let root = tree::parse(texts.all(), diagnostics)?;
+    keys_of(include::join(root, checkout, texts, diagnostics)?, diagnostics)
+}
+
+/// Like [`read`], without other files. If it includes some, it gets no steps: they may be incomplete.
+pub(super) fn read_alone(text: &str, diagnostics: &mut Diagnostics) -> Option<(RawPipeline, Node)> {
+    let mut root = tree::parse(text, diagnostics)?;
+    if let (Some(include), Value::Map(entries)) = (root.entry("include").cloned(), &mut root.value) {
+        entries.retain(|entry| entry.key != "steps");
+        let node = Node { value: Value::List(Vec::new()), ..include.node };
+        entries.push(Entry { key: "steps".to_owned(), key_span: include.key_span, node });
+    }
+    keys_of(root, diagnostics)
+}
+
+fn keys_of(root: Node, diagnostics: &mut Diagnostics) -> Option<(RawPipeline, Node)> {
+    let root = extends::apply(root, diagnostics)?;
     let value = shape::shape(&root, diagnostics);
     diagnostics.end_of_shape();
     match RawPipeline::deserialize(value?) {

@@ -56,7 +56,7 @@ pub(super) fn key(entry: &Entry, properties: Option<&Map<String, Json>>, what: &
 
 fn hint(key: &str, what: &str, known: &[&str]) -> String {
     if key == "<<" {
-        return "merge keys are not supported: put what steps share under `defaults`".to_owned();
+        return "to merge, give it an alias of a mapping, or a list of those: `<<: *NAME`".to_owned();
     }
     if let Some(hint) = hint_for_line(key) {
         return hint;

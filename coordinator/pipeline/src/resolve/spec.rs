@@ -44,7 +44,9 @@ impl Resolver<'_> {
         let timeout =
             timeout.map_or(Some(()), |it| own_limits.read(self, (Limit::Timeout, &it.text), place("timeout"), values));
         let pool = match step.pool.as_ref().or(defaults.pool.as_ref()) {
-            Some(pool) => self.check(pool.parse::<PoolName>().map_err(|error| error.to_string()), place("pool")),
+            Some(pool) => self.render(pool, place("pool"), values).and_then(|pool| {
+                self.check(pool.parse::<PoolName>().map_err(|error| error.to_string()), place("pool"))
+            }),
             None => Some(PoolName::default()),
         };
         let output_max = step.output_max.as_ref().or(defaults.output_max.as_ref());

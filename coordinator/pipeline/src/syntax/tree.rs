@@ -3,7 +3,7 @@
 //! We build the tree from the parser's events ourselves (`docs/internals/decisions/dependencies.md`). Ready-made readers stop at the
 //! first error, and turn `3.10` into a number without the zero.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use granit_parser::{Event, Parser, ScalarStyle};
 
@@ -16,7 +16,7 @@ const DEPTH_MAX: usize = 32;
 
 /// Most memory for copies of aliased nodes, counted as text and 64 bytes for each node: sixteen times the largest file.
 /// It stops nine levels of nine aliases each ("billion laughs").
-const ALIASED_BYTES_MAX: usize = 16 * 1024 * 1024;
+pub(crate) const ALIASED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Node {
@@ -116,7 +116,28 @@ impl Node {
         }
     }
 
-    fn bytes(&self) -> usize {
+    /// Gives it and all in it the places that they have if their file begins at this offset.
+    pub(crate) fn move_by(&mut self, offset: usize) {
+        let moved = |span: &Span| span.start + offset..span.end + offset;
+        self.span = moved(&self.span);
+        match &mut self.value {
+            Value::Scalar { .. } => {}
+            Value::List(items) => items.iter_mut().for_each(|item| item.move_by(offset)),
+            Value::Map(entries) => {
+                for entry in entries {
+                    entry.key_span = moved(&entry.key_span);
+                    entry.node.move_by(offset);
+                }
+            }
+        }
+    }
+
+    pub(crate) fn is_map(&self) -> bool {
+        matches!(self.value, Value::Map(_))
+    }
+
+    /// The memory of a copy.
+    pub(crate) fn bytes(&self) -> usize {
         64 + match &self.value {
             Value::Scalar { text, .. } => text.len(),
             Value::List(items) => items.iter().map(Node::bytes).sum(),
@@ -248,7 +269,7 @@ impl<'t> Reader<'t> {
         loop {
             let key = match self.next()? {
                 (Event::MappingEnd, end) => {
-                    return Ok(Node { span: start.start..end.end.max(start.end), value: Value::Map(entries) });
+                    return Ok(Node { span: start.start..end.end.max(start.end), value: Value::Map(merged(entries)) });
                 }
                 event => self.node(event, depth + 1)?,
             };
@@ -286,6 +307,18 @@ impl<'t> Reader<'t> {
         }
         Ok(())
     }
+}
+
+/// Replaces the key `<<` by the entries of its mappings. Own keys win, then those of earlier mappings.
+fn merged(mut own: Vec<Entry>) -> Vec<Entry> {
+    let is_mappings =
+        |node: &Node| node.is_map() || (!node.items().is_empty() && node.items().iter().all(Node::is_map));
+    let Some(at) = own.iter().position(|entry| entry.key == "<<" && is_mappings(&entry.node)) else { return own };
+    let others = own.remove(at).node;
+    let mut seen: HashSet<String> = own.iter().map(|entry| entry.key.clone()).collect();
+    let entries = others.items().iter().chain([&others]).flat_map(Node::entries);
+    own.splice(at..at, entries.filter(|entry| seen.insert(entry.key.clone())).cloned());
+    own
 }
 
 fn check_depth(depth: usize, span: &Span) -> Read<()> {

@@ -179,6 +179,10 @@ impl Checkout for Repository {
     fn hash(&self, pattern: &str) -> Result<BlobHash, String> {
         Ok(BlobHash::of(pattern.as_bytes()))
     }
+
+    fn text(&self, _: &str) -> Result<String, String> {
+        Err("there is no such file".to_owned())
+    }
 }
 
 #[test]

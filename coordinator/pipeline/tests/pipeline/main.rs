@@ -15,6 +15,7 @@ use proptest::prelude::*;
 mod jobs;
 mod operators;
 mod rows;
+mod sharing;
 mod triggers;
 mod warnings;
 

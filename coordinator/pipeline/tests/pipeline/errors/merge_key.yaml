@@ -4,5 +4,5 @@ steps:
     name: a
     image: debian
     run: "true"
-  - <<: *base
+  - <<: base
     name: b

@@ -1,0 +1,124 @@
+//! `extends`: a step takes the keys of another step, or of a mapping under an `x-` key. Each value keeps the place at which
+//! it was written.
+
+use std::collections::{HashMap, HashSet};
+use std::mem;
+
+use crate::diagnostic::{Diagnostic, Diagnostics};
+use crate::syntax::tree::{ALIASED_BYTES_MAX, Entry, Node, Value};
+
+/// What the keys of a file begin with that are only there for anchors and `extends`.
+pub(super) const SHARED_PREFIX: &str = "x-";
+
+/// Of `extends`, and of `include`. Nobody can follow a longer one.
+pub(super) const CHAIN_MAX: usize = 10;
+
+/// Mappings that are merged key by key.
+const MERGED: [&str; 3] = ["defaults", "env", "resources"];
+
+/// Of each pair a step has one, so its own replaces both.
+const CHOICES: [[&str; 2]; 2] = [["image", "from"], ["run", "command"]];
+
+struct Bases<'a> {
+    by_name: HashMap<&'a str, &'a Node>,
+    /// Of all copies.
+    bytes: usize,
+}
+
+/// Gives each step all its keys, and removes the `x-` keys. `None` only after an error was added.
+pub(super) fn apply(mut root: Node, diagnostics: &mut Diagnostics) -> Option<Node> {
+    let steps = root.get("steps").map(Node::items).unwrap_or_default();
+    let shared = root.entries().iter().filter(|entry| entry.key.starts_with(SHARED_PREFIX));
+    let named = steps.iter().filter_map(|step| Some((step.get("name")?.text(), step)));
+    let mut bases = Bases { by_name: named.chain(shared.map(|it| (&*it.key, &it.node))).collect(), bytes: 0 };
+    let mut whole = Vec::new();
+    for (at, step) in steps.iter().enumerate().filter(|(_, step)| step.get("extends").is_some()) {
+        let chain = &mut vec![step.get("name").map_or("", Node::text)];
+        whole.push((at, bases.extended(step, chain).map_err(|error| diagnostics.add(*error)).ok()?));
+    }
+    if let Value::Map(entries) = &mut root.value {
+        entries.retain(|entry| !entry.key.starts_with(SHARED_PREFIX));
+        if let Some(Value::List(steps)) = entries.iter_mut().find(|it| it.key == "steps").map(|it| &mut it.node.value) {
+            for (at, step) in whole {
+                steps[at] = step;
+            }
+        }
+    }
+    Some(root)
+}
+
+impl<'a> Bases<'a> {
+    /// A later base wins over an earlier one.
+    fn extended(&mut self, own: &'a Node, chain: &mut Vec<&'a str>) -> Result<Node, Box<Diagnostic>> {
+        // The schema tells of other kinds.
+        let names = own.get("extends").into_iter().flat_map(|names| names.items().iter().chain([names]));
+        let mut whole = own.clone();
+        for written in names.filter(|name| name.kind() == "a string").rev() {
+            let name = written.text();
+            let error = |reason: &str| {
+                let error = Diagnostic::new(format!("cannot extend `{name}`: {reason}"));
+                Box::new(error.at(written.head(), "here").hint(format!("{} → {name}", chain.join(" → "))))
+            };
+            let Some(base) = self.by_name.get(name).copied().filter(|base| base.is_map()) else {
+                let error = error("it is no step, and no mapping under a key that begins with `x-`");
+                let mut known: Vec<_> = self.by_name.keys().copied().filter(|known| *known != name).collect();
+                known.sort_unstable();
+                return Err(Box::new(error.suggest(name, known)));
+            };
+            self.bytes += base.bytes() + whole.bytes();
+            if chain.contains(&name) {
+                return Err(error("they extend each other"));
+            } else if chain.len() > CHAIN_MAX {
+                return Err(error(&format!("that is more than {CHAIN_MAX} levels deep")));
+            } else if self.bytes > ALIASED_BYTES_MAX {
+                return Err(error(&format!("the steps expand to more than {} MiB", ALIASED_BYTES_MAX >> 20)));
+            }
+            chain.push(name);
+            let mut base = self.extended(base, chain)?;
+            chain.pop();
+            if let Value::Map(entries) = &mut base.value {
+                let is_chosen = |pair: &[&str; 2]| pair.iter().any(|key| whole.get(key).is_some());
+                let replaced: Vec<&str> = CHOICES
+                    .into_iter()
+                    .filter(is_chosen)
+                    .flatten()
+                    .chain(["name"])
+                    .chain(whole.get("command").map(|_| "shell"))
+                    .collect();
+                entries.retain(|entry| !replaced.contains(&&*entry.key));
+            }
+            whole = overlaid(base, whole);
+        }
+        Ok(whole)
+    }
+}
+
+/// A mapping with what another one has beside it. Its `steps` come after the other's.
+pub(super) fn overlaid(base: Node, own: Node) -> Node {
+    merge(base, own, false)
+}
+
+/// The keys of `env` are the user's words, and their order counts: the base's come first.
+fn merge(base: Node, mut own: Node, is_flat: bool) -> Node {
+    let (Value::Map(mut others), Value::Map(entries)) = (base.value, &mut own.value) else { return own };
+    let keys: HashSet<String> = entries.iter().map(|entry| entry.key.clone()).collect();
+    let both = others.extract_if(.., |other| keys.contains(&other.key));
+    let mut both: HashMap<String, Node> = both.map(|other| (other.key, other.node)).collect();
+    for Entry { key, node, .. } in entries.iter_mut().filter(|_| !is_flat) {
+        match (both.remove(key), &mut node.value) {
+            (Some(other), _) if MERGED.contains(&&**key) => {
+                let own =
+                    Node { span: node.span.clone(), value: mem::replace(&mut node.value, Value::List(Vec::new())) };
+                *node = merge(other, own, key != "defaults");
+            }
+            (Some(Node { value: Value::List(first), .. }), Value::List(steps)) if key == "steps" => {
+                steps.splice(..0, first);
+            }
+            _ => {}
+        }
+    }
+    // Otherwise its own first key stays the place of errors about all of it.
+    let at = if is_flat { 0 } else { entries.len() };
+    entries.splice(at..at, others);
+    own
+}

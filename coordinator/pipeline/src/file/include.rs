@@ -1,0 +1,117 @@
+//! `include`: joins other files with a pipeline's own.
+
+use std::collections::HashSet;
+
+use super::extends::{CHAIN_MAX, SHARED_PREFIX, overlaid};
+use super::texts::Texts;
+use crate::diagnostic::{Diagnostic, Diagnostics};
+use crate::limits::FILE_BYTES_MAX;
+use crate::submission::Checkout;
+use crate::syntax::tree::{self, ALIASED_BYTES_MAX, Node, Value};
+
+/// Each is a read, and may name as many again.
+const FILES_MAX: usize = 100;
+
+/// What starts a pipeline, and what it is called, is read from its own file alone.
+const SHARED_KEYS: [&str; 4] = ["steps", "defaults", "env", "include"];
+
+struct Reader<'a> {
+    checkout: Option<&'a dyn Checkout>,
+    texts: &'a mut Texts,
+    diagnostics: &'a mut Diagnostics,
+    /// The files that are being read, each included by the one before.
+    chain: Vec<String>,
+    /// A file that two others include counts once.
+    done: HashSet<String>,
+    /// Of their trees, which aliases make larger than their texts.
+    bytes: usize,
+}
+
+/// `None` only after an error was added.
+pub(super) fn join(
+    root: Node,
+    checkout: Option<&dyn Checkout>,
+    texts: &mut Texts,
+    diagnostics: &mut Diagnostics,
+) -> Option<Node> {
+    Reader { checkout, texts, diagnostics, chain: Vec::new(), done: HashSet::new(), bytes: 0 }.join(root)
+}
+
+impl Reader<'_> {
+    /// A file wins over those that it includes, and a later one over an earlier one.
+    fn join(&mut self, mut own: Node) -> Option<Node> {
+        // The schema tells of other kinds.
+        let paths = own.get("include").map(|paths| paths.items().iter().chain([paths])).into_iter().flatten();
+        let paths: Vec<Node> = paths.filter(|path| path.kind() == "a string").cloned().collect();
+        let mut others = Vec::new();
+        for path in &paths {
+            others.extend(self.read(path)?);
+        }
+        while let Some(earlier) = others.pop() {
+            own = overlaid(earlier, own);
+        }
+        Some(own)
+    }
+
+    #[expect(clippy::option_option, reason = "a file that was read before gives nothing, without an error")]
+    fn read(&mut self, written: &Node) -> Option<Option<Node>> {
+        let (path, text) = match self.text_of(written.text()) {
+            Ok(Some(file)) => file,
+            Ok(None) => return Some(None),
+            Err(reason) => {
+                let chain = self.chain.iter().map(String::as_str).chain([written.text()]);
+                let chain: Vec<_> = [self.texts.name()].into_iter().chain(chain).collect();
+                let error = Diagnostic::new(format!("cannot include `{}`: {reason}", written.text()));
+                self.diagnostics.add(error.at(written.head(), "included here").hint(chain.join(" → ")));
+                return None;
+            }
+        };
+        let (start, mut found) = (self.texts.add(&path, &text), Diagnostics::default());
+        let root = tree::parse(&self.texts.all()[start..], &mut found);
+        self.diagnostics.add_moved(found, start);
+        let mut root = root?;
+        root.move_by(start);
+        self.bytes += root.bytes();
+        self.check_keys(&root)?;
+        self.chain.push(path);
+        let joined = self.join(root);
+        self.done.extend(self.chain.pop());
+        joined.map(Some)
+    }
+
+    /// Its path in one spelling, and its text; `None` if it was read before.
+    fn text_of(&self, written: &str) -> Result<Option<(String, String)>, String> {
+        let parts: Vec<_> = written.split('/').filter(|part| !matches!(*part, "" | ".")).collect();
+        let path = parts.join("/");
+        if written.starts_with('/') || written.contains("://") || parts.contains(&"..") {
+            return Err("a path to include is relative, and has no `..`".to_owned());
+        } else if self.done.contains(&path) {
+            return Ok(None);
+        } else if self.chain.contains(&path) {
+            return Err("the files include each other".to_owned());
+        } else if self.chain.len() == CHAIN_MAX || self.done.len() + self.chain.len() == FILES_MAX {
+            return Err(format!("a pipeline includes at most {FILES_MAX} files, {CHAIN_MAX} levels deep"));
+        } else if self.bytes > ALIASED_BYTES_MAX {
+            return Err(format!("the aliases of the files expand to more than {} MiB", ALIASED_BYTES_MAX >> 20));
+        }
+        let text = self.checkout.ok_or("this pipeline has no directory")?.text(&path)?;
+        if self.texts.all().len() + text.len() > FILE_BYTES_MAX {
+            return Err(format!("together the files have more than {FILE_BYTES_MAX} bytes"));
+        }
+        Ok(Some((path, text)))
+    }
+
+    fn check_keys(&mut self, root: &Node) -> Option<()> {
+        let is_shared = |key: &str| SHARED_KEYS.contains(&key) || key.starts_with(SHARED_PREFIX);
+        let place = match &root.value {
+            Value::Map(entries) => entries.iter().find(|entry| !is_shared(&entry.key)).map(|it| it.key_span.clone()),
+            _ => Some(root.head()),
+        };
+        let Some(place) = place else { return Some(()) };
+        let message = "an included file has only `steps`, `defaults`, `env`, `include`, and keys that begin with `x-`";
+        let chain: Vec<_> = [self.texts.name()].into_iter().chain(self.chain.iter().map(String::as_str)).collect();
+        let hint = format!("it is included by {}", chain.join(" → "));
+        self.diagnostics.add(Diagnostic::new(message).at(place, "not here").hint(hint));
+        None
+    }
+}

@@ -1,0 +1,64 @@
+//! The texts of a pipeline file and of those that it includes. They stand one after the other, so that a place is one
+//! range of bytes whichever file it is in.
+
+use miette::{MietteError, MietteSpanContents, SourceCode, SourceSpan, SpanContents};
+
+#[derive(Debug)]
+pub(crate) struct Texts {
+    all: String,
+    /// Where each file begins, and its name. INVARIANT: ascending, and the first begins at 0.
+    files: Vec<(usize, String)>,
+}
+
+impl Texts {
+    pub(crate) fn new(name: &str, text: &str) -> Self {
+        Self { all: without_mark(text).to_owned(), files: vec![(0, name.to_owned())] }
+    }
+
+    /// Returns where the file begins.
+    pub(super) fn add(&mut self, name: &str, text: &str) -> usize {
+        // The end of a file is a place too.
+        self.all.push_str("\n\n");
+        let start = self.all.len();
+        self.files.push((start, name.to_owned()));
+        self.all.push_str(without_mark(text));
+        start
+    }
+
+    pub(crate) fn all(&self) -> &str {
+        &self.all
+    }
+
+    /// That of the pipeline's own file.
+    pub(crate) fn name(&self) -> &str {
+        &self.files[0].1
+    }
+
+    /// The file that has an offset: its name, where it begins, and its text.
+    pub(crate) fn at(&self, offset: usize) -> (&str, usize, &str) {
+        let next = self.files.partition_point(|(start, _)| *start <= offset);
+        let (start, name) = &self.files[next - 1];
+        let end = self.files.get(next).map_or(self.all.len(), |(start, _)| start - 2);
+        (name, *start, &self.all[*start..end])
+    }
+}
+
+impl SourceCode for Texts {
+    fn read_span<'a>(
+        &'a self,
+        span: &SourceSpan,
+        before: usize,
+        after: usize,
+    ) -> Result<Box<dyn SpanContents<'a> + 'a>, MietteError> {
+        let (name, start, text) = self.at(span.offset());
+        let read = text.read_span(&(span.offset() - start, span.len()).into(), before, after)?;
+        let span = (read.span().offset() + start, read.span().len()).into();
+        let (data, line, column, lines) = (read.data(), read.line(), read.column(), read.line_count());
+        Ok(Box::new(MietteSpanContents::new_named(name.to_owned(), data, span, line, column, lines)))
+    }
+}
+
+/// The byte-order mark that Windows writes does not count for lines and columns.
+pub(crate) fn without_mark(text: &str) -> &str {
+    text.strip_prefix('\u{feff}').unwrap_or(text)
+}
