@@ -1,4 +1,9 @@
-//! Durations, sizes and other numbers for people, on the page and in the terminal.
+//! Durations, sizes, other numbers and names for people, on the page and in the terminal.
+
+/// Quotes a step's name for a shell: it may hold spaces, or the brackets of a matrix step.
+pub fn shell_quoted(name: &str) -> String {
+    format!("'{}'", name.replace('\'', r"'\''"))
+}
 
 /// `0.4 s`, `12.3 s`, `3 min 05 s`, `1 h 02 min`.
 pub fn duration(ms: u64) -> String {

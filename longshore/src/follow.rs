@@ -1,5 +1,6 @@
 //! Shows a run until it is settled, and handles Ctrl-C meanwhile.
 
+use std::collections::BTreeMap;
 use std::future::pending;
 use std::time::Duration;
 
@@ -10,11 +11,13 @@ use tokio::time::{MissedTickBehavior, interval};
 use crate::cli::Output;
 use crate::client::Client;
 use crate::client::feed::{Baseline, Feed, Update};
+use crate::commands::log_tail::cause_lines;
 use crate::embedded::Embedded;
 use crate::failure::{EXIT_CANCELLED, EXIT_INFRA, Failure};
 use crate::render::json::JsonProgress;
 use crate::render::progress::Progress;
 use crate::render::screen;
+use crate::render::steps::failed_steps;
 use crate::render::style::Style;
 use crate::signals::Interrupts;
 
@@ -74,7 +77,7 @@ pub(crate) async fn follow(
         }
     }
     match print_failure {
-        None => printer.finish()?,
+        None => printer.finish(host.client()).await?,
         Some(Failure::ClosedPipe) => {}
         Some(failure) => return Err(failure),
     }
@@ -171,9 +174,17 @@ impl Printer {
         }
     }
 
-    fn finish(&mut self) -> Result<(), Failure> {
+    async fn finish(&mut self, client: &Client) -> Result<(), Failure> {
         match self {
-            Self::Text(progress) => progress.finish()?,
+            Self::Text(progress) => {
+                let mut causes = BTreeMap::new();
+                if let Some(run) = progress.run() {
+                    for (view, _) in failed_steps(run) {
+                        causes.insert(view.step.clone(), cause_lines(client, run.summary.run, &view.step).await);
+                    }
+                }
+                progress.finish(&causes)?;
+            }
             Self::Json(progress) => progress.finish()?,
         }
         Ok(())

@@ -74,11 +74,13 @@ def test_an_app_makes_checks_with_summaries_and_errors(fleet, github):
     assert "no private RSA key" in fleet.refused("repo", "add", github.address, "--app-id", APP_ID, "--app-key", "key")
     fleet.add(github.address, None, "--app-id", APP_ID, "--app-key", github.key)
     files = {CI: pipeline("push", "echo '**12** tests' > $LONGSHORE_SUMMARY"), ".longshore/broken.yaml": "on: push\n"}
+    files[".longshore/red.yaml"] = pipeline("push", "seq 50; echo './a.go:1:2: undefined: foo'; seq 50; false")
     push(github, files)
-    until("both are complete", lambda: [it["status"] for it in github.checks] == ["completed"] * 2)
+    until("all are complete", lambda: [it["status"] for it in github.checks] == ["completed"] * 3)
     checks = {it["name"]: it for it in github.checks}
     passed, broken = checks["longshore/ci (push)"], checks["longshore/broken (push)"]
     assert (passed["conclusion"], broken["conclusion"]) == ("success", "failure")
+    assert "    50\n    ./a.go:1:2: undefined: foo\n" in checks["longshore/red (push)"]["output"]["summary"]
     assert "**12** tests" in passed["output"]["summary"]
     assert "    .longshore/broken.yaml:1:1: the pipeline has no `steps`" in broken["output"]["summary"]
 

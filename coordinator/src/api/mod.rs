@@ -19,6 +19,7 @@ mod debug;
 mod deliveries;
 mod error;
 mod events;
+pub(crate) mod excerpts;
 pub(crate) mod find;
 pub(crate) mod forward;
 pub(crate) mod forwarder;
@@ -89,6 +90,5 @@ pub(crate) fn router(state: Arc<ApiState>) -> Router {
         .layer(from_fn_with_state(state.clone(), auth::authenticate))
         // Each route has its own.
         .layer(DefaultBodyLimit::disable());
-    let all = guarded.merge(open).fallback(async || ApiError::NotFound("page"));
-    all.layer(map_response(origin::protect)).with_state(state)
+    guarded.merge(open).route_layer(map_response(origin::protect)).with_state(state)
 }

@@ -9,14 +9,14 @@ use longshore_protocol::policy::Policy;
 
 use super::route::{Content, Route};
 use super::types::{
-    Approval, AuditList, DeliveryList, LogEvent, LogLines, LogMatches, LogOutline, NewArchive, NewToken, NewWebhook,
-    Problem, RemovedRepository, RepositoryList, RepositoryRequest, RepositoryView, RetryRequest, RunEvent, RunList,
-    SecretList, SignInRequest, SignInSet, SnapshotList, StartRequest, StepList, SubmitRequest, SubmittedRun, TokenList,
-    TokenRequest, TriggerList, WebhookList, WebhookRequest, WorkerList,
+    Approval, AuditList, DeliveryList, LogEvent, LogExcerpt, LogLines, LogMatches, LogOutline, NewArchive, NewToken,
+    NewWebhook, Problem, RemovedRepository, RepositoryList, RepositoryRequest, RepositoryView, RetryRequest, RunEvent,
+    RunList, SecretList, SignInRequest, SignInSet, SnapshotList, StartRequest, StepDefinition, StepList, SubmitRequest,
+    SubmittedRun, TokenList, TokenRequest, TriggerList, WebhookList, WebhookRequest, WorkerList,
 };
 use super::{
-    audit, blobs, cleanup, debug, deliveries, events, health, log_lines, logs, paging, passes, pipelines, policy,
-    repositories, results, retry, runs, secrets, steps, submit, tokens, webhooks, workers,
+    audit, blobs, cleanup, debug, deliveries, events, excerpts, health, log_lines, logs, paging, passes, pipelines,
+    policy, repositories, results, retry, runs, secrets, steps, submit, tokens, webhooks, workers,
 };
 use crate::accounts::Scope::{Admin, Cancel, Debug, Read, Secrets, Submit, Worker};
 use crate::logs::parts;
@@ -111,6 +111,9 @@ fn of_steps() -> Vec<Route> {
         Route::new(Method::GET, "/v1/runs/{run}/steps/{step}/outputs", &[Read], steps::outputs)
             .named("getOutputs", "Download the files that a step handed out")
             .answers(200, "A tar.", Content::Bytes("application/x-tar")),
+        Route::new(Method::GET, "/v1/runs/{run}/steps/{step}/definition", &[Read], steps::definition)
+            .named("getDefinition", "Get a step's command, image, limits and environment, as they were submitted")
+            .json::<StepDefinition>(200, "Of secrets it has only the names."),
         Route::new(Method::GET, "/v1/runs/{run}/steps/{step}/summary", &[Read], steps::summary)
             .named("getSummary", "Get the summary that a step wrote")
             .answers(200, "As it was written, with secrets masked.", Content::Raw("text/markdown")),
@@ -171,6 +174,9 @@ fn of_logs() -> Vec<Route> {
             .named("outlineLog", "Find the groups and the first error in the log of one attempt")
             .query::<log_lines::Place>()
             .json::<LogOutline>(200, "Those lines."),
+        Route::new(Method::GET, "/v1/runs/{run}/steps/{step}/log/excerpt", &[Read], excerpts::show)
+            .named("excerptLog", "Get the first error of a step's last attempt with its context, and the last lines")
+            .json::<LogExcerpt>(200, "Those lines."),
     ]
 }
 

@@ -29,6 +29,8 @@ use crate::store::runs::{Cursor, RunFilter, RunPhase};
 pub(crate) struct Wanted {
     /// Only runs of this name.
     pub(crate) name: Option<String>,
+    /// Only runs with this text in their name, their id, or their label `branch`, `tag` or `commit`.
+    pub(crate) search: Option<String>,
     /// Only runs in this state.
     pub(crate) state: Option<RunPhase>,
     /// Only runs with this label, `key=value`.
@@ -46,7 +48,7 @@ pub(crate) struct Wanted {
 impl ApiState {
     /// The caller's runs, newest first.
     pub(crate) async fn runs(&self, caller: &Caller, wanted: Wanted) -> Result<RunList, ApiError> {
-        let Wanted { name, state, label, also, limit, cursor, before } = wanted;
+        let Wanted { name, search, state, label, also, limit, cursor, before } = wanted;
         let before = match (cursor, before) {
             (Some(cursor), _) => Some(cursor.parse().map_err(ApiError::BadRequest)?),
             (None, Some(run)) => match self.find(run).await? {
@@ -62,7 +64,7 @@ impl ApiState {
             _ if caller.repositories.is_some() => return Ok(RunList::default()),
             _ => caller.only().map(str::to_owned),
         };
-        let filter = RunFilter { tenant, name, state, labels: label.into_iter().chain(also).collect(), before };
+        let filter = RunFilter { tenant, name, search, state, labels: label.into_iter().chain(also).collect(), before };
         let (mut runs, last) = page(limit, |limit| self.list_runs(&filter, limit), Cursor::at).await?;
         runs.retain(|run| caller.sees_run(run));
         let (next, next_cursor) = (last.map(|last| last.run), last.map(|last| last.to_string()));

@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::audience::Audiences;
 use super::deliveries::Refusals;
 use super::error::ApiError;
+use super::excerpts::Excerpts;
 use super::forwarder::Forwarder;
 use super::log_events::Events;
 use super::relay::Sessions;
@@ -48,6 +49,7 @@ pub(crate) struct ApiState {
     /// What links to the page begin with.
     url: Arc<str>,
     pub(super) refusals: Arc<Refusals>,
+    pub(super) excerpts: Arc<Excerpts>,
     pub(super) metrics: Option<PrometheusHandle>,
     pub(super) sessions: Sessions,
     /// Limits how many pipeline files are planned at once.
@@ -90,6 +92,7 @@ impl ApiState {
             repositories: None,
             url: Arc::default(),
             refusals: Arc::default(),
+            excerpts: Arc::default(),
             metrics: None,
             sessions: Sessions::default(),
             planning: Arc::new(Semaphore::new(PLANNING_MAX)),

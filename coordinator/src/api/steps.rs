@@ -1,5 +1,6 @@
 //! Single steps of a run: get and cancel them, explain why one is in its state, download its outputs and its summary.
 
+use std::collections::HashMap;
 use std::iter;
 use std::sync::Arc;
 
@@ -10,18 +11,21 @@ use axum::http::StatusCode;
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
+use longshore_core::journal::Entry;
 use longshore_core::view::StepView;
 use longshore_core::why::Why;
-use longshore_pipeline::{RowId, find_name, select_names};
+use longshore_pipeline::{Parent, PlannedStep, RowId, find_name, select_names};
 use longshore_protocol::features::SUMMARY_BYTES_MAX;
 use longshore_protocol::{RunId, StepName};
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use super::auth::Caller;
 use super::error::ApiError;
 use super::find::FoundRun;
 use super::state::ApiState;
 use super::types::StepList;
-use crate::accounts::Action;
+use crate::accounts::{Action, Scope};
 use crate::driver::request::Request;
 use crate::store::{Store, StoreError};
 
@@ -35,11 +39,60 @@ pub(super) async fn cancel(
     path: Result<Path<(RunId, String)>, PathRejection>,
 ) -> Result<(StatusCode, Json<StepList>), ApiError> {
     let Path((run, typed)) = path?;
-    let found = state.own_run_of(&caller, run).await?;
-    let steps = selected_steps(&found, &typed).await?.iter().map(|step| step.execution).collect();
-    let deed = (Action::Cancel, Some(run), typed.clone());
-    state.audited(&caller, deed, |reply| Request::CancelSteps { run, steps, reply }).await?;
-    Ok((StatusCode::ACCEPTED, Json(StepList { steps: selected_steps(&found, &typed).await? })))
+    Ok((StatusCode::ACCEPTED, Json(StepList { steps: state.cancel_steps(&caller, run, &typed).await? })))
+}
+
+/// What a step was asked to do.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct StepDefinition {
+    /// The image that it, or the first of its parents, starts from.
+    pub image: Option<String>,
+    /// As it was submitted. For a row or a computed instance, the step that stands for it. The values of
+    /// variables need the scope `submit` or `debug`.
+    pub step: PlannedStep,
+}
+
+impl StepDefinition {
+    pub(crate) async fn of(found: &FoundRun, caller: &Caller, name: &StepName) -> Result<Option<Self>, ApiError> {
+        let Some(Entry::Submitted { pipeline, .. }) = found.store.first_entry(found.summary.run).await? else {
+            return Ok(None);
+        };
+        let steps: HashMap<&str, &PlannedStep> = pipeline.steps.iter().map(|step| (step.name.as_str(), step)).collect();
+        let of_row = || steps.get(RowId::of_name(name.as_str())?.0.as_str()).copied();
+        // A computed instance has the values of its placeholder first.
+        let is_placeholder = |step: &&PlannedStep| match step.name.as_str().strip_suffix(']') {
+            Some(open) => name.as_str().starts_with(&format!("{open},")),
+            None => step.name.as_str() == name.base(),
+        };
+        let step = steps.get(name.as_str()).copied().or_else(of_row);
+        let Some(step) = step.or_else(|| pipeline.steps.iter().find(is_placeholder)) else { return Ok(None) };
+        let mut parent = Some(&step.parent);
+        while let Some(Parent::Step(name)) = parent {
+            parent = steps.get(name.as_str()).map(|step| &step.parent);
+        }
+        let image = if let Some(Parent::Image(image)) = parent { Some(image.clone()) } else { None };
+        let may_see_values = [Scope::Submit, Scope::Debug].into_iter().any(|scope| caller.grant.allows(scope));
+        Ok(Some(Self { image, step: if may_see_values { step.clone() } else { without_values(step.clone()) } }))
+    }
+}
+
+/// People put passwords there, although they are no secrets.
+fn without_values(mut step: PlannedStep) -> PlannedStep {
+    let of_services = step.spec.features.services.iter_mut().flat_map(|service| service.env.values_mut());
+    step.spec.env.values_mut().chain(of_services).for_each(|value| "…".clone_into(value));
+    (step.deferred, step.spec.features.build) = (None, None);
+    step
+}
+
+pub(super) async fn definition(
+    State(state): State<Arc<ApiState>>,
+    Extension(caller): Extension<Caller>,
+    path: Result<Path<(RunId, StepName)>, PathRejection>,
+) -> Result<Json<StepDefinition>, ApiError> {
+    let Path((run, step)) = path?;
+    let found = state.run_of(&caller, run).await?;
+    let definition = StepDefinition::of(&found, &caller, &step_of(&found, step).await?.0).await?;
+    definition.map(Json).ok_or(ApiError::NotFound("step"))
 }
 
 pub(super) async fn show(
@@ -61,6 +114,20 @@ pub(super) async fn why(
 }
 
 impl ApiState {
+    /// Returns them as they are then.
+    pub(crate) async fn cancel_steps(
+        &self,
+        caller: &Caller,
+        run: RunId,
+        typed: &str,
+    ) -> Result<Vec<StepView>, ApiError> {
+        let found = self.own_run_of(caller, run).await?;
+        let steps = selected_steps(&found, typed).await?.iter().map(|step| step.execution).collect();
+        let deed = (Action::Cancel, Some(run), typed.to_owned());
+        self.audited(caller, deed, |reply| Request::CancelSteps { run, steps, reply }).await?;
+        selected_steps(&found, typed).await
+    }
+
     /// Explains one step from the journal and, if this process leads, from the core.
     pub(crate) async fn explain(&self, found: &FoundRun, step: StepName) -> Result<(StepView, Why), ApiError> {
         let (run, (step, view)) = (found.summary.run, step_of(found, step).await?);

@@ -6,8 +6,9 @@
 //! * [`chunks`] seals the open end into chunks of about 1 MiB, so that any line of a million opens at once;
 //! * [`reader`] reads by line number, from the end, or from where a client was;
 //! * [`event`] and [`parts`] what readers get: line by line, or many packed lines at a time;
-//! * [`text`] logs as people read them; [`scan`] searches one, and finds its groups and its first error.
+//! * [`text`] logs as people read them; [`scan`] searches one, and finds its groups and its [`cause`].
 
+pub mod cause;
 pub mod chunks;
 pub mod event;
 pub mod open_logs;

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::cause::{Cause, Finder};
 use super::chunks::ChunkError;
 use super::parts::LogPart;
 use super::reader::LogReader;
@@ -15,20 +16,6 @@ const FOUND_MAX: usize = 2_000;
 
 /// More does not fit into a line.
 const TITLE_CHARS_MAX: usize = 200;
-
-/// How compilers, test runners and interpreters announce an error, in lower case.
-const ERROR_WORDS: [&str; 10] = [
-    "error:",
-    "error[",
-    "[error]",
-    "::error",
-    "fatal:",
-    "fail:",
-    "failed:",
-    "panicked at",
-    "npm err!",
-    "traceback (most recent",
-];
 
 /// The lines of a log that have a text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -81,7 +68,7 @@ pub async fn search(reader: LogReader, from: u64, text: &str) -> Result<LogMatch
         if text.contains(&wanted) {
             lines.extend((first..).zip(text.split('\n')).filter(|(_, line)| line.contains(&wanted)).map(|(n, _)| n));
         }
-        lines.len()
+        lines.len() < FOUND_MAX
     })
     .await?;
     Ok(LogMatches { lines, next: more.then_some(end) })
@@ -89,20 +76,29 @@ pub async fn search(reader: LogReader, from: u64, text: &str) -> Result<LogMatch
 
 /// Finds the groups and the first error. `reader` is at line `from`.
 pub async fn outline(reader: LogReader, from: u64) -> Result<LogOutline, ChunkError> {
-    let (mut marks, mut has_error) = (Vec::new(), false);
+    let (mut marks, mut finder) = (Vec::new(), Finder::default());
     let (end, more) = scan(reader, from, |first, text| {
-        let mut error = if has_error { None } else { first_error(text).map(|index| first + index) };
-        has_error |= error.is_some();
-        if error.is_some() || text.contains("group::") {
-            for (line, text) in (first..).zip(text.split('\n')) {
-                marks.extend(group_mark(line, text));
-                marks.extend(error.take_if(|at| *at == line).map(|line| LogMark::Error { line }));
-            }
+        finder.read(first, text);
+        if text.contains("group::") {
+            marks.extend((first..).zip(text.split('\n')).filter_map(|(line, text)| group_mark(line, text)));
         }
-        marks.len()
+        marks.len() < FOUND_MAX
     })
     .await?;
+    marks.extend(finder.finish().map(|Cause { line, .. }| LogMark::Error { line }));
+    marks.sort_by_key(|(LogMark::Group { line, .. } | LogMark::EndGroup { line } | LogMark::Error { line })| *line);
     Ok(LogOutline { marks, end, more })
+}
+
+/// Finds the first error, from where `reader` is. Also returns whether it has left lines unread.
+pub async fn cause(reader: LogReader) -> Result<(Option<Cause>, bool), ChunkError> {
+    let mut finder = Finder::default();
+    let (_, more) = scan(reader, 1, |first, text| {
+        finder.read(first, text);
+        !finder.is_done()
+    })
+    .await?;
+    Ok((finder.finish(), more))
 }
 
 fn group_mark(line: u64, text: &str) -> Option<LogMark> {
@@ -112,27 +108,12 @@ fn group_mark(line: u64, text: &str) -> Option<LogMark> {
     }
 }
 
-/// How many lines come before the first one that looks like an error.
-fn first_error(text: &str) -> Option<u64> {
-    let text = text.to_ascii_lowercase();
-    // Not a path such as `std::error::Error`.
-    let is_word =
-        |at: usize, word: &str| !(text[..at].ends_with("::") || word == "::error" && is_within_line(&text, at));
-    let find = |word: &'static str| text.match_indices(word).map(|(at, _)| at).find(|at| is_word(*at, word));
-    let at = ERROR_WORDS.into_iter().filter_map(find).min()?;
-    Some(memchr::memchr_iter(b'\n', &text.as_bytes()[..at]).count() as u64)
-}
-
-fn is_within_line(text: &str, at: usize) -> bool {
-    at > 0 && !text[..at].ends_with('\n')
-}
-
-/// Passes the log to `found`, some lines at a time, with the number of the first; that returns how much it has found so
-/// far. Returns the line after the last one that was read, and whether the log may have more.
+/// Passes the log to `found`, some lines at a time, with the number of the first; that returns whether it wants
+/// more. Returns the line after the last one that was read, and whether the log may have more.
 async fn scan(
     mut reader: LogReader,
     from: u64,
-    mut found: impl FnMut(u64, &str) -> usize + Send,
+    mut found: impl FnMut(u64, &str) -> bool + Send,
 ) -> Result<(u64, bool), ChunkError> {
     let (mut next, mut bytes) = (from, 0);
     loop {
@@ -144,10 +125,10 @@ async fn scan(
             let LogPart::Lines(lines) = part else { continue };
             next = lines.n;
             for segment in lines.runs()? {
-                let count = found(next, &plain(&segment.bytes));
+                let wants_more = found(next, &plain(&segment.bytes));
                 next += segment.count();
                 bytes += segment.weight();
-                if count >= FOUND_MAX || bytes >= SCAN_BYTES {
+                if !wants_more || bytes >= SCAN_BYTES {
                     return Ok((next, true));
                 }
             }
@@ -179,13 +160,5 @@ mod tests {
     #[test]
     fn escape_sequences_go_and_newlines_stay() {
         assert_eq!(plain(b"\x1b[1;31merror\x1b(B\x1b[m: x\n\x1b[\n\xff\x1b"), "error: x\n\n\u{fffd}");
-    }
-
-    #[test]
-    fn an_error_is_told_from_a_name_that_has_the_word() {
-        assert_eq!(first_error("Compiling thiserror\n0 errors\nuse std::error::Error;\n"), None);
-        for error in ["a.c:1: Error: x", "error[E0308]", "::error::no", "--- FAIL: TestX", "ValueError: x"] {
-            assert_eq!(first_error(&format!("fine\n{error}\nfatal: later\n")), Some(1), "{error}");
-        }
     }
 }

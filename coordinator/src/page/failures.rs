@@ -9,19 +9,14 @@ use serde::Serialize;
 
 use super::grid::label;
 use super::status::{Class, Status};
+use crate::api::excerpts::{ExcerptLine, LogExcerpt};
 use crate::api::find::FoundRun;
 use crate::api::{ApiError, ApiState};
-use crate::logs::event::LogEvent;
-use crate::logs::reader::LogReader;
-use crate::logs::scan::plain;
 use crate::results::{Member, RowState};
-use crate::store::log_rows::Selection;
 use crate::store::results::Rows;
 
 /// Kinds of failure that are shown. More usually have one cause.
 const SHOWN_MAX: usize = 10;
-const LAST_LINES: usize = 15;
-const LINE_CHARS_MAX: usize = 400;
 
 /// Failed steps that are looked at: each costs a read of its log.
 const STEPS_MAX: usize = 50;
@@ -44,31 +39,31 @@ pub(super) struct Failures {
 /// Equal failures.
 #[derive(Serialize)]
 struct Kind {
-    /// The name in the file.
-    base: String,
+    /// The name in the file, if they have the same.
+    base: Option<String>,
     status: Status,
-    lines: Vec<LastLine>,
+    /// That of the first.
+    #[serde(flatten)]
+    excerpt: LogExcerpt,
     count: u64,
     /// The first ones: name and label.
     named: Vec<(StepName, String)>,
 }
 
-#[derive(Clone, PartialEq, Eq, Hash, Serialize)]
-struct LastLine {
-    /// `None` for the note of a gap, and for a row.
-    n: Option<u64>,
-    text: String,
-}
-
-/// By name in the file, ending and text. Equal lines may have other numbers.
+/// By ending and text. Equal lines may have other numbers.
 #[derive(Default)]
-struct Kinds(IndexMap<(String, Status, Vec<String>), Kind>);
+struct Kinds(IndexMap<(Status, Vec<String>), Kind>);
 
 impl Kinds {
-    fn add(&mut self, base: &str, status: Status, lines: Vec<LastLine>, named: (StepName, String)) {
-        let same = (base.to_owned(), status.clone(), lines.iter().map(|line| line.text.clone()).collect());
-        let new = || Kind { base: base.to_owned(), status, lines, count: 0, named: Vec::new() };
-        let kind = self.0.entry(same).or_insert_with(new);
+    fn add(&mut self, base: &str, status: Status, excerpt: LogExcerpt, named: (StepName, String)) {
+        let texts = excerpt.lines.iter().skip_while(|line| excerpt.is_certain && line.n != excerpt.cause);
+        let texts = texts.map(|line| line.text.clone());
+        // With the line after it, where some tools say the place. Without that, other steps only seem equal.
+        let same = if excerpt.is_certain { texts.take(2).collect() } else { texts.chain([base.to_owned()]).collect() };
+        let key = (status.clone(), same);
+        let new = || Kind { base: Some(base.to_owned()), status, excerpt, count: 0, named: Vec::new() };
+        let kind = self.0.entry(key).or_insert_with(new);
+        kind.base.take_if(|first| first != base);
         kind.count += 1;
         kind.named.extend((kind.named.len() < NAMED_MAX).then_some(named));
     }
@@ -87,7 +82,8 @@ impl Failures {
         let (failed, mut kinds): (Vec<_>, _) = (steps.iter().filter(has_failed).collect(), Kinds::default());
         for step in failed.iter().take(STEPS_MAX) {
             let named = (step.step.clone(), label(&step.step).to_owned());
-            kinds.add(step.step.base(), Status::of_step(step), last_lines(state, found, step).await?, named);
+            let excerpt = state.excerpt(&found.store, found.summary.run, step).await?;
+            kinds.add(step.step.base(), Status::of_step(step), excerpt, named);
         }
         Ok(kinds.finish(failed.len() as u64))
     }
@@ -99,31 +95,17 @@ impl Failures {
             for row in member.read(Rows::ByNumber(Some(state)), None, ROWS_MAX).await? {
                 // What a row printed before the fleet failed is not the error.
                 let line = row.last_line.clone().filter(|_| state == RowState::Failed);
-                let lines = line.map(|text| LastLine { n: None, text }).into_iter().collect();
+                let lines = line.map(|text| ExcerptLine { n: None, text }).into_iter().collect();
                 let repeat = if member.rows.repeat > 1 { format!(" ({})", row.id.repeat) } else { String::new() };
-                kinds.add("", Status::of_row(&row), lines, (row.view.step, row.key + &repeat));
+                kinds.add(
+                    "",
+                    Status::of_row(&row),
+                    LogExcerpt { lines, ..LogExcerpt::default() },
+                    (row.view.step, row.key + &repeat),
+                );
             }
         }
         kinds.0.sort_by_cached_key(|_, kind| Reverse(kind.count));
         Ok(kinds.finish(counts.failed + counts.infra + counts.unscored))
     }
-}
-
-async fn last_lines(state: &ApiState, found: &FoundRun, step: &StepView) -> Result<Vec<LastLine>, ApiError> {
-    let Some(attempt) = step.attempts.last() else { return Ok(Vec::new()) };
-    let selection =
-        Selection { run: found.summary.run, execution: Some(step.execution), attempt: Some(attempt.attempt) };
-    let reader = LogReader::new(found.store.clone(), state.chunks.clone(), selection);
-    let lines =
-        reader.tail(LAST_LINES as u64).await?.next_lines().await?.into_iter().filter_map(|(_, event)| match event {
-            LogEvent::Line(line) => {
-                // Of a progress bar only the last state.
-                let text = plain(&line.data.0);
-                let text = text.trim_end_matches('\r').rsplit('\r').next().unwrap_or_default();
-                Some(LastLine { n: Some(line.n), text: text.chars().take(LINE_CHARS_MAX).collect() })
-            }
-            LogEvent::Gap { text, .. } => Some(LastLine { n: None, text }),
-            LogEvent::Partial(_) | LogEvent::End => None,
-        });
-    Ok(lines.take(LAST_LINES + 1).collect())
 }

@@ -41,13 +41,17 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
+use axum::handler::Handler as _;
+use axum::http::HeaderMap;
 use axum::middleware::{from_fn, from_fn_with_state, map_response};
+use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use longshore_pipeline::FILE_BYTES_MAX;
 
+use self::render::ErrorPage;
 use crate::api::forward::forward;
 use crate::api::repositories::events::START_BYTES_MAX;
-use crate::api::{ApiState, body_limit, origin};
+use crate::api::{ApiError, ApiState, body_limit, origin};
 
 /// A form may have three bytes for each of a pipeline's.
 const FORM_BYTES_MAX: usize = 4 * FILE_BYTES_MAX;
@@ -61,6 +65,7 @@ pub(crate) fn router(state: Arc<ApiState>) -> Router {
         .route("/runs/{run}/cancel", post(run::cancel))
         .route("/runs/{run}/retry", post(run::retry))
         .route("/runs/{run}/steps/{step}", get(step::show))
+        .route("/runs/{run}/steps/{step}/cancel", post(step::cancel))
         .route("/runs/{run}/matrices/{name}", get(matrix::show))
         .route(
             "/submit",
@@ -92,5 +97,12 @@ pub(crate) fn router(state: Arc<ApiState>) -> Router {
         .route("/openapi.json", get(reference::document))
         .route("/assets/{file}", get(assets::get));
     let pages = signed_in.merge(open).route_layer((map_response(origin::protect), from_fn(render::fill)));
-    pages.route("/badges/{name}", get(badge::show)).with_state(state)
+    let unknown = not_found.layer((map_response(origin::protect), from_fn(render::fill)));
+    pages.route("/badges/{name}", get(badge::show)).fallback(unknown).with_state(state)
+}
+
+/// A page for a browser, a problem for a program.
+async fn not_found(headers: HeaderMap) -> Response {
+    let error = ApiError::NotFound("page");
+    if render::wants_page(&headers) { ErrorPage::from(error).into_response() } else { error.into_response() }
 }

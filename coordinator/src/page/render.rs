@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use axum::Extension;
 use axum::extract::Request;
-use axum::http::header::{CACHE_CONTROL, HeaderValue, LOCATION};
+use axum::http::header::{ACCEPT, CACHE_CONTROL, HeaderMap, HeaderValue, LOCATION};
 use axum::middleware::Next;
 use axum::response::{Html, IntoResponse, Response};
 use jiff::Timestamp;
@@ -38,6 +38,7 @@ static TEMPLATES: LazyLock<Environment<'static>> = LazyLock::new(|| {
     all.add_filter("count", format::count);
     all.add_filter("number", format::number);
     all.add_filter("percent", format::percent);
+    all.add_filter("in_shell", in_shell);
     all.add_filter("encoded", encoded);
     all.add_filter("repository_id", id_of);
     all.add_filter("in_query", |text: &str| percent_encoded(text));
@@ -54,6 +55,7 @@ static TEMPLATES: LazyLock<Environment<'static>> = LazyLock::new(|| {
         "matrix.html",
         "grid.html",
         "step.html",
+        "definition.html",
         "repositories.html",
         "repository.html",
         "event.html",
@@ -130,6 +132,17 @@ pub(super) async fn fill(request: Request, next: Next) -> Response {
         Ok(html) => (response.status(), [(CACHE_CONTROL, "no-store")], Html(html)).into_response(),
         Err(error) => ApiError::Internal(format!("a page cannot be rendered: {error:#}")).into_response(),
     }
+}
+
+/// Whether a browser opens a page: no program asks, and no script.
+pub(super) fn wants_page(headers: &HeaderMap) -> bool {
+    headers.get(ACCEPT).is_some_and(|accept| accept.as_bytes().starts_with(b"text/html"))
+}
+
+/// A word of a command, in quotes if it needs them.
+fn in_shell(word: &str) -> String {
+    let is_plain = !word.is_empty() && word.chars().all(|c| c.is_alphanumeric() || "_-./:=,+@".contains(c));
+    if is_plain { word.to_owned() } else { format::shell_quoted(word) }
 }
 
 /// A text as one segment of a path, or as a value in a query.

@@ -32,6 +32,7 @@ const STRIP: usize = 12;
 #[derive(Default, Deserialize, Serialize)]
 #[serde(default)]
 pub(super) struct Filter {
+    search: String,
     name: String,
     state: String,
     tenant: String,
@@ -75,7 +76,12 @@ pub(super) async fn list(
     }
     let Query(filter) = filter?;
     let given = |text: &str| Some(text.trim().to_owned()).filter(|text| !text.is_empty());
-    let of_pipelines = || Wanted { name: given(&filter.name), label: given(&filter.label), ..Wanted::default() };
+    let of_pipelines = || Wanted {
+        search: given(&filter.search),
+        name: given(&filter.name),
+        label: given(&filter.label),
+        ..Wanted::default()
+    };
     let phase = RunPhase::VARIANTS.iter().copied().find(|phase| phase.word() == filter.state);
     let listed = state.runs(&caller, Wanted { state: phase, cursor: given(&filter.cursor), ..of_pipelines() }).await?;
     let recent = state.runs(&caller, Wanted { limit: Some(RECENT), ..of_pipelines() }).await?.runs;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Form;
 use axum::extract::rejection::{FormRejection, QueryRejection};
 use axum::extract::{FromRequest as _, Query, Request, State};
-use axum::http::header::{ACCEPT, ORIGIN, SET_COOKIE};
+use axum::http::header::{ORIGIN, SET_COOKIE};
 use axum::http::request::Parts;
 use axum::http::{Extensions, HeaderMap, StatusCode};
 use axum::middleware::Next;
@@ -58,7 +58,7 @@ pub(super) async fn require(State(state): State<Arc<ApiState>>, request: Request
 
 /// For somebody whose rights are old. Only a browser that opens a page may follow us there: no form, and no script.
 async fn forge_to_ask_again(state: &ApiState, request: &Parts) -> Result<Option<String>, ApiError> {
-    let opens_page = request.headers.get(ACCEPT).is_some_and(|accept| accept.as_bytes().starts_with(b"text/html"));
+    let opens_page = super::render::wants_page(&request.headers);
     let Some(secret) = session_cookie(&request.headers).filter(|_| opens_page && request.method.is_safe()) else {
         return Ok(None);
     };

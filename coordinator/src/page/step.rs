@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
+use axum::response::{IntoResponse as _, Redirect};
 use longshore_core::journal::Millis;
 use longshore_core::view::{RowView, RunSummary, StepView};
 use longshore_pipeline::RowId;
@@ -14,15 +15,16 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::history::earlier;
-use super::render::{Answer, page};
+use super::render::{Answer, encoded, page};
 use super::rows;
 use super::status::Status;
 use super::summaries::Summaries;
 use super::table::Asked;
 use super::usual::{command_ms, is_flaky, is_slow, usual_ms};
+use crate::accounts::Scope;
 use crate::api::auth::Caller;
 use crate::api::find::FoundRun;
-use crate::api::steps::step_of;
+use crate::api::steps::{StepDefinition, step_of};
 use crate::api::{ApiError, ApiState};
 use crate::results::{Member, text_of};
 use crate::store::results::Rows;
@@ -60,6 +62,7 @@ pub(super) async fn show(
         return rows::show(&state, &caller, &found, (member, &step), asked?.0).await;
     }
     let row = row_of(&found, &name).await?;
+    let definition = StepDefinition::of(&found, &caller, &name).await?;
     let (step, why) = state.explain(&found, name).await?;
     let (done, summary) = (found.done || found.summary.interrupted, found.summary);
     let earlier = match &row {
@@ -91,6 +94,8 @@ pub(super) async fn show(
         "step": step,
         "status": Status::of_step(&step),
         "row": row,
+        "definition": definition,
+        "is_own": found.is_own,
         "why": why,
         "observed": step.attempts.last().and_then(|last| last.observed.as_ref()).map(|it| it.lists()).unwrap_or_default(),
         "summaries": summaries,
@@ -100,6 +105,17 @@ pub(super) async fn show(
         "history": history.collect::<Vec<_>>(),
     });
     Ok(page("step.html", Some(&caller), &shown))
+}
+
+pub(super) async fn cancel(
+    State(state): State<Arc<ApiState>>,
+    Extension(caller): Extension<Caller>,
+    path: Result<Path<(RunId, String)>, PathRejection>,
+) -> Answer {
+    caller.require(Scope::Cancel)?;
+    let Path((run, step)) = path?;
+    state.cancel_steps(&caller, run, &step).await?;
+    Ok(Redirect::to(&format!("/runs/{run}/steps/{}", encoded(&step))).into_response())
 }
 
 /// `None` unless it is the name of a row.

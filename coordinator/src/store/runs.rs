@@ -16,6 +16,8 @@ pub struct RunFilter {
     pub tenant: Option<String>,
     /// Those of this name.
     pub name: Option<String>,
+    /// Those that have this in their name, their id, their branch, their tag or their commit, in either case of A to Z.
+    pub search: Option<String>,
     /// Those in this state.
     pub state: Option<RunPhase>,
     /// Those with all of these labels, each `key=value`.
@@ -25,11 +27,18 @@ pub struct RunFilter {
 }
 
 impl RunFilter {
+    pub(super) const SEARCHED_LABELS: [&str; 3] = ["branch", "tag", "commit"];
+
     /// What [`Store::list_runs`](super::Store::list_runs) asks the database.
     pub(crate) fn matches(&self, run: &RunSummary) -> bool {
-        let Self { tenant, name, state, labels, before } = self;
+        let Self { tenant, name, search, state, labels, before } = self;
+        let has = |part: String| {
+            let labels = Self::SEARCHED_LABELS.iter().filter_map(|key| run.labels.get(*key));
+            labels.chain([&run.name, &run.run.to_string()]).any(|text| text.to_ascii_lowercase().contains(&part))
+        };
         tenant.as_ref().is_none_or(|tenant| *tenant == run.tenant)
             && name.as_ref().is_none_or(|name| *name == run.name)
+            && search.as_deref().map(str::to_ascii_lowercase).is_none_or(has)
             && state.is_none_or(|state| state == RunPhase::of(run))
             && labels.iter().all(|label| run.label_texts().any(|text| text == *label))
             && before.is_none_or(|before| Cursor::at(run) < before)

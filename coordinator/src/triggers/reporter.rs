@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use tokio::time::{sleep_until, timeout};
+use longshore_core::view::StepView;
+use longshore_protocol::{Outcome, RunId};
+use tokio::time::{sleep, sleep_until, timeout};
 
 use super::problem::{Problem, Retries};
 use super::refs::short;
@@ -19,6 +21,13 @@ const AT_ONCE: u32 = 100;
 
 /// When so many commits have failed in one round, it is not their fault.
 const FAILED_COMMITS_MAX: usize = 10;
+
+/// Failed steps whose logs a check quotes. More usually have one cause.
+const FAILURES_MAX: usize = 3;
+
+/// How long a check waits for the end of such a log: that usually takes a moment.
+const LOG_LOOKS: u32 = 50;
+const LOG_INTERVAL: Duration = Duration::from_millis(100);
 
 /// More than a check has room for.
 const SUMMARIES_BYTES_MAX: usize = 64 * 1024;
@@ -93,13 +102,26 @@ impl Reporter<'_> {
         Ok(self.api.save(changes).await?)
     }
 
-    /// What the steps of a status have written, as Markdown. A status is not held up for them.
+    /// Why the steps of a status have failed, then what they have written, as Markdown.
     async fn summaries(&self, status: &Status) -> String {
         let mut text = String::new();
         let run = status.run.filter(|_| self.forge.shows_summaries() && status.state != State::Running);
         let Some(run) = run else { return text };
         let steps = self.api.store.run(run).await.ok().flatten().map(|state| state.view.steps).unwrap_or_default();
-        for step in steps.iter().filter(|step| status.step.as_ref().is_none_or(|only| *only == step.step)) {
+        let steps = steps.iter().filter(|step| status.step.as_ref().is_none_or(|only| *only == step.step));
+        let has_failed = |step: &&StepView| step.outcome.as_ref().is_some_and(Outcome::is_users_failure);
+        for step in steps.clone().filter(has_failed).take(FAILURES_MAX) {
+            let lines = self
+                .api
+                .excerpt(&self.api.store, run, &self.with_whole_log(run, step.clone()).await)
+                .await
+                .unwrap_or_default()
+                .lines;
+            let _ = writeln!(text, "### `{}` failed\n", step.step.as_str().replace('`', "'"));
+            // No text can end an indented block.
+            text.extend(lines.iter().flat_map(|line| ["    ", &line.text, "\n"]).chain(["\n"]));
+        }
+        for step in steps {
             if text.len() < SUMMARIES_BYTES_MAX
                 && let Ok(Some(summary)) = self.api.summary_of(step).await
             {
@@ -107,5 +129,17 @@ impl Reporter<'_> {
             }
         }
         text
+    }
+
+    /// A step settles before its last output has arrived (P14), and nothing announces that here.
+    async fn with_whole_log(&self, run: RunId, mut step: StepView) -> StepView {
+        for _ in 0..LOG_LOOKS {
+            if step.attempts.last().is_none_or(|attempt| attempt.log_closed) {
+                break;
+            }
+            sleep(LOG_INTERVAL).await;
+            step = self.api.store.step(run, &step.step).await.ok().flatten().unwrap_or(step);
+        }
+        step
     }
 }

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt as _};
 use longshore_coordinator::accounts::TokenInfo;
 use longshore_coordinator::api::types::{
-    AuditList, ListedSnapshot, NewToken, RetryRequest, RunList, SecretInfo, SecretList, SnapshotList, StepList,
-    SubmitRequest, TokenList, TokenRequest, WorkerList,
+    AuditList, ListedSnapshot, LogExcerpt, NewToken, RetryRequest, RunList, SecretInfo, SecretList, SnapshotList,
+    StepList, SubmitRequest, TokenList, TokenRequest, WorkerList,
 };
 use longshore_coordinator::retention::Garbage;
 use longshore_core::journal::NotPassed;
@@ -101,6 +101,11 @@ impl Client {
     /// One step of a run, or one of its rows.
     pub(crate) async fn step(&self, run: RunId, step: &StepName) -> Result<StepView, ClientError> {
         self.get(format!("/v1/runs/{run}/steps/{}", path_segment(step.as_str())?)).await
+    }
+
+    /// The first error and the last lines of a step's log.
+    pub(crate) async fn excerpt(&self, run: RunId, step: &StepName) -> Result<LogExcerpt, ClientError> {
+        self.get(format!("/v1/runs/{run}/steps/{}/log/excerpt", path_segment(step.as_str())?)).await
     }
 
     /// Cancels a run. Does nothing to a settled one.

@@ -1,7 +1,9 @@
-//! The last lines of a failed step's log.
+//! The last lines of a failed step's log, and its first error.
 
 use std::time::Duration;
 
+use longshore_coordinator::api::types::LogExcerpt;
+use longshore_coordinator::format::count;
 use longshore_protocol::{RunId, StepName};
 
 use crate::client::logs::LogItem;
@@ -22,6 +24,23 @@ pub(super) async fn log_tail(client: &Client, run: RunId, step: &StepName) -> Op
     let timed_out = |_| Err(ClientError::BadResponse { reason: "it took too long".to_owned() });
     let read = tokio::time::timeout(TIMEOUT, read(client, run, step)).await.unwrap_or_else(timed_out);
     read.inspect_err(|error| tracing::info!(%step, %error, "cannot read a log")).ok()
+}
+
+/// What to print before the last [`TAIL_LINES`]: the first error with its context, unless they have it. Older
+/// coordinators do not know it.
+pub(crate) async fn cause_lines(client: &Client, run: RunId, step: &StepName) -> Vec<String> {
+    let Ok(Ok(LogExcerpt { cause: Some(cause), lines, .. })) =
+        tokio::time::timeout(TIMEOUT, client.excerpt(run, step)).await
+    else {
+        return Vec::new();
+    };
+    let last = lines.iter().rev().find_map(|line| line.n).unwrap_or(0);
+    let before_tail = last.saturating_sub(TAIL_LINES as u64);
+    let context = lines.iter().take_while(|line| cause <= before_tail && line.n.is_some_and(|n| n <= before_tail));
+    let mut texts: Vec<_> = context.clone().map(|line| sanitize(line.text.as_bytes(), false)).collect();
+    let left_out = context.last().and_then(|line| line.n).map(|end| before_tail - end).filter(|count| *count > 0);
+    texts.extend(left_out.map(|lines| format!("… {} more", count(lines))));
+    texts
 }
 
 async fn read(client: &Client, run: RunId, step: &StepName) -> Result<Vec<String>, ClientError> {

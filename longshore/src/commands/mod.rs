@@ -12,7 +12,7 @@ mod drain;
 mod gc;
 mod get;
 mod health;
-mod log_tail;
+pub(crate) mod log_tail;
 mod logs;
 mod ls;
 mod pin;

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use longshore_coordinator::repositories::labels::REPOSITORY;
 use longshore_core::view::{AttemptView, RunView, StepView};
 
-use super::log_tail::{NOT_READABLE, log_tail};
+use super::log_tail::{NOT_READABLE, cause_lines, log_tail};
 use crate::cli::{Output, ShowArgs};
 use crate::client::Client;
 use crate::failure::Failure;
@@ -41,12 +41,15 @@ pub(super) async fn run(args: &ShowArgs, output: Output) -> Result<u8, Failure> 
     Ok(0)
 }
 
-/// Promise 5: prints the end of each failed step's log.
+/// Promise 5: prints the first error and the end of each failed step's log.
 async fn print_failures(client: &Client, run: &RunView, style: Style) -> Result<(), Failure> {
     for (view @ StepView { step, .. }, outcome) in failed_steps(run) {
         let tail = if has_log(view) { log_tail(client, run.summary.run, step).await } else { Some(Vec::new()) };
-        let tail = tail.unwrap_or_else(|| vec![NOT_READABLE.to_owned()]);
-        screen::print(failure(step, outcome, &tail, style).as_bytes())?;
+        let lines = match tail {
+            Some(tail) => [cause_lines(client, run.summary.run, step).await, tail].concat(),
+            None => vec![NOT_READABLE.to_owned()],
+        };
+        screen::print(failure(step, outcome, &lines, style).as_bytes())?;
     }
     Ok(())
 }

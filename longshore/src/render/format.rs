@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-pub(crate) use longshore_coordinator::format::{bytes, count as number, duration, percent};
+pub(crate) use longshore_coordinator::format::{bytes, count as number, duration, percent, shell_quoted};
 
 /// `1 step`, `3 steps`.
 pub(crate) fn counted(count: u64, noun: &str) -> String {
@@ -12,11 +12,6 @@ pub(crate) fn counted(count: u64, noun: &str) -> String {
 /// `1 row`, `12,000 rows`.
 pub(crate) fn counted_rows(count: u64) -> String {
     format!("{} row{}", number(count), if count == 1 { "" } else { "s" })
-}
-
-/// Quotes a step's name for a shell: it may hold spaces, or the brackets of a matrix step.
-pub(crate) fn shell_quoted(name: &str) -> String {
-    format!("'{}'", name.replace('\'', r"'\''"))
 }
 
 /// `2026-05-04 17:30:12` in the local time zone.

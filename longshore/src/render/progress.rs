@@ -57,6 +57,9 @@ struct EarlyOutput {
     partials: Vec<PartialLine>,
 }
 
+/// The lines to print before the last ones of each failed step.
+type Causes = std::collections::BTreeMap<StepName, Vec<String>>;
+
 impl Progress {
     pub(crate) fn new(style: Style, baseline: Option<RunView>) -> Self {
         Self {
@@ -98,7 +101,7 @@ impl Progress {
     }
 
     /// Prints the end of each failed log, the steps and their rows as tables, and the outcome as the last line.
-    pub(crate) fn finish(&mut self) -> io::Result<()> {
+    pub(crate) fn finish(&mut self, causes: &Causes) -> io::Result<()> {
         let mut out = Vec::new();
         self.log_ended = true;
         self.push_early(&mut out);
@@ -109,7 +112,8 @@ impl Progress {
         }
         self.output.printer.begin_line(&mut out);
         if let Some(run) = &self.run {
-            let (failures, table, end) = (self.failures(run), steps_table(run, self.style), last_line(run, self.style));
+            let (failures, table, end) =
+                (self.failures(run, causes), steps_table(run, self.style), last_line(run, self.style));
             let (rows, next) = (rows_table(run, self.style), next_commands(run, self.style));
             out.extend(format!("{failures}\n{table}{rows}{next}{end}").into_bytes());
         }
@@ -260,10 +264,15 @@ impl Progress {
         }
     }
 
-    fn failures(&self, run: &RunView) -> String {
+    fn failures(&self, run: &RunView, causes: &Causes) -> String {
         let text = failed_steps(run).map(|(view, outcome)| {
             let step = &view.step;
-            let text = failure(step, outcome, self.output.tail(step), self.style);
+            let text = failure(
+                step,
+                outcome,
+                causes.get(step).into_iter().flatten().chain(self.output.tail(step)),
+                self.style,
+            );
             if !has_log(view) {
                 return text;
             }

@@ -236,7 +236,7 @@ fn a_failed_step_repeats_the_end_of_its_log() {
     let lines = (0..20).map(|n| line("test", &format!("line {n}"))).collect();
     printed(&mut progress, lines);
     printed(&mut progress, vec![changed(settled("test", Outcome::Failed { exit: 2 }, 150))]);
-    let text = progress.failures(progress.run().unwrap());
+    let text = progress.failures(progress.run().unwrap(), &Causes::new());
     let expected_tail = (10..20).map(|n| format!("    line {n}")).collect::<Vec<_>>().join("\n");
     assert_eq!(text, format!("\n✗ test: failed{{2}}\n{expected_tail}\n  full log: longshore logs {RUN} 'test'\n"));
 }

@@ -14,8 +14,8 @@ use crate::store::{StoreError, count, from_json, sql};
 impl SqlStore {
     /// Without a name, a state and a label it also reads the files of older formats, which nobody migrates.
     pub(super) async fn list_runs(&self, filter: &RunFilter, limit: u32) -> Result<Vec<RunSummary>, StoreError> {
-        let RunFilter { tenant, name, state, labels, before } = filter;
-        if [tenant, name].into_iter().flatten().chain(labels).any(|text| text.contains('\0')) {
+        let RunFilter { tenant, name, search, state, labels, before } = filter;
+        if [tenant, name, search].into_iter().flatten().chain(labels).any(|text| text.contains('\0')) {
             return Ok(Vec::new()); // Postgres rejects such a text
         }
         let mut query = QueryBuilder::<Db>::new("SELECT summary FROM runs WHERE TRUE");
@@ -24,6 +24,20 @@ impl SqlStore {
         }
         if let Some(name) = name {
             query.push(" AND name = ").push_bind(name.clone());
+        }
+        if let Some(search) = search {
+            let part =
+                format!("%{}%", search.to_ascii_lowercase().replace('!', "!!").replace('%', "!%").replace('_', "!_"));
+            let like = |query: &mut QueryBuilder<Db>, before: &str, column: &str, start: String| {
+                query.push(format!("{before} lower({column}) LIKE ")).push_bind(start + &part).push(" ESCAPE '!'");
+            };
+            like(&mut query, " AND (", "name", String::new());
+            like(&mut query, " OR", "run", String::new());
+            query.push(" OR run IN (SELECT run FROM labels WHERE FALSE");
+            for key in RunFilter::SEARCHED_LABELS {
+                like(&mut query, " OR", "label", format!("{key}="));
+            }
+            query.push("))");
         }
         if let Some(state) = state {
             query.push(" AND state = ").push_bind(state.word());
