@@ -16,12 +16,11 @@ short() {
     cat <<'END'
 - lint             lint
 - test             test
-1 dashboards       test-dashboards
+1 forge-short      test-forge ROWS=short
 1 web              test-web
 2 platforms-short  test-platforms ROWS=short
 2 fleet-short      test-fleet ROWS=short
 3 security         test-security
-4 forge-short      test-forge ROWS=short
 END
 }
 
@@ -103,7 +102,7 @@ interrupt() {
 # Mostly downloads, which need not wait for their suites. If one fails, its suite tries again and says so.
 install_ahead() {
     local profile
-    for profile in test charts sandboxes dashboards web forge fleet; do scripts/setup.sh "$profile"; done
+    for profile in test charts sandboxes web forge fleet; do scripts/setup.sh "$profile"; done
     scripts/base-image.sh debian-cc-files
     scripts/debian-root.sh trixie true
 }
