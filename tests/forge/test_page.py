@@ -60,7 +60,7 @@ def test_people_see_and_retry_what_their_rights_allow(gitea, fleet, app, sign_in
     expect(page.get_by_text("<i>Break</i> it")).to_be_visible()
     expect(page.get_by_role("button", name="Retry")).to_have_count(0)
     page.get_by_role("link", name="s", exact=True).first.click()
-    expect(page.get_by_text("it broke")).to_be_visible()
+    expect(page.get_by_text("it broke", exact=True)).to_be_visible()
     for method, where, status in [
         ("POST", f"{path}/retry", 403),
         ("POST", f"/v1{path}/cancel", 403),

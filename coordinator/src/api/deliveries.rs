@@ -1,6 +1,5 @@
 //! The webhook of a repository: a delivery is verified, stored and answered. Its [watcher](crate::triggers) works on it.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -9,7 +8,6 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use longshore_core::journal::Millis;
 use longshore_protocol::process::{ordered_id, wall_ms};
-use parking_lot::Mutex;
 
 use super::body_limit;
 use super::error::ApiError;
@@ -21,13 +19,6 @@ use crate::store::documents::{Document, Kind};
 
 /// For so long a replay is named. A later one finds nothing new either.
 const SEEN_MS: Millis = 7 * 24 * 60 * 60 * 1000;
-
-/// Anybody can be refused, so that is noted only once in this time.
-const NOTE_INTERVAL_MS: Millis = 10_000;
-
-/// When a refusal was last noted, by repository and topic.
-#[derive(Default)]
-pub(crate) struct Refusals(Mutex<HashMap<(String, Topic), Millis>>);
 
 /// 202 if it is stored, 200 if there is nothing to do.
 pub(super) async fn receive(
@@ -79,14 +70,8 @@ const CATCH_UP: &str = "the next comparison of refs finds its commit";
 
 impl ApiState {
     async fn note(&self, repository: &str, topic: Topic, message: &str) {
-        let now = wall_ms();
-        {
-            let mut all = self.refusals.0.lock();
-            all.retain(|_, noted| now < *noted + NOTE_INTERVAL_MS);
-            if all.contains_key(&(repository.to_owned(), topic)) {
-                return;
-            }
-            all.insert((repository.to_owned(), topic), now);
+        if !self.refusals.is_news(repository, topic) {
+            return;
         }
         if let Err(error) = self.save(topic.note(repository, Some(message))).await {
             tracing::debug!(%error, "cannot note a delivery that was refused");

@@ -19,7 +19,7 @@ mod debug;
 mod deliveries;
 mod error;
 mod events;
-pub(crate) mod excerpts;
+mod excerpts;
 pub(crate) mod find;
 pub(crate) mod forward;
 pub(crate) mod forwarder;

@@ -11,11 +11,11 @@ use longshore_protocol::{BlobHash, RunId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use super::excerpts::{ExcerptLine, LogExcerpt};
 pub use super::repositories::types::*;
 pub use super::steps::StepDefinition;
 use crate::accounts::{AuditEntry, Scope, TokenInfo};
 pub use crate::logs::event::{LogEvent, LogLine, Missing, PartialLine};
+pub use crate::logs::excerpt::{ExcerptLine, LogExcerpt};
 pub use crate::logs::scan::{LogMark, LogMatches, LogOutline};
 use crate::repositories::SecretRule;
 use crate::retention::KeptSnapshot;

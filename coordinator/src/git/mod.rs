@@ -2,11 +2,12 @@
 //!
 //! * an [`address`] says where a repository is, and which others are on the same forge;
 //! * a [`mirror`] has its commits, and answers questions about them;
-//! * a [`tree`] has the files of one commit, with its [`submodules`];
+//! * a [`tree`] has the [`files`] of one commit, with its [`submodules`];
 //! * [`command`] runs `git`, without anybody's settings and within limits.
 
 mod address;
 mod command;
+mod files;
 mod mirror;
 mod submodules;
 mod tree;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use super::command::{GitError, Remote};
+use super::files::{Link, Size, write_files};
 use super::mirror::Mirror;
-use super::tree::{Link, Size, write_files};
 
 /// With those of submodules. Each is a fetch, and they may name each other.
 const SUBMODULES_MAX: usize = 100;

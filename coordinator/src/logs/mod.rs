@@ -6,11 +6,13 @@
 //! * [`chunks`] seals the open end into chunks of about 1 MiB, so that any line of a million opens at once;
 //! * [`reader`] reads by line number, from the end, or from where a client was;
 //! * [`event`] and [`parts`] what readers get: line by line, or many packed lines at a time;
-//! * [`text`] logs as people read them; [`scan`] searches one, and finds its groups and its [`cause`].
+//! * [`text`] logs as people read them; [`scan`] searches one, and finds its groups and its [`cause`];
+//! * [`excerpt`] the cause with the last lines.
 
 pub mod cause;
 pub mod chunks;
 pub mod event;
+pub mod excerpt;
 pub mod open_logs;
 pub mod parts;
 pub mod reader;

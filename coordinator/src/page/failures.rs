@@ -9,9 +9,9 @@ use serde::Serialize;
 
 use super::grid::label;
 use super::status::{Class, Status};
-use crate::api::excerpts::{ExcerptLine, LogExcerpt};
 use crate::api::find::FoundRun;
 use crate::api::{ApiError, ApiState};
+use crate::logs::excerpt::{ExcerptLine, LogExcerpt};
 use crate::results::{Member, RowState};
 use crate::store::results::Rows;
 

@@ -18,6 +18,7 @@ mod trigger;
 
 use std::path::PathBuf;
 
+pub(crate) use self::note::Refusals;
 pub use self::note::{Note, Topic};
 pub use self::record::{Access, ForgeKind, Overview, PipelineInfo, Repository, Timer};
 pub(crate) use self::record::{Credentials, StoredRepository, Tip, id_of, tenant_of_repository};

@@ -1,7 +1,10 @@
 //! What went wrong with a repository, for its page and for `longshore doctor`. Each topic has only its last note.
 
+use std::collections::HashMap;
+
 use longshore_core::journal::Millis;
 use longshore_protocol::process::wall_ms;
+use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -73,5 +76,22 @@ impl Note {
     /// The store removes documents only some time after their end.
     pub(crate) fn is_current(&self, now: Millis) -> bool {
         self.lasts || now < self.at_ms + SHOWN_MS
+    }
+}
+
+/// Anybody can be refused, so that is noted only once in this time.
+const NOTE_INTERVAL_MS: Millis = 10_000;
+
+/// When a refusal was last noted, by repository and topic.
+#[derive(Default)]
+pub(crate) struct Refusals(Mutex<HashMap<(String, Topic), Millis>>);
+
+impl Refusals {
+    /// Whether one is to be noted now. Then the next ones are not.
+    pub(crate) fn is_news(&self, repository: &str, topic: Topic) -> bool {
+        let (now, mut all) = (wall_ms(), self.0.lock());
+        all.retain(|_, noted| now < *noted + NOTE_INTERVAL_MS);
+        let key = (repository.to_owned(), topic);
+        !all.contains_key(&key) && all.insert(key, now).is_none()
     }
 }
