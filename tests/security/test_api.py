@@ -208,12 +208,15 @@ def test_too_large_a_request_is_refused_at_once(longshore, record_property):
     (longshore.home / "body").write_bytes(bytes(100_000_000))
     paths, slowest = longshore.api("GET", "/openapi.json", "").json()["paths"], 0
     routes = [(method, path) for path in paths for method, about in paths[path].items() if "requestBody" in about]
-    names = dict.fromkeys(["run", "session"], "01a2c186-11ad-749c-89a7-928b9641c0ef") | {"hash": "0" * 64}
+    # That one reads no body for an unknown repository. `make test-forge` sends it a large one.
+    routes.remove(("post", "/v1/repositories/{id}/deliveries"))
+    names = dict.fromkeys(["run", "session", "id"], "01a2c186-11ad-749c-89a7-928b9641c0ef") | {"hash": "0" * 64}
     for method, path in [*routes, ("post", "/submit"), ("post", "/sign-in")]:
         curl = ["curl", "-s", "-X", method.upper(), "-T", "body", "--oauth2-bearer", ADMIN, "-w", "%{http_code}"]
         # A blob may have 4 GiB, so this one says that it has more.
         curl += ["-H", f"Content-Length: {5 << 30}"] if "/blobs/" in path else []
         url, began = longshore.url + path.format(**names, step="s", name="N", worker="w"), time.monotonic()
+        url += "?branch=main" if "/v2/secrets/" in path else ""
         answer = subprocess.run([*curl, url], cwd=longshore.home, capture_output=True, text=True, check=False).stdout
         slowest = max(slowest, time.monotonic() - began)
         assert answer.endswith("413") and " bytes" in answer, (path, answer)

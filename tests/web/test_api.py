@@ -43,6 +43,7 @@ def test_every_route_refuses_a_missing_foreign_or_too_weak_token(fleet):
     only = {scope: fleet.new_token(scope) for scope in SCOPES}
     foreign = fleet.new_token(",".join(SCOPES), "other")
     values = {"run": run, "step": "a", "hash": "0" * 64, "name": "N", "id": "00", "worker": "w", "session": run}
+    values["event"] = run
     unguarded = []
     for template, methods in fleet.api("GET", "/openapi.json").json()["paths"].items():
         for method, operation in methods.items():
@@ -59,7 +60,7 @@ def test_every_route_refuses_a_missing_foreign_or_too_weak_token(fleet):
                 assert answer.status_code == status, (method, path, answer.text)
                 assert answer.headers["Content-Type"] == "application/problem+json"
                 assert method == "head" or answer.json()["detail"] == answer.json()["error"]["message"]
-    assert unguarded == ["/healthz", "/readyz"]
+    assert unguarded == ["/v1/repositories/00/deliveries", "/healthz", "/readyz"]
     assert fleet.api("GET", "/v1/runs?tenant=default", foreign).status_code == 403
     assert fleet.api("GET", "/v1/runs", "of-file").ok
     assert fleet.api("PUT", "/v1/secrets/N?tenant=other", data="not for the admin's tenant").status_code == 400
