@@ -24,7 +24,7 @@ stop() {
 # base_image KIND NAME: under the one tag of NAME in our files.
 base_image() {
     local tag
-    tag=$(sed -nE "s,^(ARG BASE=| +image: )($2[^ ]*).*,\2,p" Dockerfile compose.yaml)
+    tag=$(sed -nE "s,^(FROM |ARG BASE=| +image: )($2[^ ]*).*,\2,p" Dockerfile compose.yaml)
     DOCKER_HOST=unix://$dir/d.sock "$root/scripts/base-image.sh" "$1" "$tag"
 }
 
