@@ -1,11 +1,11 @@
 """The pages of repositories in Chromium, for people who sign in with Gitea and for strangers."""
 
 import json
-import os
 
 import pytest
 from fleet import pipeline
 from gitea import PASSWORD, Repository, until
+from pictures import picture
 from playwright.sync_api import expect
 
 CI = ".longshore/ci.yaml"
@@ -29,16 +29,6 @@ def sign_in(gitea, fleet, app, new_page):
         return page
 
     return as_user
-
-
-def picture(page, name):
-    """With SCREENSHOTS=DIR. In any case the page must fit a phone."""
-    for look, scheme, width in [("phone", "light", 390), ("dark", "dark", 1200), ("light", "light", 1200)]:
-        page.emulate_media(color_scheme=scheme)
-        page.set_viewport_size({"width": width, "height": 800})
-        if directory := os.environ.get("SCREENSHOTS"):
-            page.screenshot(path=f"{directory}/{name}-{look}.png", full_page=True)
-        assert page.evaluate("() => document.documentElement.scrollWidth") <= width
 
 
 def status_of(page, method, path):

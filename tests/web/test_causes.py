@@ -5,7 +5,8 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from conftest import BUSYBOX, picture, pipeline
+from conftest import BUSYBOX, pipeline
+from pictures import picture
 from playwright.sync_api import expect
 
 CAUSES = {

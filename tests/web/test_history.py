@@ -7,7 +7,8 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from conftest import Longshore, picture, pipeline, until
+from conftest import Longshore, pipeline, until
+from pictures import picture
 from playwright.sync_api import expect
 
 FIXTURES = Path(__file__).parents[2] / "longshore/tests"

@@ -2,7 +2,8 @@
 
 import re
 
-from conftest import BUSYBOX, picture, pipeline
+from conftest import BUSYBOX, pipeline
+from pictures import picture
 from playwright.sync_api import expect
 
 MARKUP = "<img src=x onerror=alert(1)>"

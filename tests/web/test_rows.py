@@ -9,7 +9,8 @@ import re
 import xml.etree.ElementTree as ET
 
 import pytest
-from conftest import picture, pipeline
+from conftest import pipeline
+from pictures import picture
 from playwright.sync_api import expect
 
 # The pictures show the size of a real evaluation.
