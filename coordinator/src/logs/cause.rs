@@ -140,13 +140,17 @@ mod tests {
     fn a_tools_own_error_wins_over_a_word_and_a_name_is_none() {
         let names = "Compiling thiserror\n0 errors\nuse std::error::Error;\nuse thiserror::Error;\na.c:1:2: warning: x\n  ● Console\n";
         assert_eq!(cause(&[names]), None);
-        for likely in ["ValueError: x", "fatal: no", "[ERROR] x", "sh: mkae: not found\r", "not ok 3"] {
+        for likely in
+            ["a.c:1: Error: x", "ValueError: x", "fatal: no", "[ERROR] x", "sh: mkae: not found\r", "not ok 3"]
+        {
             assert_eq!(cause(&[&format!("fine\n{likely}\nerror: later\n")]).unwrap().line, 2, "{likely}");
         }
         for certain in [
             "./main.go:12:2: undefined: foo",
             "src/a.ts(3,7): error TS2322: x",
             "src/a.ts:3:7 - error TS2322: x",
+            "error[E0308]",
+            "--- FAIL: TestX",
             "    --- FAIL: TestX/a (0.00s)",
             "error: expected `;`\n --> src/a.rs:1:1",
             "thread 'a' (7) panicked at src/a.rs:1:1:",
