@@ -76,7 +76,7 @@ test-sim: ## 100,000 random schedules of faults in the simulator; SEED=n shows o
 test-released: ## the workers, clients and stored state of all releases with today's program
 	@scripts/test-released.sh
 
-bench: ## compares Longshore with Celery, BuildKit, SWE-ReX and docker; ROWS=chain10,idle RUNS=5
+bench: ## compares Longshore with Celery, BuildKit, SWE-ReX and docker; ROWS=chain10,idle RUNS=5, or ROWS=rest to continue
 	@scripts/bench.sh $(if $(ROWS),--rows $(ROWS)) $(if $(RUNS),--runs $(RUNS))
 
 lint: ## rustfmt, clippy, cargo-deny, shellcheck, Biome, Ruff and mypy, as in CI

@@ -4,6 +4,7 @@
 # of them for the rows `core`, `scale` and `million`. Other work on the machine changes the results.
 #
 #   bench.sh [--rows NAME,...] [--runs N]
+#   bench.sh --rows rest [--runs N]     continues the last run of all rows
 #   bench.sh --list
 #
 # The rows run as root in a new network namespace, so the clients reach only its loopback.
@@ -41,7 +42,7 @@ make_venv() {
 # Builds the simulator, which only the row `scale` needs, separately: its features must not be in the measured binary.
 build() {
     in_group cargo build --profile dist --locked -p longshore -p longshore-tests --bin longshore --bin longshore-bench
-    [[ " $* " == *' --rows '* && "$*" != *scale* ]] || in_group cargo build --profile dist --locked -p longshore-sim
+    [[ " $* " == *' --rows '* && ! "$*" =~ scale|rest ]] || in_group cargo build --profile dist --locked -p longshore-sim
 }
 
 # inside ARGUMENTS...: within the namespace.

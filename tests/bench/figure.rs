@@ -1,6 +1,6 @@
 //! The figures of the report: what each is, its goal, and its result.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::options::RUNS_MIN;
 
@@ -58,7 +58,7 @@ impl Goal {
 }
 
 /// A run of Longshore and the run of the baseline after it.
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 pub(crate) struct Pair {
     pub(crate) value: f64,
     pub(crate) baseline: f64,

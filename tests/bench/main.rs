@@ -1,6 +1,7 @@
 //! `make bench`: compares Longshore with what people use today, on this machine, in one run.
 //!
 //! * [`rows`] are the measurements. [`measure`] alternates runs of Longshore with runs of a baseline.
+//!   [`kept`] has the finished ones, so that a run of hours can be continued.
 //! * [`figure`] has each result and its goal. [`report`] writes `target/bench/report.json`, a table and
 //!   `docs/reference/benchmarks.md`. [`profile`] shows where the time went if a goal was missed.
 //! * Baselines are [`naive`] (a loop over the Engine's API), [`celery`], and the `docker` program.
@@ -12,6 +13,7 @@ mod client;
 mod failure;
 mod figure;
 mod follow;
+mod kept;
 mod measure;
 mod naive;
 mod options;
@@ -27,11 +29,16 @@ mod xargs;
 use std::process::ExitCode;
 use std::time::Instant;
 
+use longshore_tests::binary;
+use tokio::process::Command;
+
 use crate::failure::Result;
-use crate::options::{Options, USAGE};
+use crate::kept::Kept;
+use crate::measure::Measurement;
+use crate::options::{Options, Rows, USAGE};
 use crate::rows::Name;
 use crate::rows::{core_scale, noop};
-use crate::testbed::Testbed;
+use crate::testbed::{Testbed, output_of};
 
 #[tokio::main]
 async fn main() -> ExitCode {
@@ -73,14 +80,21 @@ fn exit_code(problems: Result<Vec<String>>) -> ExitCode {
 }
 
 /// Measures these rows. Returns the problems of the report.
-async fn run(rows: &[Name], runs: usize) -> Result<Vec<String>> {
+async fn run(rows: &Rows, runs: usize) -> Result<Vec<String>> {
     let began = Instant::now();
     let testbed = Testbed::find().await?;
+    let machine = testbed.machine().await?;
+    let (dir, conditions) = (testbed.dir.join("rows"), format!("{machine}- {runs} runs of {}", program().await?));
+    let (rows, kept) = match rows {
+        Rows::All => (Name::ALL, Some(Kept::begin(&dir, &conditions)?)),
+        Rows::Rest => (Name::ALL, Some(Kept::resume(&dir, &conditions)?)),
+        Rows::Named(names) => (names.as_slice(), None),
+    };
     let (mut entries, mut problems) = (Vec::new(), Vec::new());
     for (number, row) in (1..).zip(rows) {
         eprintln!("[{number}/{}] {} (Longshore | baseline)", rows.len(), row.as_str());
-        match row.measure(&testbed, runs).await {
-            Ok(measured) => entries.extend(measured),
+        match kept_or_measured(*row, kept.as_ref(), &testbed, runs).await {
+            Ok(measured) => entries.extend(measured.entries(row.figures())),
             Err(failure) => {
                 eprintln!("  {failure}");
                 problems.push(format!("{}: not measured: {failure}", row.as_str()));
@@ -91,13 +105,29 @@ async fn run(rows: &[Name], runs: usize) -> Result<Vec<String>> {
     let file = testbed.dir.join("report.json");
     report::write_json(&file, &entries)?;
     println!("\n{}", report::table(&entries));
-    let machine = testbed.machine().await?;
     println!("{machine}");
     // The page needs all rows, without a problem.
-    if rows == Name::ALL && problems.is_empty() {
+    if kept.is_some() && problems.is_empty() {
         report::write_page(&entries, &machine, runs)?;
         eprintln!("wrote docs/reference/benchmarks.md");
     }
     eprintln!("wrote {}; took {:.0} s", file.display(), began.elapsed().as_secs_f64());
     Ok(problems)
+}
+
+async fn kept_or_measured(row: Name, kept: Option<&Kept>, testbed: &Testbed, runs: usize) -> Result<Measurement> {
+    if let Some(earlier) = kept.map(|kept| kept.get(row)).transpose()?.flatten() {
+        eprintln!("  measured before");
+        return Ok(earlier);
+    }
+    let measured = row.measure(testbed, runs).await?;
+    if let Some(kept) = kept {
+        kept.put(row, &measured)?;
+    }
+    Ok(measured)
+}
+
+/// The digest and the path of the program that is measured. Its version would not show changes that are not committed.
+async fn program() -> Result<String> {
+    output_of(Command::new("sha256sum").arg(binary::longshore())).await
 }

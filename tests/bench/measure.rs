@@ -7,6 +7,7 @@ use std::process::Stdio;
 use std::time::Instant;
 
 use futures_util::FutureExt as _;
+use serde::{Deserialize, Serialize};
 use tokio::process::Command;
 
 use crate::failure::{Failure, Result};
@@ -22,7 +23,8 @@ pub(crate) trait Row: Sized {
     /// The figures that [`ours`](Self::ours) and [`baseline`](Self::baseline) return, in this order.
     const FIGURES: &'static [Figure];
 
-    /// Whether a run takes so many minutes that it evens out its own noise. Then there is one, without a warm-up.
+    /// Whether a run takes so many minutes that it evens out its own noise. Then there is one, without a warm-up,
+    /// and it is profiled in case it misses a goal.
     const IS_LONG: bool = false;
 
     async fn set_up(testbed: &Testbed) -> Result<Self>;
@@ -45,8 +47,42 @@ pub(crate) trait Row: Sized {
     async fn finish(self) -> Result<()>;
 }
 
+/// What a row has measured. It has no goals or reasons, so a kept one is judged by today's.
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) struct Measurement {
+    /// Of each figure.
+    pub(crate) runs: Vec<Vec<Pair>>,
+    pub(crate) settings: String,
+    pub(crate) is_long: bool,
+    /// The path of a profile.
+    pub(crate) profile: Option<String>,
+}
+
+impl Measurement {
+    pub(crate) fn entries(&self, figures: &[Figure]) -> Vec<Entry> {
+        let entry = |(figure, runs): (&Figure, &Vec<Pair>)| {
+            let entry = Entry::of(figure, runs.clone(), &self.settings);
+            Entry { is_long: self.is_long, profile: self.profile.clone().filter(|_| !entry.holds), ..entry }
+        };
+        figures.iter().zip(&self.runs).map(entry).collect()
+    }
+
+    /// Adds one run of each side. Returns a line for the terminal.
+    fn add(&mut self, figures: &[Figure], values: &[f64], baselines: &[f64]) -> Result<String> {
+        let mut shown = String::new();
+        for (at, figure) in figures.iter().enumerate() {
+            let (Some(&value), Some(&baseline)) = (values.get(at), baselines.get(at)) else {
+                return Err(Failure::new(format!("{} was not measured", figure.name)));
+            };
+            self.runs[at].push(Pair { value, baseline });
+            let _ = write!(shown, "  {} {value:.3} | {baseline:.3} {}", figure.name, figure.unit);
+        }
+        Ok(shown)
+    }
+}
+
 /// Measures a row. The test harness panics if something does not answer; that fails only this row.
-pub(crate) async fn measure<R: Row>(testbed: &Testbed, runs: usize) -> Result<Vec<Entry>> {
+pub(crate) async fn measure<R: Row>(testbed: &Testbed, runs: usize) -> Result<Measurement> {
     let measured = AssertUnwindSafe(alternate::<R>(testbed, runs)).catch_unwind().await;
     measured.unwrap_or_else(|panic| {
         let message = panic.downcast_ref::<String>().cloned();
@@ -55,56 +91,39 @@ pub(crate) async fn measure<R: Row>(testbed: &Testbed, runs: usize) -> Result<Ve
     })
 }
 
-async fn alternate<R: Row>(testbed: &Testbed, runs: usize) -> Result<Vec<Entry>> {
+async fn alternate<R: Row>(testbed: &Testbed, runs: usize) -> Result<Measurement> {
     let began = Instant::now();
     let mut row = R::set_up(testbed).await?;
-    let runs = if R::IS_LONG { 1 } else { runs };
-    if !R::IS_LONG {
+    let none = vec![Vec::new(); R::FIGURES.len()];
+    let mut measured = Measurement { runs: none, settings: String::new(), is_long: R::IS_LONG, profile: None };
+    if R::IS_LONG {
+        let (values, profile) = profiled(&mut row, testbed).await?;
+        measured.profile = Some(profile);
+        eprintln!("  run 1/1:{}", measured.add(R::FIGURES, &values, &row.baseline().await?)?);
+    } else {
         // The first run of each side fills page caches, connections and allocators. It does not count.
         row.ours().await.map_err(|failure| failure.during("warming up"))?;
         row.baseline().await.map_err(|failure| failure.during("warming up the baseline"))?;
-    }
-    let mut pairs: Vec<Vec<Pair>> = vec![Vec::new(); R::FIGURES.len()];
-    for run in 1..=runs {
-        let shown = measure_once(&mut row, &mut pairs).await?;
-        eprintln!("  run {run}/{runs}:{shown}");
-    }
-    let settings = row.settings();
-    let measured = R::FIGURES.iter().zip(pairs).map(|(figure, runs)| Entry::of(figure, runs, &settings));
-    let mut entries: Vec<Entry> = measured.map(|entry| Entry { is_long: R::IS_LONG, ..entry }).collect();
-    if entries.iter().any(|entry| !entry.holds) {
-        let file = profile_once(&mut row, testbed).await?;
-        for entry in entries.iter_mut().filter(|entry| !entry.holds) {
-            entry.profile = Some(file.clone());
+        for run in 1..=runs {
+            let (values, baselines) = (row.ours().await?, row.baseline().await?);
+            eprintln!("  run {run}/{runs}:{}", measured.add(R::FIGURES, &values, &baselines)?);
         }
+    }
+    measured.settings = row.settings();
+    if measured.profile.is_none() && measured.entries(R::FIGURES).iter().any(|entry| !entry.holds) {
+        measured.profile = Some(profiled(&mut row, testbed).await?.1);
     }
     row.finish().await?;
     eprintln!("  {:.0} s", began.elapsed().as_secs_f64());
-    Ok(entries)
+    Ok(measured)
 }
 
-/// Adds one run of each side to the pairs of each figure. Returns a line for the terminal.
-async fn measure_once<R: Row>(row: &mut R, pairs: &mut [Vec<Pair>]) -> Result<String> {
-    let values = row.ours().await?;
-    let baselines = row.baseline().await?;
-    let mut shown = String::new();
-    for (at, figure) in R::FIGURES.iter().enumerate() {
-        let (Some(&value), Some(&baseline)) = (values.get(at), baselines.get(at)) else {
-            return Err(Failure::new(format!("{} was not measured", figure.name)));
-        };
-        pairs[at].push(Pair { value, baseline });
-        let _ = write!(shown, "  {} {value:.3} | {baseline:.3} {}", figure.name, figure.unit);
-    }
-    Ok(shown)
-}
-
-/// Profiles one more run of Longshore. Returns the file's path.
-async fn profile_once<R: Row>(row: &mut R, testbed: &Testbed) -> Result<String> {
+/// One run of Longshore. Returns its values and the path of its profile.
+async fn profiled<R: Row>(row: &mut R, testbed: &Testbed) -> Result<(Vec<f64>, String)> {
     let profile = Profile::begin(testbed, R::FIGURES[0].name)?;
     let ran = row.ours().await;
     let file = profile.end(&row.breakdown()).await?;
-    ran?;
-    Ok(file.display().to_string())
+    Ok((ran?, file.display().to_string()))
 }
 
 /// The numbers that a program prints. For what is measured in a new process, since freed memory is not returned to the

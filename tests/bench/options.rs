@@ -6,28 +6,47 @@ use crate::rows::Name;
 pub(crate) const RUNS_MIN: usize = 5;
 
 pub(crate) const USAGE: &str = "\
-usage: longshore-bench [--rows NAME,...] [--runs N] [--list]
+usage: longshore-bench [--rows NAME,... | --rows rest] [--runs N] [--list]
 
-  --rows NAME,...  only these rows (docs/reference/benchmarks.md is written only with all of them)
+  --rows NAME,...  only these rows; leaves docs/reference/benchmarks.md alone
+  --rows rest      continues the last run of all rows, with those that it has not finished
   --runs N         runs of each row and of its baseline, at least 5 [default: 5]
   --list           lists the rows and what they measure";
 
 /// The parsed arguments.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Options {
-    Run { rows: Vec<Name>, runs: usize },
+    Run { rows: Rows, runs: usize },
     List,
+}
+
+/// What to measure.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Rows {
+    All,
+    /// What the last run of all rows has not finished.
+    Rest,
+    Named(Vec<Name>),
+}
+
+impl Rows {
+    fn parse(text: &str) -> Result<Self, String> {
+        if text == "rest" {
+            return Ok(Self::Rest);
+        }
+        text.split(',').map(Name::parse).collect::<Result<_, _>>().map(Self::Named)
+    }
 }
 
 impl Options {
     pub(crate) fn parse(args: impl IntoIterator<Item = String>) -> Result<Self, String> {
-        let (mut rows, mut runs) = (Name::ALL.to_vec(), RUNS_MIN);
+        let (mut rows, mut runs) = (Rows::All, RUNS_MIN);
         let mut args = args.into_iter();
         while let Some(arg) = args.next() {
             let mut value = || args.next().ok_or_else(|| format!("{arg} needs a value"));
             match arg.as_str() {
                 "--list" => return Ok(Self::List),
-                "--rows" => rows = value()?.split(',').map(Name::parse).collect::<Result<_, _>>()?,
+                "--rows" => rows = Rows::parse(&value()?)?,
                 "--runs" => {
                     let text = value()?;
                     runs = text.parse().map_err(|_| format!("{text} is not a number"))?;
@@ -52,9 +71,10 @@ mod tests {
 
     #[test]
     fn rows_are_selected_by_name_and_unknown_words_are_refused() {
-        assert_eq!(parse(""), Ok(Options::Run { rows: Name::ALL.to_vec(), runs: 5 }));
+        assert_eq!(parse(""), Ok(Options::Run { rows: Rows::All, runs: 5 }));
+        assert_eq!(parse("--rows rest"), Ok(Options::Run { rows: Rows::Rest, runs: 5 }));
         assert_eq!(parse("--rows idle,chain10 --runs 7"), {
-            Ok(Options::Run { rows: vec![Name::Idle, Name::Chain10], runs: 7 })
+            Ok(Options::Run { rows: Rows::Named(vec![Name::Idle, Name::Chain10]), runs: 7 })
         });
         assert_eq!(parse("--list"), Ok(Options::List));
         for wrong in ["--rows nothing", "--rows", "--runs 4", "--runs many", "idle"] {

@@ -66,7 +66,7 @@ impl Profile {
     pub(crate) async fn end(self, breakdown: &str) -> Result<PathBuf> {
         let wall = self.began.elapsed().as_secs_f64();
         let (after, busy) = (proc::cpu_seconds(), proc::busy_seconds() - self.busy);
-        let mut text = format!("{}: one more run of Longshore, {wall:.2} s with preparation and cleanup\n", self.name);
+        let mut text = format!("{}: one run of Longshore, {wall:.2} s with preparation and cleanup\n", self.name);
         if !breakdown.is_empty() {
             let _ = write!(text, "\ntime by step\n{breakdown}\n");
         }

@@ -99,6 +99,7 @@ fn page(entries: &[Entry], machine: &str, runs: usize) -> String {
         .replace("{{baselines}}", baselines(&lines).trim_end())
         .replace("{{limits}}", limits(&lines).trim_end())
         .replace("{{machine}}", machine.trim_end())
+        .replace("{{long}}", &long_rows(&lines))
         .replace("{{runs}}", &runs.to_string())
 }
 
@@ -132,6 +133,12 @@ fn markdown(lines: &[Line<'_>]) -> String {
         );
     }
     text
+}
+
+/// The numbers of the figures that have one run.
+fn long_rows(lines: &[Line<'_>]) -> String {
+    let numbers = lines.iter().filter(|line| line.entry.is_long).map(|line| line.number.to_string());
+    numbers.collect::<Vec<_>>().join(", ")
 }
 
 /// The list of baselines. Settings that several figures share stand only at the first.
@@ -193,8 +200,8 @@ mod tests {
 
     #[test]
     fn the_template_has_each_mark_once() {
-        for mark in ["{{headlines}}", "{{others}}", "{{baselines}}", "{{limits}}", "{{machine}}", "{{runs}}"] {
-            assert_eq!(TEMPLATE.matches(mark).count(), 1, "{mark}");
+        for mark in ["headlines", "others", "baselines", "limits", "machine", "long", "runs"] {
+            assert_eq!(TEMPLATE.matches(&["{{", mark, "}}"].concat()).count(), 1, "{mark}");
         }
         assert!(
             markdown(&lines(&entries()))
@@ -212,12 +219,13 @@ mod tests {
     #[test]
     fn the_page_opens_with_the_headlines_and_says_each_thing_once() {
         let mut entries = entries();
-        entries.push(entries[1].clone());
+        entries.push(Entry { is_long: true, ..entries[1].clone() });
         entries.push(Entry { name: "noop".to_owned(), value: 0.25, ..entries[0].clone() });
         let text = page(&entries, "a machine", 5);
         let (opening, rest) = text.split_once("## Other figures").unwrap();
         assert!(opening.contains("| 1 | a chain of steps | 0.250 s | 2.00 s (Celery) |"), "{text}");
         assert!(rest.contains("| 4 | a chain of steps | as in row 3 |"), "{text}");
+        assert!(opening.contains("Rows 4 take minutes"), "{text}");
         for once in ["0.250 s", "0.500 s", "1.50 s", "by default", "the disk is slow"] {
             assert_eq!(text.matches(once).count(), 1, "{once} in {text}");
         }

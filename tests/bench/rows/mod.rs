@@ -29,8 +29,8 @@ mod start;
 mod submits;
 
 use crate::failure::Result;
-use crate::figure::{Entry, Figure};
-use crate::measure::{Row, measure};
+use crate::figure::Figure;
+use crate::measure::{Measurement, Row, measure};
 use crate::testbed::Testbed;
 
 /// A row by its name on the command line.
@@ -121,7 +121,7 @@ impl Name {
         }
     }
 
-    pub(crate) async fn measure(self, testbed: &Testbed, runs: usize) -> Result<Vec<Entry>> {
+    pub(crate) async fn measure(self, testbed: &Testbed, runs: usize) -> Result<Measurement> {
         match self {
             Self::Chain10 => measure::<chain::Chain<chain::Plain>>(testbed, runs).await,
             Self::Chain10Keys => measure::<chain::Chain<chain::Keyed>>(testbed, runs).await,

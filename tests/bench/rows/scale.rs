@@ -27,6 +27,8 @@ impl Row for Scale {
         limit: Some("The same as for an event. Also, four thousand real workers use the processor's caches meanwhile"),
     }];
 
+    const IS_LONG: bool = true;
+
     async fn set_up(_: &Testbed) -> Result<Self> {
         Ok(Self)
     }

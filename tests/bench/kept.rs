@@ -1,0 +1,87 @@
+//! The rows that a run of all rows has finished. Such a run takes hours, so `--rows rest` can continue it.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use crate::failure::{Failure, Result};
+use crate::measure::Measurement;
+use crate::rows::Name;
+
+/// The file with all that must be equal between the rows of one page.
+const CONDITIONS: &str = "conditions";
+
+/// A directory with a file for each finished row.
+pub(crate) struct Kept(PathBuf);
+
+impl Kept {
+    /// Forgets the rows of an earlier run.
+    pub(crate) fn begin(dir: &Path, conditions: &str) -> Result<Self> {
+        if dir.exists() {
+            std::fs::remove_dir_all(dir)?;
+        }
+        std::fs::create_dir_all(dir)?;
+        std::fs::write(dir.join(CONDITIONS), conditions)?;
+        Ok(Self(dir.to_owned()))
+    }
+
+    /// Continues an earlier run, if it had the same conditions.
+    pub(crate) fn resume(dir: &Path, conditions: &str) -> Result<Self> {
+        match read(&dir.join(CONDITIONS))? {
+            None => Err(Failure::new("there is no run to continue: begin one with `make bench`")),
+            Some(earlier) if earlier == conditions => Ok(Self(dir.to_owned())),
+            Some(earlier) => Err(Failure::new(format!(
+                "the run cannot be continued: begin another with `make bench`. It had\n{earlier}\nand this has\n{conditions}"
+            ))),
+        }
+    }
+
+    pub(crate) fn get(&self, row: Name) -> Result<Option<Measurement>> {
+        Ok(read(&self.file(row))?.map(|text| serde_json::from_str(&text)).transpose()?)
+    }
+
+    pub(crate) fn put(&self, row: Name, measurement: &Measurement) -> Result<()> {
+        // An interrupted write must not look like a finished row.
+        let new = self.0.join("new");
+        std::fs::write(&new, serde_json::to_string_pretty(measurement)?)?;
+        Ok(std::fs::rename(new, self.file(row))?)
+    }
+
+    fn file(&self, row: Name) -> PathBuf {
+        self.0.join(row.as_str()).with_extension("json")
+    }
+}
+
+fn read(file: &Path) -> Result<Option<String>> {
+    match std::fs::read_to_string(file) {
+        Ok(text) => Ok(Some(text)),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(Failure::from(error).during(&file.display().to_string())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::figure::Pair;
+
+    #[test]
+    fn a_run_is_continued_only_under_its_conditions_and_until_the_next_begins() {
+        let temp = tempfile::tempdir().unwrap();
+        let dir = temp.path().join("rows");
+        let refusal = |conditions| Kept::resume(&dir, conditions).err().unwrap().to_string();
+        assert!(refusal("one program").contains("no run to continue"));
+
+        let runs = vec![vec![Pair { value: 1.0, baseline: 4.0 }]];
+        let measurement = Measurement { runs, settings: "as usual".to_owned(), is_long: true, profile: None };
+        Kept::begin(&dir, "one program").unwrap().put(Name::Logs, &measurement).unwrap();
+
+        let refused = refusal("another program");
+        assert!(refused.contains("It had\none program\nand this has\nanother program"), "{refused}");
+        let kept = Kept::resume(&dir, "one program").unwrap();
+        let entries = kept.get(Name::Logs).unwrap().unwrap().entries(Name::Logs.figures());
+        assert!((entries[0].ratio - 0.25).abs() < 1e-9 && entries[0].is_long, "{entries:?}");
+        assert!(kept.get(Name::Idle).unwrap().is_none());
+
+        assert!(Kept::begin(&dir, "one program").unwrap().get(Name::Logs).unwrap().is_none());
+    }
+}
