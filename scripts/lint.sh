@@ -53,9 +53,11 @@ one_build() {
     echo 'features: the same for the binary and the tests of each crate'
 }
 
-# Checks that `make test-sim` can still break the rules on purpose.
+# Checks that `make test-sim` can still break the rules on purpose. Without fuzz: a hunk whose surroundings have changed
+# may no longer compile.
 breaches_apply() {
-    patch --dry-run --force --quiet --strip 1 <tests/sim/breaches.patch && echo 'tests/sim/breaches.patch: fits'
+    patch --dry-run --force --fuzz 0 --quiet --strip 1 <tests/sim/breaches.patch &&
+        echo 'tests/sim/breaches.patch: fits'
 }
 
 # Checks that tasks, clocks and random ids come from `protocol::process`. Otherwise the simulator could not kill, stop
