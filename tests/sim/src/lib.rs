@@ -7,6 +7,7 @@
 //! 3. [`broker`] and [`store`] are simulated; the Engine is the worker's own fake. [`world`] has what they share: noise
 //!    and the trace.
 //! 4. [`live_checks`] checks each message and each transaction when it happens, [`checker`] the result at the end.
+//!    [`panics`] are violations too.
 //! 5. [`runner`] runs thousands of schedules. [`shrink`] shortens one that fails.
 //! 6. [`scale`] measures a fleet of thousands of workers.
 //!
@@ -19,6 +20,7 @@ pub mod broker;
 pub mod checker;
 pub mod fleet;
 pub mod live_checks;
+pub mod panics;
 pub mod plan;
 pub mod rng;
 pub mod runner;

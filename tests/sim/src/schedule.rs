@@ -17,7 +17,7 @@ use crate::plan::{FAULTS_MS, Plan, RunPlan};
 use crate::rng::Rng;
 use crate::store::SimDatabase;
 use crate::world::World;
-use crate::{agent, checker, user};
+use crate::{agent, checker, panics, user};
 
 /// After the faults end, all runs are settled within this time. It allows for some leases, the fleet's retries with
 /// their backoffs, rebuilds of rebuilds, and the longest commands in between.
@@ -51,7 +51,9 @@ pub struct Report {
 pub fn run(plan: &Plan, dir: &Path, verbose: bool) -> Report {
     let runtime = runtime();
     std::fs::create_dir_all(dir.join("blobs")).expect("the schedule's directory");
-    let report = runtime.block_on(simulate(plan, dir, verbose));
+    let (mut report, panics) = panics::during(|| runtime.block_on(simulate(plan, dir, verbose)));
+    // First, since they cause other violations.
+    report.violations.splice(..0, panics);
     drop(runtime);
     for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
         // An error does no harm: the parent directory is removed at the end.
@@ -116,7 +118,6 @@ fn start_faults(plan: &Plan, fleet: &Fleet) {
 /// Without faults, every user gets an answer, every run is settled, and nothing is left behind (promise 7).
 async fn check_recovery(plan: &Plan, fleet: &Fleet, users: Vec<JoinHandle<()>>) {
     let world = fleet.world();
-    // A user's panic is printed.
     if timeout(SETTLED_WITHIN, join_all(users)).await.is_err() {
         world.violated(format!("a user has no answer {} s after the faults ended", SETTLED_WITHIN.as_secs()));
     }
