@@ -33,7 +33,9 @@ install_longshore() {
 ended_cleanly() {
     local left
     grep . "$1"
-    fails grep -E '(WARN|ERROR) |warning:' "$1"
+    # These two only say that the machine is slow, as an emulated one is.
+    grep -vE 'sqlx::query: slow statement|error=info took longer than' "$1" >"$1.rest"
+    fails grep -E '(WARN|ERROR) |warning:' "$1.rest"
     left=$(docker ps --all --quiet)
     [ -z "$left" ]
 }
