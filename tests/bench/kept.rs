@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use crate::failure::{Failure, Result};
 use crate::measure::Measurement;
 use crate::rows::Name;
+use crate::testbed::make_empty;
 
 /// The file with all that must be equal between the rows of one page.
 const CONDITIONS: &str = "conditions";
@@ -16,10 +17,7 @@ pub(crate) struct Kept(PathBuf);
 impl Kept {
     /// Forgets the rows of an earlier run.
     pub(crate) fn begin(dir: &Path, conditions: &str) -> Result<Self> {
-        if dir.exists() {
-            std::fs::remove_dir_all(dir)?;
-        }
-        std::fs::create_dir_all(dir)?;
+        make_empty(dir)?;
         std::fs::write(dir.join(CONDITIONS), conditions)?;
         Ok(Self(dir.to_owned()))
     }

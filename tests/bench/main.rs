@@ -84,10 +84,10 @@ async fn run(rows: &Rows, runs: usize) -> Result<Vec<String>> {
     let began = Instant::now();
     let testbed = Testbed::find().await?;
     let machine = testbed.machine().await?;
-    let (dir, conditions) = (testbed.dir.join("rows"), format!("{machine}- {runs} runs of {}", program().await?));
+    let dir = testbed.dir.join("rows");
     let (rows, kept) = match rows {
-        Rows::All => (Name::ALL, Some(Kept::begin(&dir, &conditions)?)),
-        Rows::Rest => (Name::ALL, Some(Kept::resume(&dir, &conditions)?)),
+        Rows::All => (Name::ALL, Some(Kept::begin(&dir, &conditions(&machine, runs).await?)?)),
+        Rows::Rest => (Name::ALL, Some(Kept::resume(&dir, &conditions(&machine, runs).await?)?)),
         Rows::Named(names) => (names.as_slice(), None),
     };
     let (mut entries, mut problems) = (Vec::new(), Vec::new());
@@ -127,7 +127,8 @@ async fn kept_or_measured(row: Name, kept: Option<&Kept>, testbed: &Testbed, run
     Ok(measured)
 }
 
-/// The digest and the path of the program that is measured. Its version would not show changes that are not committed.
-async fn program() -> Result<String> {
-    output_of(Command::new("sha256sum").arg(binary::longshore())).await
+/// What the rows of one page share. It has the program's digest: a version would not show uncommitted changes.
+async fn conditions(machine: &str, runs: usize) -> Result<String> {
+    let program = output_of(Command::new("sha256sum").arg(binary::longshore())).await?;
+    Ok(format!("{machine}- {runs} runs of {program}"))
 }

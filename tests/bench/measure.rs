@@ -99,7 +99,11 @@ async fn alternate<R: Row>(testbed: &Testbed, runs: usize) -> Result<Measurement
     if R::IS_LONG {
         let (values, profile) = profiled(&mut row, testbed).await?;
         measured.profile = Some(profile);
-        eprintln!("  run 1/1:{}", measured.add(R::FIGURES, &values, &row.baseline().await?)?);
+        // So that both sides pay for `perf`.
+        let beside = Profile::begin(testbed, R::FIGURES[0].name)?;
+        let baselines = row.baseline().await;
+        beside.discard();
+        eprintln!("  run 1/1:{}", measured.add(R::FIGURES, &values, &baselines?)?);
     } else {
         // The first run of each side fills page caches, connections and allocators. It does not count.
         row.ours().await.map_err(|failure| failure.during("warming up"))?;

@@ -80,6 +80,13 @@ impl Profile {
         std::fs::write(&self.file, text)?;
         Ok(self.file)
     }
+
+    /// Writes no file.
+    pub(crate) fn discard(self) {
+        drop(self.perf);
+        // Without perf, there are none.
+        let _ = std::fs::remove_file(self.samples);
+    }
 }
 
 /// One line for each command, the busiest first. The rest of `busy`, the time of all processors, belongs to processes

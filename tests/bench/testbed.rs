@@ -65,10 +65,7 @@ impl Testbed {
     /// An empty directory for a row.
     pub(crate) fn work_dir(&self, name: &str) -> Result<PathBuf> {
         let dir = self.dir.join("work").join(name);
-        if dir.exists() {
-            std::fs::remove_dir_all(&dir)?;
-        }
-        std::fs::create_dir_all(&dir)?;
+        make_empty(&dir)?;
         Ok(dir)
     }
 
@@ -198,4 +195,12 @@ pub(crate) async fn output_of(command: &mut Command) -> Result<String> {
 /// A path as an argument.
 pub(crate) fn path_str(path: &Path) -> Result<&str> {
     path.to_str().ok_or_else(|| Failure::new(format!("{} is not UTF-8", path.display())))
+}
+
+/// Makes a directory, and removes what an earlier one contained.
+pub(crate) fn make_empty(dir: &Path) -> Result<()> {
+    if dir.exists() {
+        std::fs::remove_dir_all(dir)?;
+    }
+    Ok(std::fs::create_dir_all(dir)?)
 }
