@@ -31,10 +31,11 @@ install_longshore() {
 
 # ended_cleanly LOG: without a warning, and no container is left.
 ended_cleanly() {
-    local left
+    local left expected='^$'
     grep . "$1"
-    # These two only say that the machine is slow, as an emulated one is.
-    grep -vE 'sqlx::query: slow statement|error=info took longer than' "$1" >"$1.rest"
+    # These only say that the machine is slow, which an emulated one is.
+    [ "$(systemd-detect-virt)" = kvm ] || expected='slow statement|error=info took longer than|heartbeats arrive late'
+    grep -vE "$expected" "$1" >"$1.rest"
     fails grep -E '(WARN|ERROR) |warning:' "$1.rest"
     left=$(docker ps --all --quiet)
     [ -z "$left" ]
