@@ -19,13 +19,17 @@ const LARGE: Figure = Figure {
     unit: "s",
     baseline: "docker push, pull and run",
     goal: Goal::RatioAtMost(0.35),
-    limit: None,
+    limit: Some(
+        "Longshore computes SHA-256 over the layer and over its blob, and the Engine again when it loads it. On a \
+         processor without instructions for that, Longshore's part alone takes 7.7 s of processor time",
+    ),
 };
 
 const SMALL: Figure = Figure {
     name: "move1",
     title: "layer of 1 MB, from the parent's end to the child's start on another Engine",
     goal: Goal::RatioAtMost(0.5),
+    limit: Some("Nearly half of the time is the start of the child's container, which the baseline needs too"),
     ..LARGE
 };
 

@@ -14,6 +14,9 @@ use crate::testbed::{self, IMAGE, Testbed};
 /// A run of the row takes the median of so many commands: one is over too soon to be steady.
 const REPEATS: usize = 7;
 
+const LISTINGS: &str = "The command lists the Engine's snapshots at its start and at its end, and the Engine reads each \
+                        of them. Earlier rows have left 140 there, with which a listing takes 50 to 90 ms";
+
 pub(crate) struct Run {
     testbed: Testbed,
     /// Has the pipeline files, the Dockerfile and the state directory.
@@ -28,7 +31,7 @@ impl Row for Run {
             unit: "s",
             baseline: "docker run --rm --network none",
             goal: Goal::RatioAtMost(1.5),
-            limit: None,
+            limit: Some(LISTINGS),
         },
         Figure {
             name: "run10",
@@ -36,7 +39,7 @@ impl Row for Run {
             unit: "s",
             baseline: chain::WITHOUT_NETWORK,
             goal: Goal::RatioAtMost(0.6),
-            limit: None,
+            limit: Some(LISTINGS),
         },
     ];
 
