@@ -66,17 +66,21 @@ const fn figure(name: &'static str, title: &'static str, least: f64) -> Figure {
     Figure { name, title, unit: "rows/s", baseline, goal: Goal::RatioAtLeast(least), limit: None }
 }
 
+const fn with_python(name: &'static str, title: &'static str) -> Figure {
+    let limit = "Most of the time is the rows' own command, Python above all, which the baseline runs too. A tenth is \
+        idle, and no function of Longshore has 1 % (docs/internals/decisions/siblings.md).";
+    Figure { limit: Some(limit), ..figure(name, title, 12.0) }
+}
+
 impl Row for Batch {
     const FIGURES: &'static [Figure] = &[
-        figure(
+        with_python(
             "rows-patch",
             "1,000 rows that overwrite, add and delete files of their parent and run Python, as root",
-            12.0,
         ),
-        figure(
+        with_python(
             "rows-patch-user",
             "1,000 rows that change files and run Python, as an ordinary user who may use Docker",
-            12.0,
         ),
         figure("rows-touch", "1,000 rows that only touch a file of their parent, as root", 25.0),
     ];
