@@ -143,6 +143,18 @@ def test_a_failed_step_has_the_counts_and_messages_of_its_runner(up, page, tmp_p
     picture(page, f"tests-{runner}")
 
 
+def test_a_run_shows_the_first_failures_and_their_step_more(up, page):
+    cases = """seq 60 | sed 's|.*|<testcase name="t&"><failure/></testcase>|'"""
+    run = up.submit("many failures", [reporting(f"(echo '<testsuite>'; {cases}; echo '</testsuite>') >/a.xml")])
+    up.settled(run)
+    page.goto(f"/runs/{run}")
+    expect(page.locator(".cases li")).to_have_count(20)
+    expect(page.locator(".tests")).to_contain_text("40 more failed")
+    page.locator(".cases li a").first.click()
+    expect(page.locator(".cases li")).to_have_count(50)
+    expect(page.locator(".tests")).to_contain_text("10 more failed")
+
+
 def test_a_bad_report_is_named_and_changes_no_outcome(up):
     good = """echo '<testsuite name="s"><testcase name="t"><failure/></testcase></testsuite>' >/good.xml"""
     bad = """: >/empty.xml; head -c 40 /good.xml >/cut.xml; echo '<!DOCTYPE a [<!ENTITY a "b">]><testsuite/>' >/e.xml"""
