@@ -34,7 +34,7 @@ ended_cleanly() {
     local left expected='^$'
     grep . "$1"
     # These only say that the machine is slow, which an emulated one is.
-    [ "$(systemd-detect-virt)" = kvm ] || expected='slow statement|error=info took longer than|heartbeats arrive late'
+    [ "$(systemd-detect-virt)" = kvm ] || expected='slow (statement|threshold)|error=info took longer than|heartbeats arrive late'
     grep -vE "$expected" "$1" >"$1.rest"
     fails grep -E '(WARN|ERROR) |warning:' "$1.rest"
     left=$(docker ps --all --quiet)
