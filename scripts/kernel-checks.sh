@@ -31,12 +31,9 @@ install_longshore() {
 
 # ended_cleanly LOG: without a warning, and no container is left.
 ended_cleanly() {
-    local left expected='^$'
+    local left
     grep . "$1"
-    # These only say that the machine is slow, which an emulated one is.
-    [ "$(systemd-detect-virt)" = kvm ] || expected='slow (statement|threshold)|error=info took longer than|heartbeats arrive late'
-    grep -vE "$expected" "$1" >"$1.rest"
-    fails grep -E '(WARN|ERROR) |warning:' "$1.rest"
+    fails grep -E '(WARN|ERROR) |warning:' "$1"
     left=$(docker ps --all --quiet)
     [ -z "$left" ]
 }

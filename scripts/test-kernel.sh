@@ -26,7 +26,8 @@ stop() {
 [ "$(uname -m)" = x86_64 ] || die "needs an x86-64 machine"
 "$root/scripts/setup.sh" kernel
 guest_disk
-binary=$(test_binary)
+# An unoptimised program is so slow in an emulated guest that it warns of its database and its Engine.
+binary=$(test_binary dist)
 
 dir=$target/kernel
 mkdir -p "$target"

@@ -44,9 +44,9 @@ run_on() {
 }
 
 idle() {
-    local suite job jobs=() rc=0
-    [ "${LONGSHORE_TEST_BINARY:-}" ] || cargo build --profile dist --locked
-    cp "${LONGSHORE_TEST_BINARY:-$target/dist/longshore}" "$dir/longshore"
+    local binary suite job jobs=() rc=0
+    binary=$(test_binary dist)
+    cp "$binary" "$dir/longshore"
     for suite in "${suites[@]}"; do
         run_on "$suite" platform-idle.sh "$dir/longshore" &
         jobs+=($!)

@@ -51,10 +51,12 @@ end_turn() { flock --unlock 7; exec 7<&-; }
 
 # ---- the binary -------------------------------------------------------------------
 
-# Prints the path of LONGSHORE_TEST_BINARY, or else builds the program that the demo and all tests share.
+# test_binary [PROFILE]: prints the path of LONGSHORE_TEST_BINARY, or else builds the program. The demo and most tests
+# share that of the profile dev.
 test_binary() {
-    [ "${LONGSHORE_TEST_BINARY:-}" ] || (cd "$root" && cargo build --locked >&2) || return
-    echo "${LONGSHORE_TEST_BINARY:-$target/debug/longshore}"
+    local profile=${1:-dev}
+    [ "${LONGSHORE_TEST_BINARY:-}" ] || (cd "$root" && cargo build --profile "$profile" --locked >&2) || return
+    echo "${LONGSHORE_TEST_BINARY:-$target/${profile/#dev/debug}/longshore}"
 }
 
 # test_program PACKAGE TEST: builds that test program, and prints its path.
