@@ -32,7 +32,7 @@ pub(crate) struct Download {
 }
 
 const fn figure(name: &'static str, title: &'static str) -> Figure {
-    Figure { name, title, unit: "MB/s", baseline: "`network: bridge`", goal: Goal::RatioAtLeast(0.5), limit: None }
+    Figure { name, title, unit: "MB/s", baseline: "a bridge network", goal: Goal::RatioAtLeast(0.5), limit: None }
 }
 
 impl Row for Download {
