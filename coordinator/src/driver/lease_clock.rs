@@ -37,6 +37,15 @@ pub(super) async fn send_ticks(shared: Shared, epoch: Epoch, mut returned: watch
     }
 }
 
+/// How a tick came back. Only one that is in time counts towards leases.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Arrival {
+    InTime,
+    Late(Duration),
+    /// The term's first one, long after the term began. It may only have waited for the connection to the broker.
+    SlowStart,
+}
+
 /// The ticks that came back.
 #[derive(Debug)]
 pub(super) struct ReturnedTicks {
@@ -45,26 +54,46 @@ pub(super) struct ReturnedTicks {
 }
 
 impl ReturnedTicks {
-    /// None so far. The first tick is in flight from now on.
+    /// None so far. The first tick is sent some time after now.
     pub(super) fn new() -> Self {
         Self { last: 0, at: Instant::now() }
     }
 
-    /// Notes a tick that came back and says whether it counts towards leases. `None`: a repeat.
+    /// Notes a tick that came back. `None`: a repeat.
     ///
     /// The heartbeat queue drops messages after a lease. A tick that took at most half a lease proves that every
     /// heartbeat of the half before was read. A slower one shows that this coordinator is behind, which says nothing
     /// about silent workers. Each tick was sent after the previous one came back.
-    pub(super) fn returned(&mut self, number: u64, lease: Duration) -> Option<bool> {
+    pub(super) fn returned(&mut self, number: u64, lease: Duration) -> Option<Arrival> {
         if number <= self.last {
             return None;
         }
         let took = self.at.elapsed();
+        let arrival = match self.last {
+            _ if took <= lease / 2 => Arrival::InTime,
+            0 => Arrival::SlowStart,
+            _ => Arrival::Late(took),
+        };
         *self = Self { last: number, at: Instant::now() };
-        let in_time = took <= lease / 2;
-        if !in_time {
-            tracing::warn!(seconds = took.as_secs(), "heartbeats arrive late; no lease ends until they are on time");
-        }
-        Some(in_time)
+        Some(arrival)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LEASE: Duration = Duration::from_secs(30);
+
+    #[tokio::test(start_paused = true)]
+    async fn the_wait_for_the_broker_is_not_a_late_heartbeat() {
+        let mut ticks = ReturnedTicks::new();
+        tokio::time::advance(LEASE).await;
+        assert_eq!(ticks.returned(1, LEASE), Some(Arrival::SlowStart));
+        tokio::time::advance(LEASE / 2).await;
+        assert_eq!(ticks.returned(2, LEASE), Some(Arrival::InTime));
+        tokio::time::advance(LEASE).await;
+        assert_eq!(ticks.returned(3, LEASE), Some(Arrival::Late(LEASE)));
+        assert_eq!(ticks.returned(3, LEASE), None);
     }
 }

@@ -9,6 +9,7 @@ use longshore_protocol::wire::{self, Unreadable};
 
 use super::{Changes, Writer};
 use crate::driver::deliveries::InboundQueue;
+use crate::driver::lease_clock::Arrival;
 
 /// Job queues are looked at every so many ticks. The deadline for a claim is ten times as long.
 const QUEUE_POLL_TICKS: u64 = 3;
@@ -72,13 +73,20 @@ impl Writer {
         if epoch != self.epoch {
             return;
         }
-        let Some(in_time) = self.ticks.returned(number, self.shared.lease) else { return };
+        let Some(arrival) = self.ticks.returned(number, self.shared.lease) else { return };
         self.tasks.tick_returned.send_replace(number);
         // P6: a worker cannot claim a job that is still in the outbox, and a killed broker may need half a minute to accept
         // it. If the core gave up the attempt meanwhile, two attempts would run at once, in the same parent's container.
         self.apply(&Input::Unpublished { workers: self.outbox.jobs.workers_with_unconfirmed() }, changes);
-        if in_time {
-            self.apply(&Input::Tick { epoch }, changes);
+        match arrival {
+            Arrival::InTime => self.apply(&Input::Tick { epoch }, changes),
+            Arrival::Late(took) => {
+                tracing::warn!(
+                    seconds = took.as_secs(),
+                    "heartbeats arrive late; no lease ends until they are on time"
+                );
+            }
+            Arrival::SlowStart => {}
         }
         changes.workers_changed = true;
         if number.is_multiple_of(QUEUE_POLL_TICKS) {
