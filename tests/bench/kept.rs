@@ -33,8 +33,10 @@ impl Kept {
         }
     }
 
+    /// None also if the row has other figures by now.
     pub(crate) fn get(&self, row: Name) -> Result<Option<Measurement>> {
-        Ok(read(&self.file(row))?.map(|text| serde_json::from_str(&text)).transpose()?)
+        let kept: Option<Measurement> = read(&self.file(row))?.map(|text| serde_json::from_str(&text)).transpose()?;
+        Ok(kept.filter(|kept| kept.is_of(row.figures())))
     }
 
     pub(crate) fn put(&self, row: Name, measurement: &Measurement) -> Result<()> {
@@ -70,7 +72,7 @@ mod tests {
         assert!(refusal("one program").contains("no run to continue"));
 
         let runs = vec![vec![Pair { value: 1.0, baseline: 4.0 }]];
-        let measurement = Measurement { runs, settings: "as usual".to_owned(), is_long: true, profile: None };
+        let measurement = Measurement { runs, ..Measurement::new(Name::Logs.figures(), true) };
         Kept::begin(&dir, "one program").unwrap().put(Name::Logs, &measurement).unwrap();
 
         let refused = refusal("another program");
@@ -79,6 +81,8 @@ mod tests {
         let entries = kept.get(Name::Logs).unwrap().unwrap().entries(Name::Logs.figures());
         assert!((entries[0].ratio - 0.25).abs() < 1e-9 && entries[0].is_long, "{entries:?}");
         assert!(kept.get(Name::Idle).unwrap().is_none());
+        kept.put(Name::Idle, &measurement).unwrap();
+        assert!(kept.get(Name::Idle).unwrap().is_none(), "these are another row's figures");
 
         assert!(Kept::begin(&dir, "one program").unwrap().get(Name::Logs).unwrap().is_none());
     }

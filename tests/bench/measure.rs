@@ -50,6 +50,8 @@ pub(crate) trait Row: Sized {
 /// What a row has measured. It has no goals or reasons, so a kept one is judged by today's.
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) struct Measurement {
+    /// The names of the figures.
+    pub(crate) names: Vec<String>,
     /// Of each figure.
     pub(crate) runs: Vec<Vec<Pair>>,
     pub(crate) settings: String,
@@ -59,6 +61,16 @@ pub(crate) struct Measurement {
 }
 
 impl Measurement {
+    pub(crate) fn new(figures: &[Figure], is_long: bool) -> Self {
+        let names = figures.iter().map(|figure| figure.name.to_owned()).collect();
+        Self { names, runs: vec![Vec::new(); figures.len()], settings: String::new(), is_long, profile: None }
+    }
+
+    /// Whether it has exactly these figures, in this order.
+    pub(crate) fn is_of(&self, figures: &[Figure]) -> bool {
+        self.names.iter().map(String::as_str).eq(figures.iter().map(|figure| figure.name))
+    }
+
     pub(crate) fn entries(&self, figures: &[Figure]) -> Vec<Entry> {
         let entry = |(figure, runs): (&Figure, &Vec<Pair>)| {
             let entry = Entry::of(figure, runs.clone(), &self.settings);
@@ -94,8 +106,7 @@ pub(crate) async fn measure<R: Row>(testbed: &Testbed, runs: usize) -> Result<Me
 async fn alternate<R: Row>(testbed: &Testbed, runs: usize) -> Result<Measurement> {
     let began = Instant::now();
     let mut row = R::set_up(testbed).await?;
-    let none = vec![Vec::new(); R::FIGURES.len()];
-    let mut measured = Measurement { runs: none, settings: String::new(), is_long: R::IS_LONG, profile: None };
+    let mut measured = Measurement::new(R::FIGURES, R::IS_LONG);
     if R::IS_LONG {
         let (values, profile) = profiled(&mut row, testbed).await?;
         measured.profile = Some(profile);

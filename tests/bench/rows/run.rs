@@ -15,7 +15,7 @@ use crate::testbed::{self, IMAGE, Testbed};
 const REPEATS: usize = 7;
 
 const LISTINGS: &str = "The command lists the Engine's snapshots at its start and at its end, and the Engine reads each \
-                        of them. Earlier rows have left 140 there, with which a listing takes 50 to 90 ms";
+                        of them. With 140 of them, as after the earlier rows, a listing takes 50 to 90 ms";
 
 pub(crate) struct Run {
     testbed: Testbed,

@@ -49,7 +49,7 @@ pub(crate) struct Noisy {
 }
 
 const NO_FREE_CORE: &str = "The busy step leaves one of two cores free. Beside the printing one, worker, broker and \
-    coordinator also move 25 MB a second: they take about 130 s of processor time in a run whose step prints for 60 s. \
+    coordinator also move 25 MB a second: they take about 130 s of processor time in a whole run, with its quiet parts. \
     So every message waits for a core";
 
 const fn with_goal(name: &'static str, title: &'static str) -> Figure {
