@@ -47,10 +47,10 @@ all() {
 END
 }
 
-# Names the sources: the commit's files, and the changes to them. Not the pages of figures, which are written after a
-# run. Outside a repository, each call has a new name.
+# Names the sources: the commit's files, and the changes to them. Not the pages of figures, which a run
+# writes. Outside a repository, each call has a new name.
 sources() {
-    local files=(-- . ':!docs/'{internals/chaos,internals/decisions/build,reference/benchmarks}.md)
+    local files=(-- . ':!docs/'{internals/chaos,reference/benchmarks}.md)
     if git rev-parse 2>/dev/null; then git ls-files --stage "${files[@]}" && git diff "${files[@]}"; else date +%s%N; fi |
         sha256sum | cut -c1-12
 }

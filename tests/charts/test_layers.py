@@ -55,6 +55,7 @@ def test_on_the_containerd_store_that_needs_its_directory(containerd_store, inst
     assert reuses_a_container(install(MINIMAL, site, containerd_store, values, less)) == mounted
 
 
+@pytest.mark.short
 @pytest.mark.parametrize(
     ("docker", "roots"),
     [({}, ROOTS), ({"dataRoot": ""}, []), ({"dataRoot": "/srv", "containerdRoot": "/srv"}, ["/srv"])],
@@ -68,6 +69,7 @@ def test_the_chart_mounts_each_store_once_and_at_its_own_path(docker, roots):
         assert mount["readOnly"] and mount["mountPropagation"] == "HostToContainer"
 
 
+@pytest.mark.short
 @pytest.mark.parametrize("worker", ["worker-1", "worker-2"])
 def test_compose_mounts_the_same(worker):
     with_defaults = re.sub(r"\$\{\w+:-([^}]*)\}", r"\1", (ROOT / "compose.yaml").read_text())
