@@ -27,7 +27,7 @@ stop() {
 "$root/scripts/setup.sh" kernel
 guest_disk
 # An unoptimised program is so slow in an emulated guest that it warns of its database and its Engine.
-binary=$(test_binary dist)
+binary=$(binary_of dist)
 
 dir=$target/kernel
 mkdir -p "$target"

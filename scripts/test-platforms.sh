@@ -45,7 +45,7 @@ run_on() {
 
 idle() {
     local binary suite job jobs=() rc=0
-    binary=$(test_binary dist)
+    binary=$(binary_of dist)
     cp "$binary" "$dir/longshore"
     for suite in "${suites[@]}"; do
         run_on "$suite" platform-idle.sh "$dir/longshore" &

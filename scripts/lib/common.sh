@@ -51,13 +51,14 @@ end_turn() { flock --unlock 7; exec 7<&-; }
 
 # ---- the binary -------------------------------------------------------------------
 
-# test_binary [PROFILE]: prints the path of LONGSHORE_TEST_BINARY, or else builds the program. The demo and most tests
-# share that of the profile dev.
-test_binary() {
-    local profile=${1:-dev}
-    [ "${LONGSHORE_TEST_BINARY:-}" ] || (cd "$root" && cargo build --profile "$profile" --locked >&2) || return
-    echo "${LONGSHORE_TEST_BINARY:-$target/${profile/#dev/debug}/longshore}"
+# binary_of PROFILE: prints the path of LONGSHORE_TEST_BINARY, or else builds the program.
+binary_of() {
+    [ "${LONGSHORE_TEST_BINARY:-}" ] || (cd "$root" && cargo build --profile "$1" --locked >&2) || return
+    echo "${LONGSHORE_TEST_BINARY:-$target/${1/#dev/debug}/longshore}"
 }
+
+# The program that the demo and most tests share.
+test_binary() { binary_of dev; }
 
 # test_program PACKAGE TEST: builds that test program, and prints its path.
 test_program() {
