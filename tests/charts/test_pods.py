@@ -54,7 +54,8 @@ def test_a_step_hands_its_files_on(install, site, plain):
 def test_a_replaced_worker_finishes_its_step_and_takes_no_other(install, site):
     node = install(MINIMAL, site)
     client, old = start(node)
-    [before] = client.objects("workers")
+    # A worker is ready when the broker has its hello, which the coordinator may not have read yet.
+    [before] = until(lambda: client.objects("workers"))
     running = client.submit({"run": "echo started; until [ -e /tmp/go ]; do sleep 0.1; done"})
     until(lambda: "started" in client.run("logs", running))
 
