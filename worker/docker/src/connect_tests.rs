@@ -14,6 +14,9 @@ const PODMAN_SAYS: &str = r#"{"Platform": {"Name": "linux/amd64/debian-12"}, "Ve
     "Components": [{"Name": "Podman Engine", "Version": "4.3.1", "Details": {"APIVersion": "4.3.1"}},
                    {"Name": "OCI Runtime (crun)", "Version": "crun version 1.8.1"}]}"#;
 
+/// What Engine 28.5 with the containerd store says of an image that is being removed, shortened.
+const HOLLOW_IMAGE: &str = r#"{"Id": "sha256:9688", "RepoTags": [], "Architecture": "", "Size": 744, "RootFS": {}}"#;
+
 fn docker_says(api: &str) -> String {
     format!(r#"{{"Version": "x", "ApiVersion": "{api}", "Components": [{{"Name": "Engine", "Version": "x"}}]}}"#)
 }
@@ -45,6 +48,8 @@ async fn answer(mut connection: UnixStream, version: &str, heard: &Heard) {
         "info" => ("200 OK", r#"{"ID": "one", "NCPU": 2}"#),
         _ if line.contains("/containers/json") => ("200 OK", "[]"),
         _ if line.contains("/images/going/") => ("500 Internal Server Error", r#"{"message": "layer does not exist"}"#),
+        _ if line.contains("/images/hollow/") => ("200 OK", HOLLOW_IMAGE),
+        _ if line.contains("/images/garbled/") => ("200 OK", "<html>"),
         _ if line.contains("/images/broken/") => ("500 Internal Server Error", r#"{"message": "input/output error"}"#),
         _ => ("404 Not Found", r#"{"message": "no such image"}"#),
     };
@@ -118,6 +123,10 @@ async fn an_image_that_is_being_removed_is_not_here() {
     let dir = tempfile::tempdir().unwrap();
     server(&dir.path().join("sock"), docker_says("1.41"));
     let engine = engine(dir.path()).await.unwrap();
-    assert_eq!(engine.parts.api.inspect_image("going").await.unwrap(), None);
-    assert!(engine.parts.api.inspect_image("broken").await.is_err());
+    for name in ["going", "hollow"] {
+        assert_eq!(engine.parts.api.inspect_image(name).await.unwrap(), None, "{name}");
+    }
+    for name in ["broken", "garbled"] {
+        assert!(engine.parts.api.inspect_image(name).await.is_err(), "{name}");
+    }
 }

@@ -107,9 +107,15 @@ pub(crate) fn lacks_layer(error: &EngineError) -> bool {
         if reason.contains("overlay") && reason.contains("no such file or directory"))
 }
 
-/// Whether an image is being removed. Engine 20.10 answers so to one in a hundred questions right after an `untag` event.
+/// Whether an image is being removed, by the answer to its inspection.
 pub(super) fn is_being_removed(error: &EngineError) -> bool {
-    matches!(error, EngineError::Refused { status: 500, reason, .. } if reason.ends_with("layer does not exist"))
+    match error {
+        // Engine 20.10, to one in a hundred questions right after an `untag` event.
+        EngineError::Refused { status: 500, reason, .. } => reason.ends_with("layer does not exist"),
+        // The containerd store describes it with `"RootFS": {}`, which the client cannot read.
+        EngineError::Refused { status: 502, reason, .. } => reason.contains("missing field `Type`"),
+        _ => false,
+    }
 }
 
 #[cfg(test)]
