@@ -29,7 +29,11 @@ impl SecretSource {
 
 /// The key of the stored secrets. All coordinators of a fleet have the same.
 #[derive(Clone, Debug)]
-pub struct SecretsKey(PrivateKey);
+pub struct SecretsKey {
+    sealing: PrivateKey,
+    /// What the secrets of Apps' webhooks are derived from.
+    webhook_seed: SecretValue,
+}
 
 impl SecretsKey {
     /// The key in a file's content. White space around it does not count, so an editor's line break changes nothing.
@@ -38,31 +42,44 @@ impl SecretsKey {
         // Random bytes may begin or end with what looks like white space.
         let material = if file.is_ascii() { file.trim_ascii() } else { file };
         match material.len() {
-            KEY_BYTES_MIN.. => Ok(Self(PrivateKey::derive(material))),
+            KEY_BYTES_MIN.. => Ok(Self {
+                sealing: PrivateKey::derive(material),
+                webhook_seed: derived("longshore seed of webhook secrets", material),
+            }),
             bytes => Err(format!("the key has {bytes} bytes, but must have at least {KEY_BYTES_MIN}")),
         }
     }
 
     /// Tenant and name are sealed with the value, so that a row that is copied to another name opens nothing.
     pub(crate) fn seal(&self, tenant: &str, name: &str, value: &SecretValue) -> Sealed {
-        self.0.public().seal(&(tenant, name, value)).expect("our own key is a key")
+        self.sealing.public().seal(&(tenant, name, value)).expect("our own key is a key")
     }
 
     /// `None` if it was sealed under another key, or for another secret.
     pub(crate) fn open(&self, tenant: &str, name: &str, sealed: &Sealed) -> Option<SecretValue> {
-        let (of, called, value): (String, String, SecretValue) = self.0.open(sealed)?;
+        let (of, called, value): (String, String, SecretValue) = self.sealing.open(sealed)?;
         (of == tenant && called == name).then_some(value)
     }
 
     /// What the coordinator keeps for itself, under the id of its document. It has another form than a tenant's secret,
     /// so no step can get it.
     pub(crate) fn seal_own(&self, id: &str, value: &impl Serialize) -> Sealed {
-        self.0.public().seal(&(id, value)).expect("our own key is a key")
+        self.sealing.public().seal(&(id, value)).expect("our own key is a key")
     }
 
     pub(crate) fn open_own<T: DeserializeOwned>(&self, id: &str, sealed: &Sealed) -> Option<T> {
-        self.0.open::<(String, T)>(sealed).filter(|(of, _)| of == id).map(|(_, value)| value)
+        self.sealing.open::<(String, T)>(sealed).filter(|(of, _)| of == id).map(|(_, value)| value)
     }
+
+    /// The secret with which a forge signs what it delivers for an App. Many repositories share the App's one webhook,
+    /// so the secret is derived, and not stored with one of them.
+    pub(crate) fn app_webhook_secret(&self, forge: &str) -> SecretValue {
+        derived("longshore secret of an App's webhook", format!("{} {forge}", self.webhook_seed.0).as_bytes())
+    }
+}
+
+fn derived(purpose: &str, material: &[u8]) -> SecretValue {
+    SecretValue(blake3::Hash::from(blake3::derive_key(purpose, material)).to_string())
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 answers with that description's examples. git reaches the repository through `git http-backend`."""
 
 import base64
+import functools
 import hashlib
 import hmac
 import json
@@ -10,17 +11,21 @@ import re
 import subprocess
 import threading
 import time
+import uuid
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from urllib.parse import parse_qsl, urlsplit
+from urllib.parse import parse_qsl, unquote, urlsplit
 
 import jsonschema
 import requests
+from github_limits import RateLimits
 
 PUBLISHED = Path(os.environ["GITHUB_PUBLISHED"])
 API = json.loads((PUBLISHED / "api.github.com.json").read_text())
 EXAMPLES = json.loads((PUBLISHED / "examples.json").read_text())
-TOKEN, INSTALLED, APP_ID = "a-token", "an-installation's-token", "1234"
+TOKEN, APP_ID = "a-token", "1234"
+# A fixed part of a path comes before a parameter.
+TEMPLATES = sorted(API["paths"], key=lambda it: it.count("{"))
 
 
 def followed(node):
@@ -31,10 +36,14 @@ def followed(node):
     return node
 
 
+@functools.cache
+def pattern_of(template):
+    return re.compile(re.sub(r"\\\{[\w\\-]+\\\}", "([^/]+)", re.escape(template)))
+
+
 def operation_of(method, path):
-    """A fixed part of a path comes before a parameter."""
-    for template in sorted(API["paths"], key=lambda it: it.count("{")):
-        found = re.fullmatch(re.sub(r"\\\{[\w\\-]+\\\}", "([^/]+)", re.escape(template)), path)
+    for template in TEMPLATES:
+        found = pattern_of(template).fullmatch(path)
         if found and method in API["paths"][template]:
             return API["paths"][template][method], found.groups()
     raise AssertionError(f"GitHub has no {method} {path}")
@@ -63,11 +72,21 @@ def example(operation, status):
 
 
 class GitHub(ThreadingHTTPServer):
+    """Its repositories are private. Webhooks, pull requests, statuses and checks are those of the first one."""
+
+    request_queue_size = 256
+
     def __init__(self, folder):
         super().__init__(("127.0.0.1", 0), Handler)
         self.folder, self.url = folder, f"http://127.0.0.1:{self.server_port}"
-        self.bare, self.key = folder / "octo/app.git", folder / "app.pem"
-        subprocess.run(["git", "init", "--quiet", "--bare", "--initial-branch", "main", self.bare], check=True)
+        # The ids of repositories by their names, and by the names that redirect to them.
+        self.ids, self.redirects = {}, {}
+        # The ids of the repositories that each token of the App covers; `None` for all.
+        self.issued = {}
+        # By login; whoever is missing may write. And the users who have pushed, by ref.
+        self.permissions, self.pushers = {}, {}
+        self.app_hook, self.limits = None, RateLimits()
+        self.bare, self.key = self.create("octo/app"), folder / "app.pem"
         subprocess.run(["openssl", "genrsa", "-traditional", "-out", self.key, "2048"], check=True, capture_output=True)
         self.hooks, self.pulls, self.statuses, self.checks = {}, {}, [], []
         self.used, self.invalid, self.refusals, self.quiet_until = set(), [], [], 0
@@ -77,8 +96,29 @@ class GitHub(ThreadingHTTPServer):
         self.shutdown()
         self.server_close()
 
+    def create(self, name):
+        bare = self.folder / f"{name}.git"
+        subprocess.run(["git", "init", "--quiet", "--bare", "--initial-branch", "main", bare], check=True)
+        self.redirects.pop(name, None)
+        self.ids[name] = len(self.ids) + 1
+        return bare
+
+    def rename(self, old, new):
+        self.bare = (self.folder / f"{old}.git").rename(self.folder / f"{new}.git")
+        self.ids[new] = self.redirects[old] = self.ids.pop(old)
+
+    def name_of(self, number):
+        return next(name for name, it in self.ids.items() if it == number)
+
+    def covers(self, token, name):
+        only = self.issued.get(token)
+        return name in self.ids and (only is None or self.ids[name] in only)
+
     def deliver(self, event, payload):
-        [config], body = self.hooks.values(), json.dumps(payload).encode()
+        """Only an App's own webhook gets the requests to run checks again."""
+        is_for_app = self.app_hook and payload.get("action") == "rerequested"
+        [config] = [self.app_hook] if is_for_app else self.hooks.values()
+        body = json.dumps(payload).encode()
         signature = hmac.new(config["secret"].encode(), body, hashlib.sha256).hexdigest()
         headers = {"X-GitHub-Event": event, "X-Hub-Signature-256": f"sha256={signature}"}
         return requests.post(config["url"], data=body, headers=headers, timeout=60).status_code
@@ -101,14 +141,31 @@ class GitHub(ThreadingHTTPServer):
         if name.startswith("apps/"):
             self.check_app(token)
         else:
-            assert token in ([INSTALLED] if name.startswith("checks/") else [TOKEN, INSTALLED])
+            assert token in self.issued or (token == TOKEN and not name.startswith("checks/"))
+        repository = "/".join(parts[:2])
+        if len(parts) >= 2 and not self.covers(token, repository):
+            return 404, None
         match name:
             case "meta/get" | "apps/get-repo-installation" | "users/get-authenticated":
                 return 200, {}
             case "apps/create-installation-access-token":
-                return 201, {"token": INSTALLED}
+                named = [self.ids[f"octo/{it}"] for it in body.get("repositories", [])]
+                token = uuid.uuid4().hex
+                self.issued[token] = named + body.get("repository_ids", []) or None
+                return 201, {"token": token}
+            case "apps/get-webhook-config-for-app":
+                return (200, {"url": self.app_hook["url"]}) if self.app_hook else (404, None)
+            case "apps/update-webhook-config-for-app":
+                self.app_hook = body
+                return 200, {}
             case "repos/get":
-                return 200, {"default_branch": "main"}
+                own = {"id": self.ids[repository], "full_name": repository, "default_branch": "main"}
+                # The worst case for conditional requests: no two answers are equal.
+                return 200, own | {"temp_clone_token": uuid.uuid4().hex}
+            case "repos/get-collaborator-permission-level":
+                return 200, {"permission": self.permissions.get(unquote(parts[-1]), "write")}
+            case "repos/list-activities":
+                return 200, [example(operation, 200)[0] | {"actor": it} for it in self.pushers.get(query["ref"], [])]
             case "repos/list-webhooks":
                 return 200, [example(operation, 200)[0] | {"id": n, "config": it} for n, it in self.hooks.items()]
             case "repos/create-webhook":
@@ -165,7 +222,10 @@ class Handler(BaseHTTPRequestHandler):
     do_POST = do_PATCH = do_DELETE = do_GET
 
     def api(self, path, query, body):
-        github, (operation, parts) = self.server, operation_of(self.command.lower(), path)
+        github = self.server
+        # The description lacks the addresses by id, to which GitHub redirects after a rename.
+        path = re.sub(r"^/repositories/(\d+)", lambda found: f"/repos/{github.name_of(int(found[1]))}", path)
+        operation, parts = operation_of(self.command.lower(), path)
         check(operation, query, body)
         assert self.headers["User-Agent"]
         assert time.monotonic() >= github.quiet_until, "the rate limit is ignored"
@@ -175,16 +235,35 @@ class Handler(BaseHTTPRequestHandler):
             github.quiet_until = time.monotonic() + (0.9 if headers else 0)
             return self.reply(status, b'{"message": "not now"}', headers() if headers else {})
         token = self.headers["Authorization"].removeprefix("Bearer ")
+        with github.limits.request(self.command):
+            status, content, headers = self.respond(operation, parts, query, body, token)
+        return self.reply(status, content, headers | github.limits.count(operation["operationId"], path, status))
+
+    def respond(self, operation, parts, query, body, token):
+        github, name = self.server, "/".join(parts[:2])
+        if name in github.redirects:
+            target = self.path.replace(f"/repos/{name}", f"/repositories/{github.redirects[name]}")
+            return 301 if self.command == "GET" else 307, b"", {"Location": github.url + target}
         status, own = github.answer(operation, parts, query, body, token)
         own = example(operation, status) | own if isinstance(own, dict) else own
-        return self.reply(status, b"" if own is None else json.dumps(own).encode())
+        content = b"" if own is None else json.dumps(own).encode()
+        if (self.command, status) != ("GET", 200):
+            return status, content, {}
+        etag = f'W/"{hashlib.sha256(token.encode() + content).hexdigest()}"'
+        return (304, b"", {"ETag": etag}) if self.headers["If-None-Match"] == etag else (200, content, {"ETag": etag})
 
     def git(self, url, body):
-        password = base64.b64decode(self.headers.get("Authorization", " ").split(" ")[1]).decode()
-        if password not in (f"x-access-token:{TOKEN}", f"x-access-token:{INSTALLED}"):
+        github = self.server
+        login = base64.b64decode(self.headers.get("Authorization", " ").split(" ")[1]).decode()
+        token = login.removeprefix("x-access-token:")
+        if token != TOKEN and token not in github.issued:
             return self.reply(401, b"")
+        name, _, rest = url.path[1:].partition(".git/")
+        name = github.name_of(github.redirects[name]) if name in github.redirects else name
+        if not github.covers(token, name):
+            return self.reply(404, b"")
         env = {"GIT_PROJECT_ROOT": str(self.server.folder), "GIT_HTTP_EXPORT_ALL": "1", "PATH": os.environ["PATH"]}
-        env |= {"PATH_INFO": url.path, "QUERY_STRING": url.query, "REQUEST_METHOD": self.command}
+        env |= {"PATH_INFO": f"/{name}.git/{rest}", "QUERY_STRING": url.query, "REQUEST_METHOD": self.command}
         env |= {name.upper().replace("-", "_"): self.headers.get(name, "") for name in ("Content-Type", "Git-Protocol")}
         env["HTTP_CONTENT_ENCODING"] = self.headers.get("Content-Encoding", "")
         done = subprocess.run(["git", "http-backend"], env=env, input=body, capture_output=True, check=False)

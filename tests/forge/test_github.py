@@ -3,12 +3,15 @@
 import collections
 import json
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import requests
-from fleet import pipeline
+from fleet import Fleet, pipeline
 from gitea import Clone, until
 from github import APP_ID, EXAMPLES, TOKEN, GitHub, check, operation_of
+from github_limits import HOURLY
+from harness import ADMIN
 from jsonschema import ValidationError
 
 CI = ".longshore/ci.yaml"
@@ -48,8 +51,9 @@ def test_all_published_payloads_are_read(fleet, github):
     for event, payloads in PAYLOADS.items():
         for payload in payloads:
             moves = event == "pull_request" and payload["action"] in ("opened", "reopened", "closed", "synchronize")
+            moves |= event == "pull_request" and "base" in payload.get("changes", {})
             is_new = json.dumps(payload) not in sent
-            expected = 202 if is_new and (moves or event in ("push", "delete")) else 200
+            expected = 202 if is_new and (moves or event in ("push", "delete", "merge_group")) else 200
             assert github.deliver(event, payload) == expected, event
             answers[expected] += 1
             sent.add(json.dumps(payload) if expected == 202 else "")
@@ -85,6 +89,121 @@ def test_an_app_makes_checks_with_summaries_and_errors(fleet, github):
     assert "    50\n    ./a.go:1:2: undefined: foo\n" in checks["longshore/red (push)"]["output"]["summary"]
     assert "**12** tests" in passed["output"]["summary"]
     assert "    .longshore/broken.yaml:1:1: the pipeline has no `steps`" in broken["output"]["summary"]
+
+
+def add_as_app(fleet, github, name="app", *flags):
+    return fleet.add(f"{github.url}/octo/{name}.git", None, "--app-id", APP_ID, "--app-key", github.key, *flags)
+
+
+def test_the_rerun_button_retries_a_failed_run_and_repeats_a_passed_one(fleet, github):
+    for foreign in (None, {"url": f"{github.url}/another-service"}):
+        github.app_hook = foreign
+        fleet.noted(add_as_app(fleet, github), "delivery", "the Re-run button of checks does nothing")
+        assert github.app_hook == foreign
+    github.app_hook = {"url": fleet.url}
+    view = add_as_app(fleet, github)
+    assert fleet.notes(view) == {}
+    commit = push(github, {CI: pipeline("push", "true"), ".longshore/red.yaml": pipeline("push", "false")})
+
+    def click(event, own, repository=1):
+        published = next(it for it in PAYLOADS[event] if it["action"] == "rerequested")
+        own = {event: published[event] | own, "repository": published["repository"] | {"id": repository}}
+        return github.deliver(event, published | own)
+
+    def runs_after(checks):
+        until(f"{checks} checks are complete", lambda: [it["status"] for it in github.checks] == ["completed"] * checks)
+        return sorted((run["outcome"], run.get("retries", 0)) for run in fleet.runs(view))
+
+    assert runs_after(2) == [("failed", 0), ("passed", 0)]
+    failed, passed = sorted(github.checks, key=lambda it: it["conclusion"])
+    assert click("check_run", failed, repository=2) == 200
+    assert click("check_run", failed) == 202
+    assert runs_after(3) == [("failed", 1), ("passed", 0)]
+    assert click("check_run", failed) == 200, "a replay"
+    assert click("check_run", passed) == 202
+    assert runs_after(4) == [("failed", 1), ("passed", 0), ("passed", 0)]
+    assert click("check_suite", {"head_sha": commit}) == 202
+    assert len(runs_after(6)) == 5
+    assert click("check_run", failed | {"external_id": f"{fleet.run({'run': 'false'}).id}/0"}) == 404
+    github.app_hook["secret"] = "wrong"
+    assert click("check_run", passed) == 401
+
+
+@pytest.mark.parametrize("is_taken", [False, True])
+def test_an_app_follows_a_rename(fleet, github, is_taken):
+    view = add_as_app(fleet, github)
+    fleet.event(view, push(github, {"a": ""}))
+    github.rename("octo/app", "octo/renamed")
+    github.clone.remote = str(github.bare)
+    if is_taken:
+        github.create("octo/app")
+    push(github, {CI: pipeline("push", "true")})
+    until("it has passed", lambda: [it.get("conclusion") for it in github.checks] == ["success"])
+    assert fleet.get(f"/v1/repositories/{view['id']}").json()["name"].endswith("/octo/renamed")
+    assert all(only == [1] for only in github.issued.values())
+
+
+def test_a_new_base_and_a_merge_group_are_looked_at(fleet, github):
+    view = fleet.add(github.address, TOKEN)
+    edited = PAYLOADS["pull_request"][0] | {"action": "edited"}
+    assert github.deliver("pull_request", edited | {"changes": {"title": {"from": "A title"}}}) == 200
+    assert github.deliver("pull_request", edited | {"changes": {"base": {"ref": {"from": "next"}}}}) == 202
+    published = PAYLOADS["merge_group"][0]
+    group = published["merge_group"]
+    commit = github.clone.push({"a": ""}, to=group["head_ref"].removeprefix("refs/heads/"))
+    assert github.deliver("merge_group", published | {"merge_group": group | {"head_sha": commit}}) == 202
+    assert fleet.event(view, commit)["ref"] == group["head_ref"]
+
+
+def test_200_idle_repositories_on_one_token_stay_within_the_rate_limits(tmp_path):
+    """Watches one whole period, from each repository's request for its description to the next, and scales that to an
+    hour. The mock refuses whatever exceeds a secondary limit."""
+    fleet, names = Fleet(tmp_path), [f"octo/idle-{n}" for n in range(200)]
+    with GitHub(tmp_path) as github:
+        clone, limits = Clone(tmp_path / "clone", ""), github.limits
+        clone.commit({"README": ""})
+
+        def add(name):
+            body = {"url": f"{github.url}/{name}.git", "forge": "github", "access": {"token": TOKEN}}
+            headers = {"Authorization": f"Bearer {ADMIN}"}
+            requests.post(f"{fleet.url}/v1/repositories", json=body, headers=headers, timeout=600).raise_for_status()
+
+        def all_have_asked(operation, since):
+            assert github.invalid == []
+            return len(limits.last_asked[operation]) == 200 and min(limits.last_asked[operation].values()) > since
+
+        for name in names:
+            clone.git("push", "--quiet", github.create(name), "main")
+        try:
+            fleet.coordinator()
+            with ThreadPoolExecutor(50) as pool:
+                list(pool.map(add, names))
+            added = time.monotonic()
+            until("all are polled", lambda: all_have_asked("pulls/list", added), 600)
+            began, for_adding, free = time.monotonic(), limits.counted, limits.not_modified
+            until("a period is over", lambda: all_have_asked("repos/get", began), 900)
+            seconds, counted, free = time.monotonic() - began, limits.counted - for_adding, limits.not_modified - free
+            assert [it["notes"] for it in fleet.get("/v1/repositories").json()["repositories"]] == [[]] * 200
+        finally:
+            fleet.stop()
+    hourly = counted * 3600 / seconds
+    print(f"adding: {for_adding} counted; idle for {seconds:.0f} s: {counted} counted, {free} not modified")
+    print(f"{hourly:.0f} of {HOURLY} an hour; at most {limits.points_peak} points in a minute")
+    assert for_adding + hourly < HOURLY
+    assert free / 200 > seconds / 60, "each is polled more than once a minute"
+
+
+def test_an_unchanged_list_of_pull_requests_is_not_counted(fleet, github):
+    view = fleet.add(github.address, TOKEN, "--no-webhook", "--poll", "1s")
+    until("it is polled", lambda: github.limits.not_modified)
+    counted = github.limits.counted
+    until("it is polled again", lambda: github.limits.not_modified > 2)
+    assert github.limits.counted == counted
+    commit = github.clone.commit({"a": ""})
+    github.clone.git("push", "--quiet", github.clone.remote, "HEAD:refs/pull/1/head")
+    pull = next(it for it in PAYLOADS["pull_request"] if it["action"] == "opened")["pull_request"]
+    github.pulls[1] = pull | {"number": 1, "head": pull["head"] | {"sha": commit}}
+    fleet.event(view, commit)
 
 
 def test_the_association_of_a_forks_author_decides_about_an_approval(fleet, github):

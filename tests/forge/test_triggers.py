@@ -89,7 +89,7 @@ def test_a_newer_push_cancels_the_older_run_of_its_branch(fleet, app):
     older = app.push({CI: file, "n": "600"})
     app.status(older, pending=True)
     assert app.status(app.push({"n": "0"}))["status"] == "success"
-    assert (app.status(older)["status"], app.status(older)["description"]) == ("warning", "Cancelled")
+    assert (app.status(older)["status"], app.status(older)["description"]) == ("error", "Cancelled")
 
 
 def test_a_broken_file_and_the_fleets_fault_are_told_apart(fleet, app):
@@ -106,7 +106,7 @@ def test_a_broken_file_and_the_fleets_fault_are_told_apart(fleet, app):
     assert app.status(commit, "syntax (push)")["status"] == "failure"
     lost = app.status(commit, "lost (push)")
     assert (lost["status"], lost["description"][:26]) == ("error", "Not a fault of this commit")
-    assert app.status(commit, "lost (push) / next")["status"] == "warning"
+    assert app.status(commit, "lost (push) / next")["status"] == "error"
     assert {it.split()[0] for it in app.contexts(commit)} == {"ci", "syntax", "lost"}
     until("the overview has it", lambda: "idle.json  it has no `on`" in fleet.ok("repo", "show", app.name))
 

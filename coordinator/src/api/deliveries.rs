@@ -15,7 +15,7 @@ use super::state::ApiState;
 use crate::forges::{DELIVERY_BYTES_MAX, Delivery, EVENT_HEADER, Hint, SIGNATURE_HEADER, is_signed};
 use crate::format;
 use crate::repositories::{StoredRepository, Topic};
-use crate::store::documents::{Document, Kind};
+use crate::store::documents::{Document, DocumentChanges, Kind};
 
 /// For so long a replay is named. A later one finds nothing new either.
 const SEEN_MS: Millis = 7 * 24 * 60 * 60 * 1000;
@@ -52,24 +52,27 @@ pub(super) async fn receive(
             return Err(ApiError::BadRequest(message));
         }
     };
-    // By its body: the id in its headers is not signed.
-    let seen = format!("{id}/{}", blake3::hash(&body));
-    if state.store.document(Kind::SeenDelivery, &seen).await?.is_some() {
+    let (seen_id, mut changes) = seen(&id, &body);
+    if state.store.document(Kind::SeenDelivery, &seen_id).await?.is_some() {
         state.note(&id, Topic::Replay, "a delivery came again, and was ignored").await;
         return Ok(StatusCode::OK);
     }
     let delivery = Delivery { id: format!("{id}/{}", ordered_id().simple()), hint };
-    let seen = ((Kind::SeenDelivery, seen), Some(Document::of(&(), Some(wall_ms() + SEEN_MS))));
-    state
-        .save([seen, ((Kind::ForgeDelivery, delivery.id.clone()), Some(Document::of(&delivery, None)))].into())
-        .await?;
+    changes.insert((Kind::ForgeDelivery, delivery.id.clone()), Some(Document::of(&delivery, None)));
+    state.save(changes).await?;
     Ok(StatusCode::ACCEPTED)
+}
+
+/// The id by which a replay of a delivery is known, and what saves that id. The id in its headers is not signed.
+pub(super) fn seen(repository: &str, body: &[u8]) -> (String, DocumentChanges) {
+    let id = format!("{repository}/{}", blake3::hash(body));
+    (id.clone(), [((Kind::SeenDelivery, id), Some(Document::of(&(), Some(wall_ms() + SEEN_MS))))].into())
 }
 
 const CATCH_UP: &str = "the next comparison of refs finds its commit";
 
 impl ApiState {
-    async fn note(&self, repository: &str, topic: Topic, message: &str) {
+    pub(super) async fn note(&self, repository: &str, topic: Topic, message: &str) {
         if !self.refusals.is_news(repository, topic) {
             return;
         }

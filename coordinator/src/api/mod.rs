@@ -40,6 +40,7 @@ mod relay;
 mod repeat;
 mod reports;
 pub(crate) mod repositories;
+mod reruns;
 mod results;
 mod retry;
 mod route;

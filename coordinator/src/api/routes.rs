@@ -18,8 +18,8 @@ use super::types::{
 };
 use super::{
     audit, blobs, cleanup, debug, deliveries, events, excerpts, health, log_lines, logs, outputs, paging, passes,
-    pipelines, policy, repeat, reports, repositories, results, retry, runs, secrets, steps, submit, tokens, webhooks,
-    workers,
+    pipelines, policy, repeat, reports, repositories, reruns, results, retry, runs, secrets, steps, submit, tokens,
+    webhooks, workers,
 };
 use crate::accounts::Scope::{Admin, Cancel, Debug, Read, Secrets, Submit, Worker};
 use crate::logs::parts;
@@ -310,6 +310,13 @@ fn of_repositories() -> Vec<Route> {
             .header("X-Hub-Signature-256", "`sha256=` and the HMAC of the body under the webhook's secret.")
             .takes(BYTES)
             .answers(202, "It is stored.", None)
+            .answers(200, "It starts nothing, or has come before.", None),
+        Route::new(Method::POST, "/v1/forges/{id}/deliveries", &[], reruns::receive)
+            .named("deliverToApp", "Deliver a click on a check's Re-run button, as the forge of a GitHub App")
+            .header("X-GitHub-Event", "Its kind.")
+            .header("X-Hub-Signature-256", "`sha256=` and the HMAC of the body under the webhook's secret.")
+            .takes(BYTES)
+            .answers(202, "The runs are retried or repeated.", None)
             .answers(200, "It starts nothing, or has come before.", None),
     ]
 }

@@ -20,7 +20,6 @@ use super::types::RunList;
 use super::warnings::Warnings;
 use crate::accounts::Action;
 use crate::driver::request::Request;
-use crate::repositories::id_of;
 use crate::repositories::labels::REPOSITORY;
 use crate::store::runs::{Cursor, RunFilter, RunPhase};
 
@@ -59,8 +58,13 @@ impl ApiState {
         };
         // The runs of a repository are those of two tenants.
         let of_repository = label.as_deref().and_then(|label| label.strip_prefix(REPOSITORY)?.strip_prefix('='));
-        let tenant = match of_repository {
-            Some(name) if self.repository(caller, &id_of(name)).await.is_ok() => None,
+        let repository = match of_repository {
+            Some(name) => self.repository_labelled(caller, name).await?,
+            None => None,
+        };
+        let label = repository.as_ref().map(|it| format!("{REPOSITORY}={}", it.label())).or(label);
+        let tenant = match repository {
+            Some(_) => None,
             _ if caller.repositories.is_some() => return Ok(RunList::default()),
             _ => caller.only().map(str::to_owned),
         };

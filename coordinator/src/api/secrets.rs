@@ -113,7 +113,7 @@ async fn rule_in(state: &ApiState, caller: &Caller, query: &[(String, String)]) 
     let all =
         |wanted: &'static str| query.iter().filter(move |(name, _)| name == wanted).map(|(_, value)| value.clone());
     let repository = match all("repository").next() {
-        Some(id) => Some(state.repository(caller, &id).await?.repository.name),
+        Some(id) => Some(state.repository(caller, &id).await?.repository.label().to_owned()),
         None => None,
     };
     let rule = SecretRule { branches: all("branch").collect(), tags: all("tag").collect(), repository };

@@ -17,6 +17,7 @@ use crate::accounts::{Guesses, TenantLimits, Tokens, Uploads};
 use crate::blobs::Blobs;
 use crate::driver::feed::Feed;
 use crate::driver::request::{Request, ask};
+use crate::forges::Budgets;
 use crate::history::History;
 use crate::logs::chunks::ChunkFiles;
 use crate::logs::excerpt::Excerpts;
@@ -48,6 +49,9 @@ pub(crate) struct ApiState {
     /// What links to the page begin with.
     url: Arc<str>,
     pub(super) refusals: Arc<Refusals>,
+    pub(super) forge_budgets: Arc<Budgets>,
+    /// Is held from reading the record of a repository until its change is saved.
+    pub(super) repository_edits: Arc<tokio::sync::Mutex<()>>,
     pub(super) excerpts: Arc<Excerpts>,
     pub(super) metrics: Option<PrometheusHandle>,
     pub(super) sessions: Sessions,
@@ -91,6 +95,8 @@ impl ApiState {
             repositories: None,
             url: Arc::default(),
             refusals: Arc::default(),
+            forge_budgets: Arc::default(),
+            repository_edits: Arc::default(),
             excerpts: Arc::default(),
             metrics: None,
             sessions: Sessions::default(),

@@ -198,7 +198,8 @@ fn without_sessions(credentials: &Credentials) -> Credentials {
 /// Those of the backup that the newer database does not have as they are.
 fn differing(backup: &Credentials, newer: Option<&Credentials>) -> Vec<Credential> {
     let Credentials { mut documents, mut secrets } = without_sessions(backup);
-    documents.retain(|(kind, ..)| ![Kind::SecretRule, Kind::Tip, Kind::Overview].map(Kind::word).contains(&&**kind));
+    let unlisted = [Kind::SecretRule, Kind::RemovedRepository, Kind::Tip, Kind::Overview].map(Kind::word);
+    documents.retain(|(kind, ..)| !unlisted.contains(&&**kind));
     if let Some(newer) = newer {
         documents.retain(|document| !newer.documents.contains(document));
         secrets.retain(|secret| !newer.secrets.contains(secret));

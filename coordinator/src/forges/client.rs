@@ -1,22 +1,31 @@
 //! Requests to a forge, and what their failures mean.
 
+use std::any::Any;
+use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use longshore_protocol::http;
 use longshore_protocol::process::wall_ms;
 use longshore_protocol::secret::SecretValue;
 use parking_lot::Mutex;
-use reqwest::header::{ACCEPT, HeaderMap};
+use reqwest::header::{ETAG, HeaderMap, HeaderValue, IF_NONE_MATCH, LOCATION};
 use reqwest::{Method, RequestBuilder, StatusCode, Url};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::time::Instant;
 
+use super::budget::Budget;
 use super::cut;
-use crate::repositories::ForgeKind;
+use super::host::Dialect;
 
-/// The only forge whose API has a host of its own.
-pub(super) const GITHUB: &str = "https://github.com";
+/// A repository whose owner and name have both changed takes two.
+const REDIRECTS_MAX: usize = 3;
+
+/// Answers that a client keeps for conditional requests: more than the pages of one list.
+const KEPT_MAX: usize = 128;
+
+/// What GitHub's secondary rate limit charges for a request that changes something. Any other costs one point.
+const WRITE_POINTS: u32 = 5;
 
 /// GitHub itself gives up after 10 s.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
@@ -41,34 +50,52 @@ pub(crate) enum ForgeError {
     Denied(String),
     #[error("the forge has no such repository, or hides it from the token")]
     NotFound,
+    #[error("the repository has just been renamed")]
+    Moved,
+    #[error(
+        "another repository has taken its name, and is ignored; the connected one is deleted, or hidden from the token"
+    )]
+    Replaced,
     #[error("the forge refuses the request: {0}")]
     Rejected(String),
     #[error("the forge's answer cannot be read: {0}")]
     Unreadable(String),
 }
 
+/// An answer that can be kept, and used again when the forge says that it has not changed.
+pub(super) trait Reusable: DeserializeOwned + Clone + Send + Sync + 'static {}
+
+impl<T: DeserializeOwned + Clone + Send + Sync + 'static> Reusable for T {}
+
 pub(super) struct Client {
     pub(super) http: reqwest::Client,
-    pub(super) kind: ForgeKind,
+    pub(super) dialect: &'static Dialect,
+    pub(super) budget: Arc<Budget>,
     api: String,
-    /// Until then nothing is sent: GitHub bans those who go on.
-    limited_until: Mutex<Instant>,
+    /// By path. They are kept parsed, because we read a small part of each.
+    kept: Mutex<HashMap<String, Arc<Kept>>>,
+}
+
+struct Kept {
+    etag: HeaderValue,
+    value: Box<dyn Any + Send + Sync>,
+}
+
+struct Response {
+    status: StatusCode,
+    headers: HeaderMap,
+    body: Vec<u8>,
 }
 
 impl Client {
     /// `root` is the forge's address for browsers.
-    pub(super) fn new(root: &str, kind: ForgeKind) -> Result<Self, String> {
-        let api = match kind {
-            ForgeKind::Github if root == GITHUB => "https://api.github.com".to_owned(),
-            ForgeKind::Github => format!("{root}/api/v3"),
-            ForgeKind::Gitea | ForgeKind::Git => format!("{root}/api/v1"),
-        };
+    pub(super) fn new(root: &str, dialect: &'static Dialect, budget: Arc<Budget>) -> Result<Self, String> {
         let url = Url::parse(root).map_err(|error| error.to_string())?;
         let http = http::outgoing(&url, ANSWER_MAX).map_err(|error| http::first_cause(&error))?;
-        Ok(Self { http, kind, api, limited_until: Mutex::new(Instant::now()) })
+        Ok(Self { http, dialect, budget, api: (dialect.api_url)(root), kept: Mutex::default() })
     }
 
-    /// `path` is below the API's address. An empty answer is `null`.
+    /// `path` is below the API's address. An empty answer is `null`, and a redirect is [`ForgeError::NotFound`].
     pub(super) async fn call<T: DeserializeOwned>(
         &self,
         method: Method,
@@ -76,36 +103,87 @@ impl Client {
         token: &SecretValue,
         body: Option<Value>,
     ) -> Result<T, ForgeError> {
-        let mut request = self.http.request(method, format!("{}{path}", self.api)).bearer_auth(&token.0);
-        if self.kind == ForgeKind::Github {
-            request =
-                request.header(ACCEPT, "application/vnd.github+json").header("x-github-api-version", "2022-11-28");
+        self.send(body.iter().fold(self.request(method, path, token), RequestBuilder::json)).await
+    }
+
+    /// Asks whether the last answer for `path` still holds. If it does, GitHub's hourly limit does not count the
+    /// request. Follows redirects within the API, so the caller must check which repository has answered.
+    pub(super) async fn get_conditionally<T: Reusable>(
+        &self,
+        path: &str,
+        token: &SecretValue,
+    ) -> Result<T, ForgeError> {
+        let mut path = path.to_owned();
+        for _ in 0..=REDIRECTS_MAX {
+            let kept = self.kept.lock().get(&path).cloned();
+            let mut request = self.request(Method::GET, &path, token);
+            if let Some(kept) = &kept {
+                request = request.header(IF_NONE_MATCH, &kept.etag);
+            }
+            let response = self.exchange(request).await?;
+            if response.status == StatusCode::NOT_MODIFIED {
+                let value = kept.and_then(|kept| kept.value.downcast_ref::<T>().cloned());
+                return value.ok_or_else(|| ForgeError::Unreadable("it refers to an unknown earlier one".to_owned()));
+            }
+            if let Some(target) = self.redirect_target(&response) {
+                path = target;
+                continue;
+            }
+            let value: T = self.parse(&response)?;
+            if let Some(etag) = response.headers.get(ETAG) {
+                let mut kept = self.kept.lock();
+                if kept.len() >= KEPT_MAX {
+                    kept.clear();
+                }
+                kept.insert(path, Arc::new(Kept { etag: etag.clone(), value: Box::new(value.clone()) }));
+            }
+            return Ok(value);
         }
-        self.send(body.iter().fold(request, RequestBuilder::json)).await
+        Err(ForgeError::NotFound)
     }
 
     pub(super) async fn send<T: DeserializeOwned>(&self, request: RequestBuilder) -> Result<T, ForgeError> {
-        let wait = self.limited_until.lock().saturating_duration_since(Instant::now());
-        if !wait.is_zero() {
-            return Err(ForgeError::Limited(wait));
-        }
+        self.parse(&self.exchange(request).await?)
+    }
+
+    fn request(&self, method: Method, path: &str, token: &SecretValue) -> RequestBuilder {
+        let request = self.http.request(method, format!("{}{path}", self.api)).bearer_auth(&token.0);
+        self.dialect.headers.iter().fold(request, |request, (name, value)| request.header(*name, *value))
+    }
+
+    async fn exchange(&self, request: RequestBuilder) -> Result<Response, ForgeError> {
         let unavailable = |error: reqwest::Error| ForgeError::Unavailable(http::first_cause(&error.without_url()));
-        let (mut answer, mut body) = (request.send().await.map_err(unavailable)?, Vec::new());
+        let request = request.build().map_err(unavailable)?;
+        let points = if request.method().is_safe() { 1 } else { WRITE_POINTS };
+        let _permit = self.budget.spend(points, self.dialect.points_per_minute).await?;
+        let mut answer = self.http.execute(request).await.map_err(unavailable)?;
+        let mut body = Vec::new();
         while let Some(piece) = answer.chunk().await.map_err(unavailable)? {
             body.extend_from_slice(&piece);
             if body.len() > ANSWER_BYTES_MAX {
                 return Err(ForgeError::Unreadable(format!("it has more than {ANSWER_BYTES_MAX} bytes")));
             }
         }
-        if answer.status().is_success() {
+        Ok(Response { status: answer.status(), headers: answer.headers().clone(), body })
+    }
+
+    fn parse<T: DeserializeOwned>(&self, Response { status, headers, body }: &Response) -> Result<T, ForgeError> {
+        if status.is_success() {
             let json = if body.is_empty() { b"null" } else { &body[..] };
             return serde_json::from_slice(json).map_err(|error| ForgeError::Unreadable(error.to_string()));
         }
-        let error = failure(answer.status(), answer.headers(), &body);
+        let error = failure(*status, headers, body);
         if let ForgeError::Limited(wait) = error {
-            *self.limited_until.lock() = Instant::now() + wait;
+            self.budget.pause(wait);
         }
         Err(error)
+    }
+
+    /// The path to which a response redirects, if that is below the API's address. The token goes nowhere else.
+    fn redirect_target(&self, response: &Response) -> Option<String> {
+        let location = response.headers.get(LOCATION).filter(|_| response.status.is_redirection())?;
+        let target = Url::parse(&self.api).ok()?.join(location.to_str().ok()?).ok()?;
+        target.as_str().strip_prefix(&self.api).filter(|path| path.starts_with('/')).map(str::to_owned)
     }
 }
 

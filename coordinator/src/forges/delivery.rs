@@ -52,6 +52,21 @@ struct Deletion {
 struct PullEvent {
     action: String,
     number: u64,
+    /// What an edit has changed, by the names of the fields.
+    #[serde(default)]
+    changes: serde_json::Value,
+}
+
+#[derive(Deserialize)]
+struct MergeGroupEvent {
+    action: String,
+    merge_group: MergeGroup,
+}
+
+#[derive(Deserialize)]
+struct MergeGroup {
+    head_ref: String,
+    head_sha: String,
 }
 
 impl Hint {
@@ -70,16 +85,24 @@ impl Hint {
                 Some(Self::Ref { name, after: None })
             }
             "pull_request" => {
-                let PullEvent { action, number } = serde_json::from_slice(body)?;
+                let PullEvent { action, number, changes } = serde_json::from_slice(body)?;
                 let matters = matches!(&*action, "opened" | "reopened" | "closed" | "synchronize" | "synchronized");
-                matters.then_some(Self::Pull(number))
+                // GitHub calls the base branch `base` there, and Gitea `ref`.
+                let has_new_base = action == "edited" && !(changes["base"].is_null() && changes["ref"].is_null());
+                (matters || has_new_base).then_some(Self::Pull(number))
+            }
+            "merge_group" => {
+                let MergeGroupEvent { action, merge_group } = serde_json::from_slice(body)?;
+                let branch = merge_group.head_ref.trim_start_matches("refs/heads/");
+                let after = Some(merge_group.head_sha).filter(|id| action == "checks_requested" && is_object_id(id));
+                Some(Self::Ref { name: format!("refs/heads/{branch}"), after })
             }
             _ => None,
         })
     }
 }
 
-/// Whether `signature` is `sha256=` and the HMAC of the body. The time that this takes says nothing.
+/// Whether `signature` is `sha256=` and the HMAC of the body. Compares in constant time.
 pub(crate) fn is_signed(secret: &SecretValue, signature: &[u8], body: &[u8]) -> bool {
     let mut mac = Hmac::<Sha256>::new_from_slice(secret.0.as_bytes()).expect("HMAC takes keys of any length");
     mac.update(body);

@@ -1,30 +1,31 @@
 //! Pull requests, and whether their authors are strangers.
 
-use longshore_protocol::http::percent_encoded;
 use serde::Deserialize;
 
 use super::{Forge, ForgeError};
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 pub(crate) struct PullRequest {
     pub(crate) number: u64,
     pub(crate) title: String,
     state: String,
     /// `None` if the account is gone.
-    user: Option<User>,
+    pub(super) user: Option<User>,
     pub(crate) head: End,
     pub(crate) base: End,
-    merged_at: Option<String>,
+    pub(super) merged_at: Option<String>,
     /// GitHub's.
-    author_association: Option<String>,
+    pub(super) author_association: Option<String>,
 }
 
-#[derive(Deserialize)]
-struct User {
-    login: String,
+#[derive(Clone, Deserialize, PartialEq)]
+pub(super) struct User {
+    /// Gitea's built-in users have negative ids.
+    pub(super) id: i64,
+    pub(super) login: String,
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 pub(crate) struct End {
     #[serde(rename = "ref")]
     pub(crate) branch: String,
@@ -34,14 +35,9 @@ pub(crate) struct End {
     repo: Option<Repository>,
 }
 
-#[derive(Deserialize, PartialEq)]
+#[derive(Clone, Deserialize, PartialEq)]
 struct Repository {
     id: u64,
-}
-
-#[derive(Deserialize)]
-struct Permission {
-    permission: String,
 }
 
 impl PullRequest {
@@ -60,42 +56,53 @@ impl PullRequest {
 }
 
 impl Forge {
+    /// The list can miss a pull request, so only [`pull`](Self::pull) shows that one is no longer open.
     pub(crate) async fn open_pulls(&self) -> Result<Vec<PullRequest>, ForgeError> {
         self.list_pulls("state=open&").await
     }
 
-    /// `None` if it was deleted, or the repository is hidden from us now.
+    /// `None` if the pull request was deleted.
     pub(crate) async fn pull(&self, number: u64) -> Result<Option<PullRequest>, ForgeError> {
-        match self.get(&format!("/pulls/{number}")).await {
-            Err(ForgeError::NotFound) => self.about().await.map(|_| None),
-            found => found.map(Some),
+        let address = self.address();
+        let pull = match self.get(&format!("/pulls/{number}")).await {
+            Err(ForgeError::NotFound) => None,
+            found => Some(found?),
+        };
+        if !pull.as_ref().is_some_and(|pull| self.is_base_of(pull)) {
+            self.confirm(&address).await?;
         }
+        Ok(pull)
     }
 
-    /// Whether its author works on the repository, or has had a change merged.
+    /// Whether the author may push to the repository. `false` for Dependabot, and if the forge does not reveal it.
+    pub(crate) async fn author_may_write(&self, pull: &PullRequest) -> Result<bool, ForgeError> {
+        let address = self.address();
+        let may_write = self.host.author_may_write(self, pull).await?;
+        self.confirm(&address).await.map(|()| may_write)
+    }
+
+    /// Whether the author works on the repository, or has had a change merged.
     pub(crate) async fn knows_author(&self, pull: &PullRequest) -> Result<bool, ForgeError> {
-        let Some(User { login }) = &pull.user else { return Ok(false) };
-        if !self.is_gitea() {
-            let association = pull.author_association.as_deref();
-            return Ok(matches!(association, Some("OWNER" | "MEMBER" | "COLLABORATOR" | "CONTRIBUTOR")));
-        }
-        let name = percent_encoded(login);
-        match self.get(&format!("/collaborators/{name}/permission")).await {
-            Ok(Permission { permission }) if matches!(&*permission, "write" | "admin" | "owner") => return Ok(true),
-            // Only an admin of the repository may ask.
-            Ok(_) | Err(ForgeError::Denied(_) | ForgeError::NotFound) => {}
-            Err(error) => return Err(error),
-        }
-        // Older versions ignore `poster`.
-        let closed = self.list_pulls(&format!("state=closed&poster={name}&")).await?;
-        Ok(closed.iter().any(|other| other.merged_at.is_some() && other.author() == login))
+        let address = self.address();
+        let is_known = self.host.knows_author(self, pull).await?;
+        self.confirm(&address).await.map(|()| is_known)
     }
 
-    async fn list_pulls(&self, query: &str) -> Result<Vec<PullRequest>, ForgeError> {
-        match self.list::<Option<PullRequest>>(&format!("/pulls?{query}")).await {
-            // Gitea says so of an empty repository, and of one that takes no pull requests.
-            Err(ForgeError::NotFound) => self.about().await.map(|_| Vec::new()),
-            pulls => Ok(pulls?.into_iter().flatten().collect()),
+    pub(super) async fn list_pulls(&self, query: &str) -> Result<Vec<PullRequest>, ForgeError> {
+        let address = self.address();
+        let pulls: Vec<_> = match self.list::<Option<PullRequest>>(&format!("/pulls?{query}")).await {
+            // The repository may be empty, or take no pull requests.
+            Err(ForgeError::NotFound) => return self.confirm(&address).await.map(|()| Vec::new()),
+            pulls => pulls?.into_iter().flatten().collect(),
+        };
+        if !pulls.iter().all(|pull| self.is_base_of(pull)) {
+            self.confirm(&address).await?;
         }
+        Ok(pulls)
+    }
+
+    /// Whether a pull request says that it is for our repository, and not for one that has taken its name.
+    fn is_base_of(&self, pull: &PullRequest) -> bool {
+        pull.base.repo.as_ref().zip(self.identity()).is_some_and(|(base, ours)| base.id == ours.id)
     }
 }

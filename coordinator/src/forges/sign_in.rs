@@ -1,5 +1,7 @@
 //! People sign in with their forge, by OAuth 2. Their token is used once, to ask what they may do, and then forgotten.
 
+use std::sync::Arc;
+
 use futures_util::{StreamExt as _, stream};
 use longshore_protocol::http::percent_encoded;
 use longshore_protocol::secret::{Sealed, SecretValue};
@@ -8,8 +10,9 @@ use reqwest::header::ACCEPT;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::About;
 use super::client::{Client, ForgeError};
+use super::connection::dialect_of;
+use super::identity::{Expected, Location};
 use crate::accounts::{Person, Right};
 use crate::git::Address;
 use crate::repositories::{ForgeKind, Repository, id_of};
@@ -50,8 +53,8 @@ impl SignInApp {
     /// Where a browser asks for a code. The forge sends it back to `callback`, with `state`.
     pub(crate) fn authorize_url(&self, callback: &str, state: &str) -> String {
         let [id, callback, state] = [&self.client_id, callback, state].map(percent_encoded);
-        // The token of a GitHub App has no scopes.
-        let scope = if self.kind == ForgeKind::Gitea { "&scope=read%3Auser%20read%3Arepository" } else { "" };
+        let scopes = dialect_of(self.kind).sign_in_scopes;
+        let scope = scopes.map(|scopes| format!("&scope={}", percent_encoded(scopes))).unwrap_or_default();
         let query = format!("client_id={id}&redirect_uri={callback}&response_type=code&state={state}{scope}");
         format!("{}/login/oauth/authorize?{query}", self.root)
     }
@@ -63,22 +66,23 @@ impl SignInApp {
         repositories: Vec<Repository>,
         key: &SecretsKey,
     ) -> Result<Person, ForgeError> {
-        let client = &Client::new(&self.root, self.kind).map_err(ForgeError::Unavailable)?;
+        let client =
+            &Client::new(&self.root, dialect_of(self.kind), Arc::default()).map_err(ForgeError::Unavailable)?;
         let token = &self.token(client, code, callback, key).await?;
         let User { login } = client.call(Method::GET, "/user", token, None).await?;
         let here = repositories.into_iter().filter_map(|repository| {
-            let (root, name) = Address::parse(&repository.url).ok()?.on_forge()?;
-            (root == self.root).then_some((repository.id, format!("/repos/{name}")))
+            let location =
+                Location { address: Address::parse(&repository.url).ok()?, expected: Expected::of(&repository) };
+            (location.address.on_forge()?.0 == self.root).then_some((repository.id, location))
         });
-        let ask =
-            async |(id, path): (String, String)| (id, client.call::<About>(Method::GET, &path, token, None).await);
+        let ask = async |(id, location): (String, Location)| (id, location.find(client, token).await);
         let answers: Vec<_> = stream::iter(here.collect::<Vec<_>>()).map(ask).buffer_unordered(AT_ONCE).collect().await;
         let mut person = Person { login, forge: self.id.clone(), rights: [].into() };
         for (id, answer) in answers {
             match answer {
                 Ok(about) if about.permissions.push => drop(person.rights.insert(id, Right::Write)),
                 Ok(about) if about.permissions.pull => drop(person.rights.insert(id, Right::Read)),
-                Ok(_) | Err(ForgeError::NotFound | ForgeError::Denied(_)) => {}
+                Ok(_) | Err(ForgeError::NotFound | ForgeError::Denied(_) | ForgeError::Replaced) => {}
                 Err(error) => return Err(error),
             }
         }

@@ -146,6 +146,11 @@ impl Mirror {
         self.bytes().await <= self.bytes_max
     }
 
+    /// Removes everything. The next fetch starts anew.
+    pub(crate) async fn discard(&self) {
+        tokio::fs::remove_dir_all(&self.dir).await.ok();
+    }
+
     /// Joins its packs when they have become many, and drops what no name has led to for two weeks.
     pub(crate) async fn collect_garbage(&self) {
         if let Err(error) = self.git(&["gc", "--auto", "--quiet"]).output().await {

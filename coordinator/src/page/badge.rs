@@ -67,7 +67,7 @@ pub(super) async fn status(
     branch: &str,
     file: Option<String>,
 ) -> Result<Option<Status>, ApiError> {
-    let labels = [(REPOSITORY, &*repository.name), (BRANCH, branch), (EVENT, EventName::Push.word())];
+    let labels = [(REPOSITORY, repository.label()), (BRANCH, branch), (EVENT, EventName::Push.word())];
     let labels = labels.into_iter().chain(file.as_deref().map(|file| (FILE, file)));
     let filter = RunFilter::labelled(labels);
     let (runs, mut seen) = (state.store.list_runs(&filter, RUNS).await?, BTreeSet::new());

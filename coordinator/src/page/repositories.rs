@@ -57,7 +57,7 @@ pub(super) async fn show(
     let (repository, Query(filter)) = (state.repository(&caller, &id?.0).await?.repository, filter?);
     let given = |text: &str| Some(text.trim().to_owned()).filter(|text| !text.is_empty());
     let wanted = Wanted {
-        label: Some(format!("{REPOSITORY}={}", repository.name)),
+        label: Some(format!("{REPOSITORY}={}", repository.label())),
         also: given(&filter.branch).map(|branch| format!("{BRANCH}={branch}")),
         limit: Some(RUNS),
         cursor: given(&filter.cursor),

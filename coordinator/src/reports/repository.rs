@@ -74,7 +74,7 @@ struct Reported<'a> {
 impl RepositoryTests {
     pub(crate) async fn of(store: &dyn Store, blobs: &Blobs, repository: &Repository) -> Result<Self, StoreError> {
         let Overview { default_branch, .. } = store.read(Kind::Overview, &repository.id).await?.unwrap_or_default();
-        let labelled = RunFilter::labelled([(REPOSITORY, &*repository.name)]);
+        let labelled = RunFilter::labelled([(REPOSITORY, repository.label())]);
         let runs = store.list_runs(&RunFilter { tenant: Some(repository.tenant.clone()), ..labelled }, RUNS).await?;
         let (mut all, mut looked_at, mut steps) = (Vec::new(), 0, 0);
         for run in &runs {

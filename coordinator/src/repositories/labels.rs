@@ -9,7 +9,7 @@ use longshore_pipeline::{EventName, label_value};
 use super::record::{ForgeKind, Repository, id_of};
 use super::trigger::Trigger;
 
-/// The name of its repository.
+/// The [label](Repository::label) of its repository: the name under which that was first connected.
 pub const REPOSITORY: &str = "longshore.repository";
 /// The name of its file in `.longshore/`.
 pub(crate) const FILE: &str = "longshore.file";
@@ -50,7 +50,7 @@ impl Trigger {
     pub(crate) fn labels(&self, repository: &Repository, file: &str, step_statuses: bool) -> BTreeMap<String, String> {
         let (number, context) = (self.pull.as_ref().map(|pull| pull.number.to_string()), self.context(file));
         let labels = [
-            (REPOSITORY, Some(&*repository.name)),
+            (REPOSITORY, Some(repository.label())),
             (FILE, Some(file)),
             (STATUS, (repository.forge != ForgeKind::Git).then_some(&*context)),
             (STEP_STATUSES, step_statuses.then_some("true")),

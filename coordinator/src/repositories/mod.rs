@@ -20,8 +20,11 @@ use std::path::PathBuf;
 
 pub(crate) use self::note::Refusals;
 pub use self::note::{Note, Topic};
-pub use self::record::{Access, ForgeKind, Overview, PipelineInfo, Repository, Timer};
-pub(crate) use self::record::{Credentials, StoredRepository, Tip, id_of, tenant_of_repository};
+pub use self::record::{Access, ForgeKind, Identity, Overview, PipelineInfo, Repository, Timer};
+pub(crate) use self::record::{
+    Credentials, HookState, POLL_BESIDE_WEBHOOK_MS, POLL_MS, StoredRepository, Tip, forge_of, id_of,
+    tenant_of_repository,
+};
 pub use self::secret_rule::SecretRule;
 pub(crate) use self::status::{DueStatus, State, Status};
 pub use self::trigger::{Pull, Started, Trigger, TriggerState};

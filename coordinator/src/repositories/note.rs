@@ -43,7 +43,7 @@ pub enum Topic {
     Signature,
     /// A delivery came again.
     Replay,
-    /// A delivery was too large, or could not be read.
+    /// A delivery was too large, could not be read or acted on, or did not arrive.
     Delivery,
     /// A branch or a tag was deleted.
     Deleted,

@@ -12,13 +12,28 @@ use serde::{Deserialize, Serialize};
 use crate::secrets::SecretsKey;
 use crate::store::documents::{Document, DocumentChanges, Kind};
 
+/// How long a push waits without a webhook, by default.
+pub(crate) const POLL_MS: Millis = 15_000;
+
+/// Beside a webhook that works, polls only make up for lost deliveries.
+pub(crate) const POLL_BESIDE_WEBHOOK_MS: Millis = 5 * 60_000;
+
 /// A repository whose events start runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Repository {
-    /// Its id, which follows from its name.
+    /// Its id, which stays when it is renamed.
     pub id: String,
-    /// `HOST/OWNER/NAME`.
+    /// `HOST/OWNER/NAME`, as its forge calls it now.
     pub name: String,
+    /// The names that it has had since it was connected, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_names: Vec<String>,
+    /// The label `longshore.repository` of all its runs, if that is not its name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub label: Option<String>,
+    /// What its forge knows it by. A plain remote has none; a repository from an older release gets it at first contact.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<Identity>,
     /// Where git fetches it.
     pub url: String,
     /// Whose its runs are.
@@ -35,6 +50,27 @@ pub struct Repository {
     pub badge: String,
     /// When it was added, in milliseconds since the Unix epoch.
     pub added_at_ms: Millis,
+}
+
+/// What tells a repository from all others of its forge, whatever they are called.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "RepositoryIdentity")]
+pub struct Identity {
+    /// The forge's id for it.
+    pub id: u64,
+    /// When it was created, in milliseconds since the Unix epoch. A forge that is restored gives ids out again.
+    pub created_at_ms: Millis,
+}
+
+/// Whether the deliveries of a repository's webhook arrive.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum HookState {
+    /// None has arrived since the webhook was registered.
+    Untested,
+    Working,
+    /// A poll has found a push, and no delivery has arrived since.
+    Silent,
 }
 
 /// The kinds of servers.
@@ -125,7 +161,12 @@ pub struct Timer {
     pub due_at_ms: Option<Millis>,
 }
 
-/// The id of the repository with this name.
+/// The `HOST` of `HOST/OWNER/NAME`, with the forge's path if it has one.
+pub(crate) fn forge_of(name: &str) -> &str {
+    name.rsplitn(3, '/').last().unwrap_or_default()
+}
+
+/// The id of the repository with this [label](Repository::label).
 pub(crate) fn id_of(name: &str) -> String {
     blake3::hash(name.to_lowercase().as_bytes()).to_hex()[..16].to_owned()
 }
@@ -136,6 +177,35 @@ pub(crate) fn tenant_of_repository(tenant: &str) -> Option<&str> {
 }
 
 impl Repository {
+    /// What its runs and the rules of secrets know it by. INVARIANT: it never changes, and the id follows from it.
+    pub fn label(&self) -> &str {
+        self.label.as_deref().unwrap_or(&self.name)
+    }
+
+    pub(crate) fn is_called(&self, name: &str) -> bool {
+        self.name.eq_ignore_ascii_case(name)
+    }
+
+    /// Whether it has this name, or has had it.
+    pub(crate) fn was_called(&self, name: &str) -> bool {
+        self.is_called(name) || self.former_names.iter().any(|former| former.eq_ignore_ascii_case(name))
+    }
+
+    /// Changes its name and its address, and keeps its label.
+    pub(crate) fn move_to(&mut self, name: String, url: String) {
+        self.url = url;
+        if !self.is_called(&name) {
+            self.label = Some(self.label().to_owned()).filter(|label| *label != name);
+            self.former_names.retain(|former| !former.eq_ignore_ascii_case(&name));
+            self.former_names.push(std::mem::replace(&mut self.name, name));
+        }
+    }
+
+    /// Our id for its forge, in the address of an App's webhook.
+    pub(crate) fn forge_id(&self) -> String {
+        id_of(forge_of(&self.name))
+    }
+
     /// Whose the runs of pull requests from forks are.
     pub fn fork_tenant(&self) -> String {
         format!("{FORK_TENANTS}{}/{}", self.id, self.tenant)
@@ -178,6 +248,12 @@ impl Tip {
 
     pub(crate) fn by_name(tips: Vec<Self>) -> BTreeMap<String, String> {
         tips.into_iter().map(|tip| (tip.name, tip.object)).collect()
+    }
+}
+
+impl HookState {
+    pub(crate) fn document(self, repository: &str) -> DocumentChanges {
+        [((Kind::HookState, repository.to_owned()), Some(Document::of(&self, None)))].into()
     }
 }
 

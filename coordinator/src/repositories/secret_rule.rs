@@ -19,7 +19,7 @@ pub struct SecretRule {
     pub branches: Vec<String>,
     /// Patterns of tags.
     pub tags: Vec<String>,
-    /// The name of the only repository; by default any of the tenant's.
+    /// The only repository, as the label `longshore.repository` names it; by default any of the tenant's.
     pub repository: Option<String>,
 }
 

@@ -44,6 +44,10 @@ pub enum Kind {
     UnwantedSnapshot,
     /// A connected repository.
     Repository,
+    /// A repository that was removed, without its credentials. No other repository inherits its runs and secrets.
+    RemovedRepository,
+    /// Whether the deliveries of a repository's webhook arrive.
+    HookState,
     /// What its default branch has.
     Overview,
     /// Where one of its refs was last.

@@ -13,6 +13,7 @@
 //! | module | what it does |
 //! |---|---|
 //! | [`watcher`] | the task that does the following, in turns |
+//! | [`remote`], [`polling`] | fetch from the right repository, and decide when to look again |
 //! | [`refs`], [`pulls`] | make a trigger of each branch, tag and pull request that has moved |
 //! | [`overview`] | reads the default branch's files, and makes a trigger of each schedule that is due |
 //! | [`start`], [`files`], [`plan`] | find a trigger's files, plan them, and submit their runs |
@@ -22,9 +23,11 @@
 mod files;
 mod overview;
 mod plan;
+mod polling;
 mod problem;
 mod pulls;
 mod refs;
+mod remote;
 mod reporter;
 mod start;
 mod watcher;
@@ -124,8 +127,15 @@ async fn serve(api: ApiState, config: Arc<RepositoryConfig>, stored: StoredRepos
                 Reporter { api: &api, repository, forge }.run().await;
             }
         };
-        tokio::join!(watcher.run(), reporter);
-        Ok::<_, ApiError>(())
+        // Once the record is saved, the term replaces this task with one that has the new record.
+        let follow_renames = async {
+            if let Some(forge) = &connection.forge {
+                forge.outdates(repository).await;
+                api.save_location(&stored, forge).await?;
+            }
+            Ok::<_, ApiError>(())
+        };
+        tokio::try_join!(follow_renames, async { Ok(tokio::join!(watcher.run(), reporter)) }).map(drop)
     };
     if let Err(error) = served.await {
         tracing::warn!(%error, repository = repository.name, "cannot serve a repository, and tries again");

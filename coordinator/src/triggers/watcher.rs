@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use longshore_protocol::process::wall_ms;
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
+use super::polling::Polling;
 use super::problem::{Problem, Retries};
 use crate::api::{ApiError, ApiState};
-use crate::forges::{Connection, Delivery, ForgeError, Hint};
-use crate::git::{self, Mirror, Refs, Tree};
+use crate::forges::{Connection, Delivery, Hint};
+use crate::git::{Mirror, Refs, Tree};
 use crate::repositories::{Overview, Repository, RepositoryConfig, Tip, Topic, range};
 use crate::store::documents::{DocumentChanges, Kind};
 
@@ -28,6 +30,9 @@ pub(super) struct Watcher<'a> {
     /// INVARIANT: these two are as in the store.
     pub(super) tips: BTreeMap<String, String>,
     pub(super) overview: Overview,
+    /// The last refs that are known to have come from this repository, and not from another one with its name.
+    pub(super) confirmed_refs: Mutex<Option<Refs>>,
+    pub(super) polling: Polling,
     compare_at: Instant,
 }
 
@@ -43,7 +48,19 @@ impl<'a> Watcher<'a> {
         let home = config.dir.join(&repository.id);
         let (mirror, tree) = (Mirror::new(home.join("mirror"), config.bytes_max), Tree::new(home));
         let (tips, compare_at) = (Tip::by_name(tips), Instant::now());
-        Ok(Self { api, repository, connection, mirror, tree, tips, overview, compare_at })
+        let polling = Polling::load(api, repository).await?;
+        Ok(Self {
+            api,
+            repository,
+            connection,
+            mirror,
+            tree,
+            tips,
+            overview,
+            confirmed_refs: Mutex::default(),
+            polling,
+            compare_at,
+        })
     }
 
     pub(super) async fn run(mut self) {
@@ -78,11 +95,12 @@ impl<'a> Watcher<'a> {
                 break;
             }
             let refs = self.fetch().await?;
+            self.webhook_delivered().await?;
             for Delivery { id, hint } in deliveries {
                 let done = DocumentChanges::from([((Kind::ForgeDelivery, id), None)]);
                 match hint {
                     Hint::Ref { name, after } => self.follow_ref(&name, after, &refs, done).await?,
-                    // Pushes need only git, and must not wait for the forge's API. The comparison tries again.
+                    // Pushes must not wait for a pull request that fails. The comparison tries again.
                     Hint::Pull(number) if self.follow_pull(number, done.clone()).await.is_err() => {
                         self.compare_at = Instant::now();
                         self.api.save(done).await?;
@@ -93,7 +111,7 @@ impl<'a> Watcher<'a> {
         }
         if Instant::now() >= self.compare_at {
             self.compare().await?;
-            self.compare_at = Instant::now() + Duration::from_millis(self.repository.poll_ms);
+            self.compare_at = self.next_poll().await?;
         }
         Ok(())
     }
@@ -113,28 +131,6 @@ impl<'a> Watcher<'a> {
         self.mirror.collect_garbage().await;
         asked?;
         self.compare_pulls().await
-    }
-
-    async fn ask_about(&mut self) -> Result<(), Problem> {
-        let (default_branch, is_private) = match &self.connection.forge {
-            Some(forge) => match forge.about().await {
-                Ok(about) => (about.default_branch.clone(), about.is_private()),
-                // It may have become private.
-                Err(hidden @ (ForgeError::NotFound | ForgeError::Denied(_))) => {
-                    self.set_overview(Overview { is_private: true, ..self.overview.clone() }, [].into()).await?;
-                    return Err(hidden.into());
-                }
-                Err(error) => return Err(error.into()),
-            },
-            None => (git::default_branch(&self.connection.remote().await?).await?, false),
-        };
-        self.set_overview(Overview { default_branch, is_private, ..self.overview.clone() }, [].into()).await
-    }
-
-    /// The branches and tags as they are now.
-    pub(super) async fn fetch(&self) -> Result<Refs, Problem> {
-        self.mirror.fetch(&self.connection.remote().await?).await?;
-        Ok(self.mirror.refs().await?)
     }
 
     /// Moves a tip or removes it, in one transaction with what follows from that.

@@ -94,6 +94,9 @@ pub(crate) struct AddArgs {
     /// Register no webhook, although the coordinator has --public-url
     #[arg(long)]
     pub(crate) no_webhook: bool,
+    /// Add it as a new repository, although another one was connected under its name
+    #[arg(long)]
+    pub(crate) reuse_name: bool,
 }
 
 /// How `coordinator` and `up` serve repositories.

@@ -13,26 +13,26 @@ use longshore_protocol::secret::SecretValue;
 use tokio::time::timeout;
 
 use super::Id;
+use super::identity::Record;
 use super::types::{RemovedRepository, RepositoryRequest, RepositoryView, SignInRequest, SignInSet};
 use crate::accounts::Action;
 use crate::api::auth::Caller;
 use crate::api::tokens::check_tenant;
 use crate::api::{ApiError, ApiState};
 use crate::driver::request::Request;
-use crate::forges::{Connection, Delivery, SignInApp};
+use crate::forges::{Connection, Delivery, Expected, Forge, SignInApp};
 use crate::git::{self, Address, Refs};
 use crate::random;
 use crate::repositories::{
-    Credentials, ForgeKind, Note, Overview, Repository, StoredRepository, Tip, Trigger, id_of, range,
+    Credentials, ForgeKind, HookState, Note, Overview, POLL_BESIDE_WEBHOOK_MS, POLL_MS, Repository, StoredRepository,
+    Tip, Topic, Trigger, id_of, range,
 };
 use crate::store::documents::{Document, DocumentChanges, Kind};
 
 /// Each has two tasks, and a mirror.
 const REPOSITORIES_MAX: usize = 1_000;
 
-/// Without a webhook it is how long a push waits. That takes 480 of GitHub's 5,000 requests an hour.
-const POLL_MS: u64 = 15_000;
-const POLL_BESIDE_WEBHOOK_MS: u64 = 5 * 60_000;
+/// From a second to a day.
 const POLL_MS_RANGE: std::ops::RangeInclusive<u64> = 1_000..=24 * 60 * 60_000;
 
 /// For all questions to a remote that is being added.
@@ -44,36 +44,45 @@ pub(crate) async fn add(
     Extension(caller): Extension<Caller>,
     request: Result<Json<RepositoryRequest>, JsonRejection>,
 ) -> Result<(StatusCode, Json<RepositoryView>), ApiError> {
-    let (Json(request), key) = (request?, state.secrets_key()?);
-    let address = Address::parse(&request.url).map_err(|why| ApiError::BadRequest(format!("the address: {why}")))?;
-    let before: Option<StoredRepository> = state.store.read(Kind::Repository, &id_of(&address.name())).await?;
-    let (is_new, was_plain) =
-        (before.is_none(), before.as_ref().is_some_and(|it| it.repository.forge == ForgeKind::Git));
+    let Json(request) = request?;
+    let key = state.secrets_key()?;
+    let address = check(&request)?;
+    let typed = address.name();
+    let namesake = state.all_repositories().await?.into_iter().find(|it| it.is_called(&typed));
+    let kind = match request.forge.or(namesake.as_ref().map(|it| it.forge).filter(|kind| *kind != ForgeKind::Git)) {
+        Some(kind) => kind,
+        None => Connection::detect(&address, &request.access).await.map_err(cannot("be read"))?,
+    };
+    let connection = Connection::new(address, kind, request.access.clone(), Expected::Any, &state.forge_budgets)
+        .map_err(ApiError::BadRequest)?;
+    let probed = timeout(PROBE_MAX, probe(&connection, request.public)).await;
+    let (overview, refs) = probed.map_err(|_| cannot("be read")("it does not answer"))??;
+    let identity = connection.forge.as_ref().and_then(Forge::identity);
+    if let Some(namesake) = namesake.filter(|it| it.identity != identity) {
+        state.relocate(&namesake.id).await?;
+    }
+
+    let _alone = state.repository_edits.lock().await;
+    let record = state.record_for(&typed, &connection.address().name(), identity, request.reuse_name).await?;
+    let before: Option<StoredRepository> = state.store.read(Kind::Repository, &id_of(record.label())).await?;
+    let is_new = before.is_none();
+    let was_plain = before.as_ref().is_some_and(|it| it.repository.forge == ForgeKind::Git);
     if is_new && state.all_repositories().await?.len() >= REPOSITORIES_MAX {
         return Err(ApiError::TooLarge(format!("a fleet has at most {REPOSITORIES_MAX} repositories")));
     }
-    let repository = state.describe(&caller, &request, &address, before.as_ref().map(|it| &it.repository)).await?;
-    let connection =
-        Connection::new(address, repository.forge, request.access.clone()).map_err(ApiError::BadRequest)?;
-    let probed = timeout(PROBE_MAX, probe(&connection, request.public)).await;
-    let (overview, refs) = probed.map_err(|_| cannot("be read")("it does not answer"))??;
+    let connected = before.as_ref().map(|it| &it.repository);
+    let repository = state.describe(&caller, &request, &connection, kind, &record, connected)?;
     // The same as before, or deliveries that are on their way would be refused.
     let old = before.as_ref().and_then(|stored| stored.credentials(Some(key)).ok());
     let webhook_secret = old.map_or_else(|| SecretValue(random::hex::<32>()), |old| old.webhook_secret);
-    if let Some(forge) = &connection.forge {
-        if let Some(old) =
-            before.and_then(|it| it.repository.webhook).filter(|it| Some(it) != repository.webhook.as_ref())
-        {
-            forge.remove_hook(&old).await.map_err(cannot("lose its old webhook"))?;
-        }
-        if let Some(url) = &repository.webhook {
-            forge.add_hook(url, &webhook_secret).await.map_err(cannot("get a webhook"))?;
-        }
-    }
     let mut changes = DocumentChanges::new();
     if is_new {
         changes = state.leftovers(&repository).await?;
+        changes.insert((Kind::RemovedRepository, repository.id.clone()), None);
         overview.save(&repository.id, &mut changes);
+    }
+    if let Some(forge) = &connection.forge {
+        changes.extend(state.register_hooks(forge, &repository, connected, &webhook_secret).await?);
     }
     // What it has when we first see it is no event.
     for (name, object) in refs.iter().filter(|(name, _)| is_new || (was_plain && Tip::pull_of(name).is_some())) {
@@ -93,12 +102,16 @@ pub(crate) async fn remove(
     Extension(caller): Extension<Caller>,
     id: Id,
 ) -> Result<Json<RemovedRepository>, ApiError> {
+    let alone = state.repository_edits.lock().await;
     let stored = state.repository(&caller, &id?.0).await?;
     let (repository, mut warnings) = (&stored.repository, Vec::new());
     let mut changes = state.leftovers(repository).await?;
-    changes.extend([Kind::Repository, Kind::Overview].map(|kind| ((kind, repository.id.clone()), None)));
+    changes
+        .extend([Kind::Repository, Kind::Overview, Kind::HookState].map(|kind| ((kind, repository.id.clone()), None)));
+    changes.insert((Kind::RemovedRepository, repository.id.clone()), Some(Document::of(repository, None)));
     let deed = (Action::RemoveRepository, None, repository.name.clone());
     state.audited(&caller, deed, |reply| Request::Documents { changes, reply }).await?;
+    drop(alone);
     if let Some(url) = &repository.webhook {
         let removed = match state.connection(&stored).map(|connection| connection.forge) {
             Ok(Some(forge)) => forge.remove_hook(url).await.map_err(|error| error.to_string()),
@@ -132,39 +145,72 @@ pub(crate) async fn set_sign_in(
 }
 
 impl ApiState {
-    async fn describe(
+    /// `before` is the repository as it is connected now.
+    fn describe(
         &self,
         caller: &Caller,
         request: &RepositoryRequest,
-        address: &Address,
+        connection: &Connection,
+        forge: ForgeKind,
+        record: &Record,
         before: Option<&Repository>,
     ) -> Result<Repository, ApiError> {
         let config = self.repositories.as_ref().ok_or(ApiError::ReadOnly)?;
         let tenant = request.tenant.as_ref().or(before.map(|it| &it.tenant)).unwrap_or(&caller.grant.tenant).clone();
         check_tenant(&tenant)?;
-        if request.poll_ms.is_some_and(|ms| !POLL_MS_RANGE.contains(&ms)) {
-            return Err(ApiError::BadRequest(
-                "refs are compared at least once a day, and at most once a second".into(),
-            ));
-        }
-        let forge = match request.forge.or(before.map(|it| it.forge).filter(|kind| *kind != ForgeKind::Git)) {
-            Some(forge) => forge,
-            None => Connection::detect(address, &request.access).await.map_err(cannot("be read"))?,
+        let id = id_of(record.label());
+        let address = connection.address();
+        let (name, former_names) = match record {
+            Record::Own(own) => (own.name.clone(), own.former_names.clone()),
+            Record::New { .. } => (address.name(), Vec::new()),
         };
-        let (name, id) = (before.map_or_else(|| address.name(), |it| it.name.clone()), id_of(&address.name()));
         let has_webhook = config.public_url.is_some() && forge != ForgeKind::Git && !request.no_webhook;
-        Ok(Repository {
+        let mut repository = Repository {
             webhook: has_webhook.then(|| self.link(&format!("/v1/repositories/{id}/deliveries"))),
             poll_ms: request.poll_ms.unwrap_or(if has_webhook { POLL_BESIDE_WEBHOOK_MS } else { POLL_MS }),
             badge: before.map_or_else(|| format!("{id}{}", random::hex::<8>()), |it| it.badge.clone()),
             added_at_ms: before.map_or_else(wall_ms, |it| it.added_at_ms),
             url: address.url(),
             public: request.public,
+            label: Some(record.label().to_owned()).filter(|label| *label != name),
+            identity: connection.forge.as_ref().and_then(Forge::identity),
             id,
             name,
+            former_names,
             tenant,
             forge,
-        })
+        };
+        repository.move_to(address.name(), address.url());
+        Ok(repository)
+    }
+
+    /// Gives the forge the webhooks that `repository` needs, in place of that of `before`. Returns what to save.
+    async fn register_hooks(
+        &self,
+        forge: &Forge,
+        repository: &Repository,
+        before: Option<&Repository>,
+        secret: &SecretValue,
+    ) -> Result<DocumentChanges, ApiError> {
+        if let Some(old) = before.filter(|it| it.webhook != repository.webhook).and_then(|it| it.webhook.as_ref()) {
+            forge.remove_hook(old).await.map_err(cannot("lose its old webhook"))?;
+        }
+        let mut warning = None;
+        if let Some(url) = &repository.webhook {
+            let public_url = self.link("");
+            let app_url = self.link(&format!("/v1/forges/{}/deliveries", repository.forge_id()));
+            let app_secret = self.secrets_key()?.app_webhook_secret(&repository.forge_id());
+            if !forge.route_reruns(&public_url, &app_url, &app_secret).await.map_err(cannot("get a webhook"))? {
+                warning = Some(format!(
+                    "the Re-run button of checks does nothing; activate the webhook in the settings of the App, \
+                     with the address {public_url}, and add the repository again"
+                ));
+            }
+            forge.add_hook(url, secret).await.map_err(cannot("get a webhook"))?;
+        }
+        let mut changes = HookState::Untested.document(&repository.id);
+        changes.extend(Topic::Delivery.note(&repository.id, warning.as_deref()));
+        Ok(changes)
     }
 
     /// What removes the documents of a repository that do not expire, and its notes. Its statuses are sent if it comes back.
@@ -189,10 +235,21 @@ impl ApiState {
     }
 }
 
+/// Checks what needs no request to the remote, and returns the address.
+fn check(request: &RepositoryRequest) -> Result<Address, ApiError> {
+    if let Some(tenant) = &request.tenant {
+        check_tenant(tenant)?;
+    }
+    if request.poll_ms.is_some_and(|ms| !POLL_MS_RANGE.contains(&ms)) {
+        return Err(ApiError::BadRequest("refs are compared at least once a day, and at most once a second".into()));
+    }
+    Address::parse(&request.url).map_err(|why| ApiError::BadRequest(format!("the address: {why}")))
+}
+
 /// Checks that a repository can be cloned and takes statuses. Returns its refs, with those of its pull requests.
 async fn probe(connection: &Connection, is_public: bool) -> Result<(Overview, Refs), ApiError> {
-    let remote = connection.remote().await.map_err(cannot("be read"))?;
     let Some(forge) = &connection.forge else {
+        let remote = connection.remote().await.map_err(cannot("be read"))?;
         let default_branch = git::default_branch(&remote).await.map_err(cannot("be cloned"))?;
         let refs = git::advertised(&remote).await.map_err(cannot("be cloned"))?;
         return Ok((Overview { default_branch, ..Overview::default() }, refs));
@@ -202,6 +259,7 @@ async fn probe(connection: &Connection, is_public: bool) -> Result<(Overview, Re
         return Err(cannot("be public here")("it is private at its forge"));
     }
     forge.check_reporting().await.map_err(cannot("take statuses"))?;
+    let remote = connection.remote().await.map_err(cannot("be read"))?;
     let mut refs = git::advertised(&remote).await.map_err(cannot("be cloned"))?;
     let pulls = forge.open_pulls().await.map_err(cannot("show its pull requests"))?;
     refs.extend(pulls.into_iter().map(|pull| (Tip::of_pull(pull.number), pull.head.commit)));

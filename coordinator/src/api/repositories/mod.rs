@@ -2,6 +2,7 @@
 
 pub(super) mod connect;
 pub(crate) mod events;
+mod identity;
 pub(super) mod types;
 
 use std::sync::Arc;
@@ -16,9 +17,9 @@ use super::auth::Caller;
 use super::error::ApiError;
 use super::state::ApiState;
 use crate::accounts::Scope;
-use crate::forges::Connection;
+use crate::forges::{Connection, Expected};
 use crate::git::Address;
-use crate::repositories::{Note, Repository, StoredRepository, range};
+use crate::repositories::{Note, Repository, StoredRepository, id_of, range};
 use crate::store::documents::{DocumentRange, Kind};
 
 /// As many as a page has room for.
@@ -46,6 +47,18 @@ impl ApiState {
     pub(crate) async fn repository(&self, caller: &Caller, id: &str) -> Result<StoredRepository, ApiError> {
         let stored: Option<StoredRepository> = self.store.read(Kind::Repository, id).await?;
         stored.filter(|stored| caller.sees_repository(&stored.repository)).ok_or(ApiError::NotFound("repository"))
+    }
+
+    /// The repository whose runs have this label, or else the one that has this name since it was renamed.
+    pub(super) async fn repository_labelled(
+        &self,
+        caller: &Caller,
+        label: &str,
+    ) -> Result<Option<Repository>, ApiError> {
+        if let Ok(stored) = self.repository(caller, &id_of(label)).await {
+            return Ok(Some(stored.repository));
+        }
+        Ok(self.all_repositories().await?.into_iter().find(|it| it.is_called(label) && caller.sees_repository(it)))
     }
 
     /// Whoever their tenants are, by name.
@@ -83,6 +96,7 @@ impl ApiState {
     /// The error is for the operator.
     pub(crate) fn connection(&self, stored: &StoredRepository) -> Result<Connection, String> {
         let Repository { url, forge, .. } = &stored.repository;
-        Connection::new(Address::parse(url)?, *forge, stored.credentials(self.secrets.key())?.access)
+        let access = stored.credentials(self.secrets.key())?.access;
+        Connection::new(Address::parse(url)?, *forge, access, Expected::of(&stored.repository), &self.forge_budgets)
     }
 }

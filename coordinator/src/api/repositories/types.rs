@@ -29,6 +29,9 @@ pub struct RepositoryRequest {
     pub no_webhook: bool,
     /// How often its refs are compared, in milliseconds; without it every 15 s, or with a webhook every 5 minutes.
     pub poll_ms: Option<u64>,
+    /// Whether to add it although another repository was connected under its name. It inherits nothing from that one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reuse_name: bool,
 }
 
 /// A repository, and how it is doing.

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use longshore_coordinator::api::types::{RepositoryRequest, RepositoryView, SignInRequest, StartRequest};
-use longshore_coordinator::repositories::{Access, ForgeKind, Started, Trigger, TriggerState};
+use longshore_coordinator::repositories::{Access, ForgeKind, Repository, Started, Trigger, TriggerState};
 use longshore_protocol::RunId;
 use longshore_protocol::secret::SecretValue;
 use serde_json::json;
@@ -78,21 +78,29 @@ pub(super) async fn run(args: RepoArgs, output: Output) -> Result<u8, Failure> {
     Ok(0)
 }
 
-/// Finds a repository by its id, its address, or whole parts at the end of its name.
+/// Finds a repository by its id, its address, or whole parts at the end of its name or else of a former name.
 pub(super) async fn find(client: &Client, typed: &str) -> Result<RepositoryView, Failure> {
     let typed = absolute(typed);
     let end = typed.rsplit("://").next().unwrap_or_default().trim_matches('/').trim_end_matches(".git").to_lowercase();
     let mut all = client.repositories().await?;
-    all.retain(|RepositoryView { repository, .. }| {
-        [&repository.id, &repository.url].contains(&&typed)
-            || format!("/{}", repository.name.to_lowercase()).ends_with(&format!("/{end}"))
-    });
-    let names: Vec<_> = all.iter().map(|view| view.repository.name.clone()).collect();
+    let fits = |name: &String| format!("/{}", name.to_lowercase()).ends_with(&format!("/{end}"));
+    let is_current = |RepositoryView { repository, .. }: &RepositoryView| {
+        [&repository.id, &repository.url].contains(&&typed) || fits(&repository.name)
+    };
+    if all.iter().any(is_current) {
+        all.retain(is_current);
+    } else {
+        all.retain(|view| view.repository.former_names.iter().any(fits));
+    }
+    // A deleted repository and its successor have the same name.
+    let has_namesakes = all.windows(2).any(|pair| pair[0].repository.name == pair[1].repository.name);
+    let shown =
+        |it: &Repository| if has_namesakes { format!("{} (id {})", it.label(), it.id) } else { it.name.clone() };
+    let names: Vec<_> = all.iter().map(|view| shown(&view.repository)).collect();
+    let hint = if has_namesakes { "write its id" } else { "write more of its name" };
     match all.pop() {
         Some(only) if all.is_empty() => Ok(only),
-        Some(_) => {
-            Err(Failure::input(format!("`{typed}` may be {}", names.join(" or "))).hint("write more of its name"))
-        }
+        Some(_) => Err(Failure::input(format!("`{typed}` may be {}", names.join(" or "))).hint(hint)),
         None => {
             Err(Failure::input(format!("there is no repository `{typed}`")).hint("`longshore repo list` shows them"))
         }
@@ -100,7 +108,7 @@ pub(super) async fn find(client: &Client, typed: &str) -> Result<RepositoryView,
 }
 
 fn request(args: AddArgs) -> Result<RepositoryRequest, Failure> {
-    let AddArgs { url, forge_token, app_id, app_key, forge, tenant, public, poll, no_webhook } = args;
+    let AddArgs { url, forge_token, app_id, app_key, forge, tenant, public, poll, no_webhook, reuse_name } = args;
     let token = forge_token.map(|token| token.trim().to_owned()).filter(|token| !token.is_empty());
     let access = match (app_id.zip(app_key), token) {
         (Some((id, file)), _) => Access::App { id, key: SecretValue(pipeline_file::text_of(&file)?) },
@@ -111,7 +119,7 @@ fn request(args: AddArgs) -> Result<RepositoryRequest, Failure> {
         }
         (None, None) => Access::None,
     };
-    Ok(RepositoryRequest { url: absolute(&url), forge, access, tenant, public, no_webhook, poll_ms: poll })
+    Ok(RepositoryRequest { url: absolute(&url), forge, access, tenant, public, no_webhook, poll_ms: poll, reuse_name })
 }
 
 /// The coordinator does not know our working directory.

@@ -46,6 +46,9 @@ pub(super) fn list(all: &[RepositoryView]) -> String {
 pub(super) fn whole(view: &RepositoryView, events: &[Trigger]) -> String {
     let RepositoryView { repository, overview, page, notes, waiting } = view;
     let mut text = format!("{}  tenant {}, seen by {}\n{page}\n", repository.name, repository.tenant, way(repository));
+    if !repository.former_names.is_empty() {
+        let _ = writeln!(text, "formerly {}", repository.former_names.join(", "));
+    }
     for note in notes {
         let _ = write!(text, "\n{} {}  {}", if note.lasts { '✗' } else { '!' }, local_time(note.at_ms), note.message);
     }
