@@ -5,7 +5,7 @@ on:
   push: {branches: [main]}
   pull_request:
 timeout: 90m
-concurrency: {group: "ci-${{ event.ref }}", cancel: true}
+concurrency: {group: "ci-${{ event.name }}-${{ event.ref }}", cancel: true}
 statuses: steps
 # The binary names its commit.
 checkout: {history: true}

@@ -62,7 +62,7 @@ pub(crate) fn submission(checkout: Local, run: Option<RunId>, name: Option<&str>
 
 /// Prints the warnings of a plan, and applies `--name`, `--limit` and `--rows` to it.
 pub(crate) fn accept(planned: Planned, name: Option<String>, select: &SelectArgs) -> Result<Pipeline, Failure> {
-    let Planned { mut pipeline, warnings } = planned;
+    let Planned { mut pipeline, warnings, .. } = planned;
     for warning in warnings {
         screen::note(&format!("longshore: warning: {warning}"));
     }

@@ -40,7 +40,8 @@ again_without_network() {
     local binary
     binary=$(test_binary)
     as_root env "PATH=$PATH" "CARGO_TARGET_DIR=$target" "XDG_CACHE_HOME=${cache%/*}" "LONGSHORE_TEST_BINARY=$binary" \
-        "SCREENSHOTS=${SCREENSHOTS:-}" "SEED=${SEED:-}" unshare --net "$1" --inside "${@:2}"
+        "SCREENSHOTS=${SCREENSHOTS:-}" "SEED=${SEED:-}" "HISTORIES=${HISTORIES:-}" \
+        unshare --net "$1" --inside "${@:2}"
 }
 
 # pytest_of ENVIRONMENT TESTS [short] ARGUMENTS...: `short` selects the tests with that mark, which CI runs.

@@ -35,6 +35,18 @@ def app(gitea, fleet, tmp_path):
     fleet.call("repo", "remove", repository.name)
 
 
+@pytest.fixture
+def fork(gitea, app, tmp_path):
+    return Repository(gitea, tmp_path, gitea.user("stranger"), fork_of=app)
+
+
+@pytest.fixture
+def forks_allowed(fleet):
+    fleet.ok("policy", "set", "-", stdin="pools: {default: {forks: true}}")
+    yield
+    fleet.ok("policy", "set", "-", stdin="pools: {}")
+
+
 @pytest.fixture(scope="session")
 def browser():
     expect.set_options(timeout=TIMEOUT_MS)

@@ -12,6 +12,22 @@ def pipeline(on, *steps, **keys):
     return {"name": "ci", "on": on, "defaults": {"image": BUSYBOX, "keep_going": True} | SOURCES, "steps": steps} | keys
 
 
+class Coordinator:
+    """A coordinator that can be killed, and started again at its address."""
+
+    def __init__(self, fleet, *flags):
+        self.fleet, self.address = fleet, f"127.0.0.1:{free_port()}"
+        self.url, self.flags = f"http://{self.address}", ["--listen", self.address, *flags]
+        self.start()
+
+    def start(self):
+        _, self.process = self.fleet.start("listens on", "coordinator", *self.flags, token=ADMIN)
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
+
+
 class Fleet(Longshore):
     def __init__(self, home):
         super().__init__(home)

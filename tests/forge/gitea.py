@@ -163,9 +163,9 @@ class Repository(Clone):
     def api(self, method, path, body=None):
         return self.gitea.api(self.owner, method, f"/repos/{self.name}{path}", body)
 
-    def open_pull(self, base, branch, title="A change"):
+    def open_pull(self, base, branch, title="A change", into="main"):
         """Returns its number. Gitea learns of a branch a moment after its push."""
-        body = {"title": title, "head": branch if base is self else f"{self.owner}:{branch}", "base": "main"}
+        body = {"title": title, "head": branch if base is self else f"{self.owner}:{branch}", "base": into}
         url = f"{self.gitea.url}/api/v1/repos/{base.name}/pulls"
         opened = until("it is open", lambda: requests.post(url, json=body, auth=(self.owner, PASSWORD), timeout=60))
         return opened.json()["number"]

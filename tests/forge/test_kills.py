@@ -7,8 +7,8 @@ import threading
 import uuid
 
 import pytest
-from fleet import Fleet, pipeline
-from gitea import Gitea, Repository, free_port, until
+from fleet import Coordinator, Fleet, pipeline
+from gitea import Gitea, Repository, until
 from harness import ADMIN
 from relay import Relay
 
@@ -17,20 +17,6 @@ PUSHES_OF_BRANCH = 4
 
 # After so many pushes, one process is killed: the coordinators in turn, and Gitea every third time.
 KILL_EVERY = 6
-
-
-class Coordinator:
-    def __init__(self, fleet, *flags):
-        self.fleet, self.address = fleet, f"127.0.0.1:{free_port()}"
-        self.url, self.flags = f"http://{self.address}", ["--listen", self.address, *flags]
-        self.start()
-
-    def start(self):
-        _, self.process = self.fleet.start("listens on", "coordinator", *self.flags, token=ADMIN)
-
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
 
 
 @pytest.mark.short

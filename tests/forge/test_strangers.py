@@ -19,11 +19,6 @@ def policy(fleet):
     fleet.ok("policy", "set", "-", stdin="pools: {}")
 
 
-@pytest.fixture
-def fork(gitea, app, tmp_path):
-    return Repository(gitea, tmp_path, gitea.user("stranger"), fork_of=app)
-
-
 def test_a_first_time_author_waits_for_an_approval_of_one_commit(fleet, app, fork):
     first = fork.push({CI: pipeline("pull_request", "cat n"), "n": "first"}, to="fix")
     number = fork.open_pull(app, "fix")

@@ -49,7 +49,7 @@ def test_each_of_several_quick_pushes_has_its_run(fleet, app):
 
 
 def test_filters_go_by_what_git_says_has_changed(fleet, app):
-    steps = [{"name": it, "paths": [it], "run": f"echo {it}"} for it in ("api", "web")]
+    steps = [{"name": it, "paths": [it, "!**.md"], "run": f"echo {it}"} for it in ("api", "web")]
     on = {"push": {"branches": ["main", "release/*"], "paths": ["api", "web/**", "!**.md"]}}
     first = app.push({CI: pipeline(on, *steps, statuses="steps"), "api/a.c": "", "web/a.js": ""})
     assert sorted(fleet.log(app.status(first))) == ["api", "web"]

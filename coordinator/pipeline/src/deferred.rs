@@ -25,6 +25,9 @@ pub struct Deferred {
     /// The step is skipped if this expression is false.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub condition: Option<String>,
+    /// Set if `paths` has made the condition false: a commit with the same files at which the step is known to pass.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unchanged_since: Option<String>,
     /// The steps whose outcome the condition asks for. They need not pass.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub may_fail: Vec<StepName>,

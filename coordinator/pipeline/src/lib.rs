@@ -78,7 +78,7 @@ pub use scope::{Instance, Scope, StepResult};
 pub use select::select_names;
 pub use show::{to_dot, to_text};
 pub use submission::{Checkout, Git, Submission};
-pub use triggers::{Event, EventName, Parameter, Patterns, Schedule, Triggers};
+pub use triggers::{Baseline, Event, EventName, Parameter, PathFilters, Patterns, Schedule, Triggers};
 pub use units::{duration_ms, duration_text, size_bytes};
 pub use validate::validate;
 
@@ -92,6 +92,8 @@ pub struct Planned {
     pub pipeline: Pipeline,
     /// For its author: what will probably not work as meant.
     pub warnings: Vec<String>,
+    /// The `paths` of its steps. They are not applied yet.
+    pub paths: PathFilters,
 }
 
 /// [`parse_for`] without parameters and without a directory.
@@ -142,6 +144,7 @@ fn checked<T>(
 /// `None` only after an error was added.
 fn read(submission: &Submission, texts: &mut Texts, diagnostics: &mut Diagnostics) -> Option<Planned> {
     let (raw, root) = file::read(texts, submission.checkout.as_deref(), diagnostics)?;
+    let paths = triggers::read::path_filters(&raw, &root, texts, diagnostics);
     let pipeline = resolve::resolve(submission, &raw, &root, texts.all(), diagnostics)?;
     if diagnostics.is_empty()
         && let Err(message) = validate(&pipeline)
@@ -149,5 +152,5 @@ fn read(submission: &Submission, texts: &mut Texts, diagnostics: &mut Diagnostic
         // Templates may have made texts too long.
         diagnostics.add(Diagnostic::new(message).at(root.place("steps"), "in these steps"));
     }
-    Some(Planned { warnings: warnings::of(&raw, &pipeline), pipeline })
+    Some(Planned { warnings: warnings::of(&raw, &pipeline), pipeline, paths })
 }

@@ -137,6 +137,9 @@ pub struct RunGroup {
     /// Whether this run cancels the older ones. It waits for their end in either case.
     #[serde(default)]
     pub cancel: bool,
+    /// Runs of different kinds, such as a push and a schedule, wait for each other but do not cancel each other.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kind: Option<String>,
 }
 
 /// How a step is cached, beside its [key](PlannedStep::cache_key). The default is `cache: true`.

@@ -97,6 +97,17 @@ pub enum ApiError {
     /// `nothing_to_approve` (409).
     #[error("the step does not wait for an approval now")]
     NothingToApprove,
+    /// `no_pool_for_forks` (409).
+    #[error("no pool allows pull requests from forks, so this commit cannot run yet")]
+    NoPoolForForks,
+    /// `superseded` (409).
+    #[error("`{step}` was already approved for the newer commit {commit}, which this run would replace")]
+    Superseded {
+        /// The step that was to be approved.
+        step: longshore_protocol::StepName,
+        /// The commit of the later run.
+        commit: String,
+    },
     /// `no_secrets_key` (409).
     #[error("this coordinator keeps no secrets")]
     NoSecretsKey,
@@ -168,6 +179,8 @@ impl ApiError {
             | Self::NoWorker(_)
             | Self::NothingToRetry(_)
             | Self::NothingToApprove
+            | Self::NoPoolForForks
+            | Self::Superseded { .. }
             | Self::NoSecretsKey => StatusCode::CONFLICT,
             Self::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::DiskFull(_) => StatusCode::INSUFFICIENT_STORAGE,
@@ -208,6 +221,8 @@ impl ApiError {
             Self::OtherProcess(_) => "other_process",
             Self::NothingToRetry(_) => "nothing_to_retry",
             Self::NothingToApprove => "nothing_to_approve",
+            Self::NoPoolForForks => "no_pool_for_forks",
+            Self::Superseded { .. } => "superseded",
             Self::NoSecretsKey => "no_secrets_key",
             Self::BlobsMissing(_) => "blobs_missing",
             Self::TooLarge(_) => "too_large",
@@ -248,6 +263,12 @@ impl ApiError {
                 Some("`longshore show` says how each step ended; without --only, all that did not pass are retried")
             }
             Self::NothingToApprove => Some("it asks once all that it waits for has passed; `longshore why` says more"),
+            Self::NoPoolForForks => {
+                Some("give a pool `forks: true` with `longshore policy set`, then approve it again")
+            }
+            Self::Superseded { .. } => {
+                Some("to go back to this commit, cancel the run, repeat it, and approve the repeat")
+            }
             Self::NoSecretsKey => Some("start every coordinator with the same --secrets-key FILE"),
             Self::BlobsMissing(_) => Some("PUT each blob to /v1/blobs/HASH, then submit again with the same id"),
             Self::HashMismatch(_) => Some("the source changed during the upload: pack it again"),

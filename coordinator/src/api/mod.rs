@@ -24,6 +24,7 @@ pub(crate) mod find;
 pub(crate) mod forward;
 pub(crate) mod forwarder;
 mod health;
+mod late_approval;
 mod log_events;
 mod log_lines;
 mod log_stream;

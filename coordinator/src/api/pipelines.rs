@@ -179,12 +179,12 @@ impl PipelineFile {
             checkout: Some(Arc::<Uploaded>::clone(&uploaded)),
             ..Submission::default()
         };
-        let Planned { pipeline, warnings } = parse_for(&submission, FILE_NAME, &self.text)
+        let Planned { pipeline, warnings, paths } = parse_for(&submission, FILE_NAME, &self.text)
             .map_err(|errors| ApiError::InvalidFile(format!("{errors:#}")))?;
         let (name, labels) = (submission.name.unwrap_or(pipeline.name), pairs("label", &self.lists.label)?);
         let mut pipeline = Pipeline { name, labels: labels.into_iter().collect(), no_cache, ..pipeline };
         let sources = uploaded.pack(&mut pipeline)?;
-        Ok((Planned { pipeline, warnings }, sources))
+        Ok((Planned { pipeline, warnings, paths }, sources))
     }
 }
 

@@ -42,7 +42,7 @@ pub(super) async fn cancel(
     Ok((StatusCode::ACCEPTED, Json(StepList { steps: state.cancel_steps(&caller, run, &typed).await? })))
 }
 
-/// 202: they may run. 409 if none of them waits for that.
+/// 202: they may run. 409 if none of them waits for that, or if a newer commit has had the approval.
 pub(super) async fn approve(
     State(state): State<Arc<ApiState>>,
     Extension(caller): Extension<Caller>,
@@ -151,10 +151,12 @@ impl ApiState {
         let whole: HashSet<_> = selected_steps(&view, typed)?.into_iter().map(|step| step.step.as_str()).collect();
         let is_meant = |step: &&StepView| whole.contains(step.step.as_str()) || whole.contains(step.step.base());
         let waiting = view.steps.iter().filter(|step| step.awaits_approval.is_some());
-        let steps: Vec<_> = waiting.filter(is_meant).map(|step| step.execution).collect();
+        let (steps, names): (Vec<_>, Vec<_>) =
+            waiting.filter(is_meant).map(|step| (step.execution, &step.step)).unzip();
         if steps.is_empty() {
             return Err(ApiError::NothingToApprove);
         }
+        self.check_not_superseded(&found.summary, &names).await?;
         let approved: HashSet<_> = steps.iter().copied().collect();
         let by = caller.holder().map(|holder| holder.name).unwrap_or_default();
         let deed = (Action::Approve, Some(run), typed.to_owned());

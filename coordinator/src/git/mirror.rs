@@ -178,6 +178,11 @@ impl Mirror {
         Ok(old == new || self.git(&["merge-base", "--is-ancestor", old, new]).answer().await?.is_some())
     }
 
+    /// The newest commit that two commits have in common.
+    pub(crate) async fn merge_base(&self, one: &str, other: &str) -> Result<Option<String>, GitError> {
+        Ok(self.git(&["merge-base", one, other]).answer().await?.map(|id| id.trim().to_owned()))
+    }
+
     /// The paths that differ in a range: `A..B`, or `A...B` since the two have parted. `None` if git cannot say, or if
     /// they are too many.
     pub(crate) async fn changed(&self, range: &str) -> Result<Option<Vec<String>>, GitError> {

@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Redirect};
 use axum::{Extension, Form};
 use indexmap::IndexMap;
 use longshore_core::journal::{Entry, NotPassed};
-use longshore_core::view::{RowsView, StepView, Verdict};
+use longshore_core::view::{RowsView, RunSummary, StepView, Verdict};
 use longshore_protocol::RunId;
 use longshore_protocol::process::wall_ms;
 use serde_json::json;
@@ -29,7 +29,8 @@ use crate::api::auth::Caller;
 use crate::api::types::RepeatRequest;
 use crate::api::{ApiError, ApiState};
 use crate::reports::RunTests;
-use crate::repositories::labels;
+use crate::repositories::{Trigger, labels};
+use crate::store::documents::Kind;
 use crate::store::runs::RunState;
 
 /// Instances with rows that are listed for one step of the file. Its own page has all.
@@ -87,6 +88,7 @@ pub(super) async fn show(
     let shown = json!({
         "forge_url": repository.and_then(|stored| forge_url(&stored.repository)),
         "cancels": cancels,
+        "warnings": warnings(&state, &view.summary).await?,
         "run": view.summary,
         "status": Status::of_run(&view.summary),
         "took_ms": view.summary.took_ms(),
@@ -142,6 +144,16 @@ pub(super) async fn repeat(
     caller.require(Scope::Submit)?;
     let (_, new) = state.repeat(caller, run?.0, form?.0, &HeaderMap::new()).await?;
     Ok(Redirect::to(&format!("/runs/{}", new.run)).into_response())
+}
+
+/// The planner's warnings about the file of a repository's run. Nobody has submitted it, so nobody has seen them.
+async fn warnings(state: &ApiState, run: &RunSummary) -> Result<Vec<String>, ApiError> {
+    let event = run.labels.get(labels::EVENT_ID).and_then(|id| id.parse().ok());
+    let Some((repository, event)) = labels::repository_of(run).zip(event) else { return Ok(Vec::new()) };
+    let trigger: Option<Trigger> = state.store.read(Kind::Trigger, &Trigger::id_in_log(&repository, event)).await?;
+    let mut files = trigger.iter().flat_map(|trigger| &trigger.started);
+    let own = files.find(|started| run.labels.get(labels::FILE) == Some(&started.file));
+    Ok(own.iter().flat_map(|started| started.messages.lines()).map(str::to_owned).collect())
 }
 
 /// The steps of the file that wait for a person: the name to approve, how many instances, and the question. Instances that

@@ -17,6 +17,12 @@ pub(crate) const FILE: &str = "longshore.file";
 pub(crate) const STATUS: &str = "longshore.status";
 /// It is there if each step has a status too.
 pub(crate) const STEP_STATUSES: &str = "longshore.step-statuses";
+/// The id of the run's event.
+pub(crate) const EVENT_ID: &str = "longshore.event";
+/// The [`Trigger::order`] of the run's event.
+const ORDER: &str = "longshore.order";
+/// Present if the run gets no secrets because its branch is Dependabot's.
+pub(crate) const DEPENDABOT: &str = "longshore.dependabot";
 
 /// The run that it repeats. Its commit may be older than those of the runs before it.
 pub(crate) const REPEATS: &str = "longshore.repeats";
@@ -24,6 +30,13 @@ pub(crate) const EVENT: &str = "event";
 pub(crate) const BRANCH: &str = "branch";
 pub(crate) const TAG: &str = "tag";
 pub(crate) const COMMIT: &str = "commit";
+pub(crate) const PULL_REQUEST: &str = "pull_request";
+pub(crate) const BASE: &str = "base";
+
+/// The [`Trigger::order`] of a run's event; 0 for a run from before format 12.
+pub(crate) fn order_of(run: &RunSummary) -> u64 {
+    run.labels.get(ORDER).and_then(|order| order.parse().ok()).unwrap_or(0)
+}
 
 /// The id of a run's repository.
 pub(crate) fn repository_of(run: &RunSummary) -> Option<String> {
@@ -40,15 +53,22 @@ impl Trigger {
         self.reference.strip_prefix("refs/tags/")
     }
 
+    /// The name of its event, or `tag` for the push of a tag.
+    pub(crate) fn kind(&self) -> &'static str {
+        if self.event == EventName::Push && self.tag().is_some() { "tag" } else { self.event.word() }
+    }
+
     /// The name of a file's status. It does not depend on the file's content, so that a broken file has the same.
     pub(crate) fn context(&self, file: &str) -> String {
-        let event = if self.event == EventName::Push && self.tag().is_some() { "tag" } else { self.event.word() };
+        let event = self.kind();
         let stem: String = file.rsplit_once('.').map_or(file, |(stem, _)| stem).chars().take(50).collect();
         label_value(&format!("longshore/{stem} ({event})"))
     }
 
     pub(crate) fn labels(&self, repository: &Repository, file: &str, step_statuses: bool) -> BTreeMap<String, String> {
         let (number, context) = (self.pull.as_ref().map(|pull| pull.number.to_string()), self.context(file));
+        let id = self.id.to_string();
+        let order = self.order.to_string();
         let labels = [
             (REPOSITORY, Some(repository.label())),
             (FILE, Some(file)),
@@ -60,7 +80,11 @@ impl Trigger {
             (COMMIT, Some(&self.commit)),
             ("author", Some(&self.author)),
             ("title", Some(&self.title)),
-            ("pull_request", number.as_deref()),
+            (PULL_REQUEST, number.as_deref()),
+            (BASE, self.pull.as_ref().map(|pull| &*pull.base)),
+            (EVENT_ID, Some(&id)),
+            (ORDER, Some(&order)),
+            (DEPENDABOT, self.is_dependabots().then_some("true")),
         ];
         labels.into_iter().filter_map(|(key, value)| Some((key.to_owned(), label_value(value?)))).collect()
     }

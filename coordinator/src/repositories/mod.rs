@@ -1,6 +1,6 @@
 //! What the store keeps of connected repositories, and the API shows. [`triggers`](crate::triggers) works on it.
 //!
-//! * [`record`]: a repository with its sealed credentials, the last commit of each ref, and what its default branch has;
+//! * [`record`]: a repository with its sealed credentials, and what its default branch has; [`tip`]: the last commit of a ref;
 //! * [`trigger`]: one event, from its queue to the runs that it has started;
 //! * [`labels`]: what a run says about its event; [`secret_rule`]: which runs get a secret; [`scope`]: which share no caches;
 //! * [`status`]: what a commit is to show, in the outbox;
@@ -14,6 +14,7 @@ mod record;
 pub(crate) mod scope;
 mod secret_rule;
 mod status;
+mod tip;
 mod trigger;
 
 use std::path::PathBuf;
@@ -22,11 +23,11 @@ pub(crate) use self::note::Refusals;
 pub use self::note::{Note, Topic};
 pub use self::record::{Access, ForgeKind, Identity, Overview, PipelineInfo, Repository, Timer};
 pub(crate) use self::record::{
-    Credentials, HookState, POLL_BESIDE_WEBHOOK_MS, POLL_MS, StoredRepository, Tip, forge_of, id_of,
-    tenant_of_repository,
+    Credentials, HookState, POLL_BESIDE_WEBHOOK_MS, POLL_MS, StoredRepository, forge_of, id_of, tenant_of_repository,
 };
 pub use self::secret_rule::SecretRule;
 pub(crate) use self::status::{DueStatus, State, Status};
+pub(crate) use self::tip::Tip;
 pub use self::trigger::{Pull, Started, Trigger, TriggerState};
 use crate::store::documents::{DocumentRange, Kind};
 

@@ -1,7 +1,5 @@
 //! A repository, and what we know of it.
 
-use std::collections::BTreeMap;
-
 use longshore_core::journal::Millis;
 use longshore_pipeline::{Parameter, Schedule};
 use longshore_protocol::policy::FORK_TENANTS;
@@ -119,13 +117,6 @@ pub(crate) struct StoredRepository {
     sealed: Sealed,
 }
 
-/// The object at which a ref was when we last made an event of it. Pull requests have one too.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Tip {
-    pub(crate) name: String,
-    pub(crate) object: String,
-}
-
 /// What the default branch of a repository has.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Overview {
@@ -226,28 +217,6 @@ impl StoredRepository {
     pub(crate) fn credentials(&self, key: Option<&SecretsKey>) -> Result<Credentials, &'static str> {
         let opened = key.and_then(|key| key.open_own(&self.repository.id, &self.sealed));
         opened.ok_or("its token was stored under another --secrets-key than the coordinator has; add it again")
-    }
-}
-
-impl Tip {
-    /// The ref of a pull request.
-    pub(crate) fn of_pull(number: u64) -> String {
-        format!("refs/pull/{number}/head")
-    }
-
-    pub(crate) fn pull_of(name: &str) -> Option<u64> {
-        name.strip_prefix("refs/pull/")?.strip_suffix("/head")?.parse().ok()
-    }
-
-    /// Sets or removes one.
-    pub(crate) fn save(repository: &str, name: &str, object: Option<&str>, changes: &mut DocumentChanges) {
-        let id = format!("{repository}/{}", &blake3::hash(name.as_bytes()).to_hex()[..32]);
-        let tip = object.map(|object| Self { name: name.to_owned(), object: object.to_owned() });
-        changes.insert((Kind::Tip, id), tip.map(|tip| Document::of(&tip, None)));
-    }
-
-    pub(crate) fn by_name(tips: Vec<Self>) -> BTreeMap<String, String> {
-        tips.into_iter().map(|tip| (tip.name, tip.object)).collect()
     }
 }
 

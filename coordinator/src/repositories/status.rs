@@ -3,10 +3,12 @@
 use longshore_core::journal::Millis;
 use longshore_core::view::{RunOutcome, RunSummary, StepView};
 use longshore_protocol::http::percent_encoded;
+use longshore_protocol::policy::FORK_TENANTS;
 use longshore_protocol::{Outcome, RunId, StepName};
 use serde::{Deserialize, Serialize};
 
-use super::labels::{COMMIT, STATUS};
+use super::labels::{self, BRANCH, COMMIT, PULL_REQUEST, STATUS, TAG};
+use super::tip::Tip;
 use super::trigger::Trigger;
 use crate::format;
 use crate::store::documents::{Document, DocumentChanges, Kind};
@@ -46,6 +48,42 @@ pub(crate) struct Status {
     /// Whose summaries belong to it.
     pub(crate) run: Option<RunId>,
     pub(crate) step: Option<StepName>,
+    #[serde(default)]
+    pub(crate) origin: Origin,
+}
+
+/// The event that a status reports on.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Origin {
+    /// The whole name of its ref.
+    pub(crate) reference: String,
+    /// Its [`Trigger::order`].
+    pub(crate) order: u64,
+    pub(crate) is_stranger: bool,
+}
+
+impl Origin {
+    fn of_run(run: &RunSummary) -> Option<Self> {
+        let pull = run.labels.get(PULL_REQUEST).and_then(|number| number.parse().ok()).map(Tip::of_pull);
+        let tag = run.labels.get(TAG).map(|tag| format!("refs/tags/{tag}"));
+        let branch = run.labels.get(BRANCH).map(|branch| format!("refs/heads/{branch}"));
+        let is_stranger = run.tenant.starts_with(FORK_TENANTS);
+        Some(Self { reference: pull.or(tag).or(branch)?, order: labels::order_of(run), is_stranger })
+    }
+
+    fn of_trigger(trigger: &Trigger) -> Self {
+        let pull = trigger.pull.as_ref().map(|pull| Tip::of_pull(pull.number));
+        let reference = pull.unwrap_or_else(|| trigger.reference.clone());
+        Self { reference, order: trigger.order, is_stranger: trigger.is_fork() }
+    }
+
+    /// The ref, for people.
+    pub(crate) fn name(&self) -> String {
+        match Tip::pull_of(&self.reference) {
+            Some(number) => format!("pull request #{number}"),
+            None => self.reference.replacen("refs/heads/", "branch ", 1).replacen("refs/tags/", "tag ", 1),
+        }
+    }
 }
 
 /// The document of a status in the outbox.
@@ -85,20 +123,22 @@ impl Status {
             key: format!("{}/{}", run.run, run.retries),
             run: Some(run.run),
             step: None,
+            origin: Origin::of_run(run)?,
         })
     }
 
-    /// Likewise for one of its steps. To a forge, a step that is skipped has passed, so that is only said while all is well.
+    /// The status of one step. A forge counts a skipped step as passed, so one that `follows_failure` is reported as
+    /// cancelled, even if it was its own condition that asked about the failure.
     pub(crate) fn of_step(
         run: &RunSummary,
-        step: &StepName,
+        step: &StepView,
         outcome: Option<&Outcome>,
-        steps: &[StepView],
+        follows_failure: bool,
     ) -> Option<Self> {
         let (state, description) = match outcome {
             None => (State::Running, "Pending".to_owned()),
             Some(Outcome::Passed) => (State::Passed, "Passed".to_owned()),
-            Some(outcome) if steps.iter().any(|view| view.step == *step && view.failure_allowed) => {
+            Some(outcome) if step.failure_allowed => {
                 (State::Passed, format!("Ended as {}, which is allowed", outcome.word()))
             }
             Some(Outcome::Failed { exit }) => (State::Failed, format!("Failed with exit code {exit}")),
@@ -108,18 +148,19 @@ impl Status {
             Some(Outcome::Error { reason }) => (State::Failed, format!("Error: {reason}")),
             Some(Outcome::Cancelled { by }) => (State::Cancelled, format!("Cancelled by {by}")),
             Some(Outcome::Skipped { because }) => {
-                let mut outcomes =
-                    steps.iter().filter(|step| !step.failure_allowed).filter_map(|step| step.outcome.as_ref());
-                let is_well = outcomes.all(|outcome| matches!(outcome, Outcome::Passed | Outcome::Skipped { .. }));
-                let state = if is_well || because == Outcome::CONDITION { State::Skipped } else { State::Cancelled };
+                let state = if follows_failure { State::Cancelled } else { State::Skipped };
                 (state, format!("Skipped because of {because}"))
             }
             Some(Outcome::Infra { .. }) => (State::Infra, INFRA.to_owned()),
         };
         let of_run = Self::of_run(run, None, &[])?;
-        let (context, page) = (format!("{} / {step}", of_run.context), percent_encoded(step.as_str()));
-        let page = format!("{}/steps/{page}", of_run.page);
-        Some(Self { context, state, description, page, step: Some(step.clone()), ..of_run })
+        let page = format!("{}/steps/{}", of_run.page, percent_encoded(step.step.as_str()));
+        Some(Self { state, description, page, ..of_run.for_step(&step.step) })
+    }
+
+    /// This status of a file, under the name of one of its steps.
+    pub(crate) fn for_step(self, step: &StepName) -> Self {
+        Self { context: format!("{} / {step}", self.context), step: Some(step.clone()), ..self }
     }
 
     /// For a file that has no run, or not yet. The first line of `text` is its description.
@@ -134,6 +175,7 @@ impl Status {
             key: format!("{}/0", trigger.run_of(repository, file)),
             run: None,
             step: None,
+            origin: Origin::of_trigger(trigger),
         }
     }
 
@@ -142,10 +184,10 @@ impl Status {
         self.queue(format!("{repository}/r{seq:016x}{now:016x}{n:04x}"), now)
     }
 
-    /// Queues that of an event's `n`-th file. These go before those of runs, as they came before them.
-    pub(crate) fn queue_for_file(self, repository: &str, trigger: &Trigger, n: usize, now: Millis) -> DocumentChanges {
-        let stage = u8::from(self.state != State::Waiting);
-        self.queue(format!("{repository}/e{}{stage}{n:04x}", trigger.id.simple()), now)
+    /// Queues the `n`-th status that follows from a decision about an event. These are sent before the statuses of runs:
+    /// an event's wait for an approval comes before its run.
+    pub(crate) fn queue_for_event(self, repository: &str, order: u64, n: usize, now: Millis) -> DocumentChanges {
+        self.queue(format!("{repository}/f{order:016x}{n:04x}"), now)
     }
 
     fn queue(self, id: String, now: Millis) -> DocumentChanges {

@@ -7,6 +7,8 @@
 //!   waiting ────┘
 //!     approval
 //! ```
+//!
+//! An approval also queues an event again that is done because the policy has refused it.
 
 use longshore_core::journal::Millis;
 use longshore_pipeline::EventName;
@@ -28,6 +30,9 @@ pub struct Trigger {
     pub id: Uuid,
     /// When we learned of it, in milliseconds since the Unix epoch.
     pub at_ms: Millis,
+    /// Higher for a later event of its repository, whatever the clock did. 0 until the event leaves its queue.
+    #[serde(default)]
+    pub order: u64,
     /// Its kind.
     pub event: EventName,
     /// `refs/heads/BRANCH`, `refs/tags/TAG` or `refs/pull/NUMBER/head`.
@@ -53,6 +58,9 @@ pub struct Trigger {
     pub started: Vec<Started>,
     /// Why it was for none.
     pub reason: Option<String>,
+    /// Whether the policy has refused a file of this stranger's pull request. An approval tries that file again.
+    #[serde(default)]
+    pub refused: bool,
 }
 
 /// A pull request, as the forge has described it.
@@ -64,7 +72,7 @@ pub struct Pull {
     pub branch: String,
     /// The branch that it is for.
     pub base: String,
-    /// Whether its commit is on no branch of the repository.
+    /// Whether its commit is on no branch of the repository, or its author may not write there.
     pub fork: bool,
     /// Whether it must not run yet.
     pub needs_approval: bool,
@@ -100,6 +108,7 @@ impl Trigger {
         Self {
             id: ordered_id(),
             at_ms: wall_ms(),
+            order: 0,
             event,
             reference,
             commit,
@@ -112,12 +121,20 @@ impl Trigger {
             state: TriggerState::Queued,
             started: Vec::new(),
             reason: None,
+            refused: false,
         }
     }
 
     /// Whether its code is a stranger's.
     pub fn is_fork(&self) -> bool {
         self.pull.as_ref().is_some_and(|pull| pull.fork)
+    }
+
+    /// Whether it runs a branch of Dependabot without anybody having asked. Its code is that of a dependency's authors.
+    pub(crate) fn is_dependabots(&self) -> bool {
+        let rest = self.branch().and_then(|branch| branch.strip_prefix("dependabot"));
+        matches!(self.event, EventName::Push | EventName::PullRequest)
+            && rest.is_some_and(|rest| rest.starts_with(['/', '-', '_']))
     }
 
     /// The run of one of its files: ordered by the event's time.
@@ -139,11 +156,13 @@ impl Trigger {
 
     /// Writes it to the log and to the list of its state, and removes it from the others.
     pub(crate) fn save(&self, repository: &str, changes: &mut DocumentChanges) {
-        let copy_if = |state| (self.state == state).then(|| Document::of(self, None));
-        changes.insert((Kind::DueTrigger, format!("{repository}/{}", self.id.simple())), copy_if(TriggerState::Queued));
+        let copy_if = |is_listed: bool| is_listed.then(|| Document::of(self, None));
+        let is_queued = self.state == TriggerState::Queued;
+        changes.insert((Kind::DueTrigger, format!("{repository}/{}", self.id.simple())), copy_if(is_queued));
         if let Some(Pull { number, .. }) = self.pull {
             let id = format!("{}/{number}", Self::waiting_prefix(repository, &self.commit));
-            changes.insert((Kind::WaitingTrigger, id), copy_if(TriggerState::Waiting));
+            let takes_approval = self.state == TriggerState::Waiting || self.refused;
+            changes.insert((Kind::WaitingTrigger, id), copy_if(takes_approval));
         }
         let expires = (self.state == TriggerState::Done).then(|| wall_ms() + KEEP_MS);
         changes.insert((Kind::Trigger, Self::id_in_log(repository, self.id)), Some(Document::of(self, expires)));
@@ -151,6 +170,6 @@ impl Trigger {
 
     /// It has started nothing.
     pub(crate) fn dismissed(self, reason: impl Into<String>) -> Self {
-        Self { state: TriggerState::Done, reason: Some(reason.into()), ..self }
+        Self { state: TriggerState::Done, reason: Some(reason.into()), refused: false, ..self }
     }
 }

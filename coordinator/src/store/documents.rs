@@ -64,6 +64,10 @@ pub enum Kind {
     WaitingTrigger,
     /// The status of one of its commits, in the outbox.
     DueStatus,
+    /// What each ref at one of its commits has reported under one status's name.
+    StatusClaims,
+    /// The counter that orders its events.
+    EventOrder,
     /// What went wrong with it.
     Note,
     /// Our application at a forge, with which people sign in.

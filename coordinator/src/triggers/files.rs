@@ -1,6 +1,6 @@
 //! The pipeline files of a commit.
 
-use longshore_pipeline::{Triggers, triggers_of};
+use longshore_pipeline::{Event, Triggers, triggers_of};
 use longshore_protocol::process::blocking;
 
 use crate::git::{GitError, Mirror};
@@ -9,7 +9,7 @@ use crate::repositories::PIPELINES_DIR;
 /// Each may be a run and a status for every push.
 const FILES_MAX: usize = 50;
 
-pub(super) struct File {
+pub(crate) struct File {
     /// In its directory.
     pub(super) name: String,
     pub(super) text: String,
@@ -21,6 +21,11 @@ impl File {
     /// From the repository's root.
     pub(super) fn path(&self) -> String {
         format!("{PIPELINES_DIR}/{}", self.name)
+    }
+
+    /// Whether its `on` has `paths` for this event.
+    pub(super) fn has_paths_for(&self, event: &Event) -> bool {
+        matches!(&self.triggers, Ok(Some(on)) if on.paths_for(event).is_some())
     }
 
     /// By name. The first one beyond the limit stands for the rest.
@@ -42,7 +47,7 @@ impl File {
         Ok(files)
     }
 
-    fn read(name: String, text: Result<String, String>) -> Self {
+    pub(super) fn read(name: String, text: Result<String, String>) -> Self {
         let file = Self { name, text: String::new(), triggers: Ok(None) };
         match text {
             Ok(text) => {

@@ -12,14 +12,18 @@
 //!
 //! | module | what it does |
 //! |---|---|
+//! | [`rules`] | decides, without I/O; the others gather its facts and save its results |
 //! | [`watcher`] | the task that does the following, in turns |
 //! | [`remote`], [`polling`] | fetch from the right repository, and decide when to look again |
 //! | [`refs`], [`pulls`] | make a trigger of each branch, tag and pull request that has moved |
 //! | [`overview`] | reads the default branch's files, and makes a trigger of each schedule that is due |
 //! | [`start`], [`files`], [`plan`] | find a trigger's files, plan them, and submit their runs |
-//! | [`reporter`] | the task that empties the outbox |
+//! | [`baselines`] | finds the earlier runs that let `paths` skip a step |
+//! | [`reporter`], [`claims`] | the task that empties the outbox, and combines the statuses of refs at one commit |
 //! | [`problem`] | what holds them up, and when they try again |
 
+mod baselines;
+mod claims;
 mod files;
 mod overview;
 mod plan;
@@ -29,6 +33,7 @@ mod pulls;
 mod refs;
 mod remote;
 mod reporter;
+mod rules;
 mod start;
 mod watcher;
 

@@ -7,6 +7,7 @@ use longshore_protocol::process::wall_ms;
 
 use super::files::File;
 use super::problem::Problem;
+use super::rules::schedule;
 use super::watcher::Watcher;
 use crate::repositories::{Overview, PipelineInfo, Timer, Trigger};
 use crate::store::documents::DocumentChanges;
@@ -15,7 +16,7 @@ impl Watcher<'_> {
     pub(super) async fn keep_overview(&mut self) -> Result<(), Problem> {
         let (mut overview, mut changes, now) = (self.overview.clone(), DocumentChanges::new(), wall_ms());
         let branch = format!("refs/heads/{}", overview.default_branch);
-        let Some(commit) = self.tips.get(&branch).cloned() else {
+        let Some(commit) = self.tips.get(&branch).filter(|tip| !tip.missing).map(|tip| tip.object.clone()) else {
             return self.set_overview(Overview { commit: None, pipelines: Vec::new(), ..overview }, changes).await;
         };
         // The next fetch brings it, or the branch's next commit.
@@ -26,8 +27,8 @@ impl Watcher<'_> {
         }
         for PipelineInfo { file, timers, .. } in &mut overview.pipelines {
             let mut is_due = false;
-            for timer in timers.iter_mut().filter(|timer| timer.due_at_ms.is_some_and(|due| due <= now)) {
-                (is_due, timer.due_at_ms) = (true, timer.schedule.next_after(now));
+            for timer in timers {
+                is_due |= schedule::advance(timer, now);
             }
             if is_due {
                 let trigger = Trigger::new(EventName::Schedule, branch.clone(), commit.clone());

@@ -11,13 +11,14 @@ use longshore_protocol::process::blocking;
 
 use super::files::File;
 use super::problem::Problem;
+use super::rules::event::FileResult;
 use super::watcher::Watcher;
 use crate::api::ApiError;
 use crate::api::auth::Caller;
 use crate::api::submit::Ticket;
 use crate::git::{GitError, Wanted};
 use crate::repositories::scope::{check_unscoped, scope_caches, scoped};
-use crate::repositories::{SecretRule, Started, Trigger};
+use crate::repositories::{SecretRule, Trigger};
 use crate::sources::{Archive, Sources, Uploaded};
 use crate::store::documents::Kind;
 
@@ -38,35 +39,33 @@ impl Watcher<'_> {
         trigger: &Trigger,
         event: &Event,
         files: Vec<File>,
-    ) -> Result<Vec<Started>, Problem> {
+    ) -> Result<Vec<(String, FileResult)>, Problem> {
         let (mut all, mut checkout) = (Vec::new(), None);
         let tenant = if trigger.is_fork() { self.repository.fork_tenant() } else { self.repository.tenant.clone() };
         for file in files {
             let run = trigger.run_of(&self.repository.id, &file.name);
             let ticket = Ticket { by: Caller::acting_for(&tenant), tenant: tenant.clone(), run, key: None };
-            let submitted = match &file.triggers {
-                _ if self.api.store.submitted(run).await?.is_some() => Ok(Vec::new()),
-                Ok(Some(on)) => match self.submit(ticket, (trigger, event), (&file, on), &mut checkout).await {
-                    Err(problem) => Err(for_author(problem, &file)?),
-                    Ok(warnings) => Ok(warnings),
-                },
+            let result = match &file.triggers {
+                _ if self.api.store.submitted(run).await?.is_some() => FileResult::Submitted { warnings: Vec::new() },
+                Ok(Some(on)) => {
+                    let submitted = self.submit(ticket, (trigger, event), (&file, on), &mut checkout).await;
+                    submitted.or_else(|problem| for_author(problem, &file))?
+                }
                 Ok(None) => continue,
-                Err(errors) => Err(errors.clone()),
+                Err(errors) => FileResult::Broken(errors.clone()),
             };
-            let run = submitted.is_ok().then_some(run);
-            all.push(Started { file: file.name, run, messages: submitted.map_or_else(|it| it, |it| it.join("\n")) });
+            all.push((file.name, result));
         }
         Ok(all)
     }
 
-    /// Returns the planner's warnings.
     async fn submit(
         &mut self,
         ticket: Ticket,
         (trigger, event): (&Trigger, &Event),
         (file, on): (&File, &Triggers),
         checkout: &mut Option<Checkout>,
-    ) -> Result<Vec<String>, Problem> {
+    ) -> Result<FileResult, Problem> {
         let Checkout { root, size, .. } = match checkout.take().filter(|it| it.has == (on.submodules, on.history)) {
             Some(same) => checkout.insert(same),
             None => checkout.insert(self.check_out(trigger, on).await?),
@@ -84,13 +83,29 @@ impl Watcher<'_> {
         };
         let (path, text, step_statuses) = (file.path(), file.text.clone(), on.step_statuses);
         let turn = Arc::clone(&self.api.planning).acquire_owned().await;
-        let (mut planned, sources) = blocking(move || -> Result<(Planned, Sources), ApiError> {
-            let _turn = turn;
+        let (planned, turn) = blocking(move || -> Result<_, ApiError> {
             let planned = parse_for(&submission, &path, &text);
-            let mut planned = planned.map_err(|errors| ApiError::InvalidFile(format!("{errors:#}")))?;
+            let planned = planned.map_err(|errors| ApiError::InvalidFile(format!("{errors:#}")))?;
             if step_statuses && planned.pipeline.steps.len() > STEP_STATUSES_MAX {
                 let reason = format!("with `statuses: steps` it may have at most {STEP_STATUSES_MAX} steps");
                 return Err(ApiError::InvalidPipeline(reason));
+            }
+            Ok((planned, turn))
+        })
+        .await?;
+        // A push that the file's `paths` exclude is here because its last run did not pass.
+        let excluded_by = on.untouched_paths(event).filter(|_| trigger.pull.is_some());
+        let changed = event.changed.clone().filter(|_| excluded_by.is_some() || !planned.paths.is_empty());
+        let baselines = if changed.is_some() { self.baselines(trigger, &file.name).await? } else { Vec::new() };
+        if excluded_by.is_some_and(|paths| planned.paths.have_all_passed(&planned.pipeline, paths, &baselines)) {
+            let with_statuses = planned.pipeline.steps.into_iter().filter(|_| step_statuses);
+            return Ok(FileResult::Unchanged(with_statuses.map(|step| step.name).collect()));
+        }
+        let (mut planned, sources) = blocking(move || -> Result<(Planned, Sources), ApiError> {
+            let _turn = turn;
+            let mut planned = planned;
+            if let Some(changed) = changed {
+                planned.paths.skip_unchanged(&mut planned.pipeline, &changed, &baselines);
             }
             let sources = uploaded.pack(&mut planned.pipeline)?;
             Ok((planned, sources))
@@ -100,7 +115,7 @@ impl Watcher<'_> {
         self.keep_apart(&mut planned.pipeline, trigger).await?;
         let hash = BlobHash::of(ticket.run.0.as_bytes()).to_string();
         self.api.submit_planned(ticket, (planned.pipeline, sources), (&file.path(), &file.text), hash).await?;
-        Ok(planned.warnings)
+        Ok(FileResult::Submitted { warnings: planned.warnings })
     }
 
     async fn check_out(&mut self, trigger: &Trigger, on: &Triggers) -> Result<Checkout, Problem> {
@@ -118,12 +133,13 @@ impl Watcher<'_> {
         let (repository, own) = (&self.repository.id, format!("{}:{}", self.repository.id, trigger.reference));
         if let Some(run) = &mut pipeline.concurrency {
             run.group = scoped(&run.group, if trigger.is_fork() { &own } else { repository });
+            run.kind = Some(trigger.kind().to_owned());
         }
         for step in pipeline.steps.iter_mut().filter_map(|step| step.concurrency.as_mut()).filter(|_| trigger.is_fork())
         {
             step.group = scoped(&step.group, &own);
         }
-        if trigger.is_fork() || self.gets_limited_secret(pipeline).await? {
+        if trigger.is_fork() || trigger.is_dependabots() || self.gets_limited_secret(pipeline).await? {
             scope_caches(pipeline, &own);
         }
         Ok(())
@@ -142,13 +158,14 @@ impl Watcher<'_> {
     }
 }
 
-/// The message for a failure that the commit has caused. Any other is tried again.
-fn for_author(problem: Problem, file: &File) -> Result<String, Problem> {
+/// The result of a failure that the commit has caused. Any other is tried again.
+fn for_author(problem: Problem, file: &File) -> Result<FileResult, Problem> {
     match problem {
-        Problem::Own(ApiError::InvalidFile(lines) | ApiError::Breaches(lines, _)) => Ok(lines),
+        Problem::Own(ApiError::InvalidFile(lines)) => Ok(FileResult::Broken(lines)),
+        Problem::Own(ApiError::Breaches(lines, _)) => Ok(FileResult::Refused(lines)),
         Problem::Git(GitError::Failed(reason) | GitError::TooLarge(reason))
         | Problem::Own(ApiError::InvalidPipeline(reason) | ApiError::TooLarge(reason)) => {
-            Ok(format!("{}: {reason}", file.path()))
+            Ok(FileResult::Broken(format!("{}: {reason}", file.path())))
         }
         passing => Err(passing),
     }

@@ -1,11 +1,13 @@
-//! Makes a trigger of a pull request that has a new commit, and decides whether that is a stranger's.
+//! Makes a trigger of a pull request that has a new commit or another base.
 
 use longshore_pipeline::{EventName, label_value};
 
 use super::problem::Problem;
+use super::rules::event::Conclusion;
+use super::rules::pulls::{Facts, is_current, judge};
 use super::watcher::Watcher;
 use crate::forges::{Forge, PullRequest};
-use crate::git::{GitError, is_object_id};
+use crate::git::{Commit, GitError, is_object_id};
 use crate::repositories::{Pull, Tip, Trigger, range};
 use crate::store::documents::{DocumentChanges, Kind};
 
@@ -15,7 +17,7 @@ impl Watcher<'_> {
         let Some(forge) = &self.connection.forge else { return Ok(self.api.save(changes).await?) };
         match forge.pull(number).await?.filter(PullRequest::is_open) {
             Some(pull) => self.follow_open(forge, &pull, changes).await,
-            None => self.move_pull(number, None, changes).await,
+            None => self.follow_closed(&Tip::of_pull(number), changes).await,
         }
     }
 
@@ -35,76 +37,82 @@ impl Watcher<'_> {
         result
     }
 
+    async fn follow_closed(&mut self, name: &str, mut changes: DocumentChanges) -> Result<(), Problem> {
+        self.withdraw_waiting(name, &mut changes).await?;
+        self.remove_tip(name, changes).await
+    }
+
     async fn follow_open(
         &mut self,
         forge: &Forge,
         pull: &PullRequest,
-        changes: DocumentChanges,
+        mut changes: DocumentChanges,
     ) -> Result<(), Problem> {
-        let (name, commit) = (Tip::of_pull(pull.number), &pull.head.commit);
-        let is_new = is_object_id(commit) && self.tips.get(&name) != Some(commit);
-        let (author, title) = (label_value(pull.author()), label_value(&pull.title));
-        let trigger = Trigger { author, title, ..Trigger::new(EventName::PullRequest, name, commit.clone()) };
-        let trigger = match if is_new { self.has_commit(commit).await } else { Ok(false) } {
-            Ok(true) => Trigger { pull: Some(self.judge(forge, pull).await?), ..trigger },
+        let commit = &pull.head.commit;
+        let tip = Tip { base: Some(pull.base.branch.clone()), ..Tip::new(&Tip::of_pull(pull.number), commit) };
+        let known = self.tips.get(&tip.name);
+        if is_current(known, commit, &pull.base.branch) {
+            let with_base = (known != Some(&tip)).then_some(tip);
+            return self.set_tips(with_base.into_iter().collect(), changes).await;
+        }
+        let trigger = Trigger {
+            author: label_value(pull.author()),
+            title: label_value(&pull.title),
+            ..Trigger::new(EventName::PullRequest, tip.name.clone(), commit.clone())
+        };
+        let trigger = match if is_object_id(commit) { self.find_commit(commit).await } else { Ok(None) } {
+            Ok(Some(_)) => Trigger { pull: Some(self.judge(forge, pull).await?), ..trigger },
             // A stranger's commit must not hold the repository up.
             Err(Problem::Git(GitError::TooLarge(reason))) => trigger.dismissed(reason),
             // Gitea names a commit before the repository has it. It delivers again when it has.
-            Ok(false) if changes.is_empty() => return Ok(()),
-            Ok(false) => return Ok(self.api.save(changes).await?),
+            Ok(None) => return self.set_tips(Vec::new(), changes).await,
             Err(problem) => return Err(problem),
         };
-        self.move_pull(pull.number, Some(trigger), changes).await
+        self.withdraw_waiting(&tip.name, &mut changes).await?;
+        trigger.save(&self.repository.id, &mut changes);
+        self.set_tips(vec![tip], changes).await
     }
 
-    /// Trust comes from git: only those who may write can put a commit on a branch of the repository.
     async fn judge(&self, forge: &Forge, pull: &PullRequest) -> Result<Pull, Problem> {
-        let branch = format!("refs/heads/{}", pull.head.branch);
-        let is_own = pull.is_within_repository()
-            && match self.fetch().await?.get(&branch) {
-                Some(tip) => self.mirror.leads_to(&pull.head.commit, tip).await?,
-                None => false,
-            };
-        Ok(Pull {
+        // Also for a fork: its base may be a branch that the mirror does not have yet.
+        let refs = self.fetch().await?;
+        let is_on_own_branch = match refs.get(&format!("refs/heads/{}", pull.head.branch)) {
+            Some(tip) if pull.is_within_repository() => self.mirror.leads_to(&pull.head.commit, tip).await?,
+            _ => false,
+        };
+        let author_may_write = is_on_own_branch && forge.author_may_write(pull).await?;
+        Ok(judge(&Facts {
             number: pull.number,
-            branch: if is_own { pull.head.branch.clone() } else { format!("{}:{}", pull.author(), pull.head.branch) },
-            base: pull.base.branch.clone(),
-            fork: !is_own,
-            needs_approval: !is_own && !forge.knows_author(pull).await?,
-            approved_by: None,
-        })
+            author: pull.author(),
+            branch: &pull.head.branch,
+            base: &pull.base.branch,
+            is_on_own_branch,
+            author_may_write,
+            author_is_known: author_may_write || forge.knows_author(pull).await?,
+        }))
     }
 
-    /// The pull request has this trigger now, or is closed. What has waited for an approval never runs.
-    async fn move_pull(
-        &mut self,
-        number: u64,
-        trigger: Option<Trigger>,
-        mut changes: DocumentChanges,
-    ) -> Result<(), Problem> {
-        let (id, name) = (&self.repository.id, Tip::of_pull(number));
-        if let Some(commit) = self.tips.get(&name) {
-            let prefix = Trigger::waiting_prefix(id, commit);
-            let waiting: Vec<Trigger> = self.api.store.read_all(range(Kind::WaitingTrigger, &prefix, u32::MAX)).await?;
-            for old in waiting.into_iter().filter(|old| old.reference == name) {
-                self.withdraw(old, &mut changes);
-            }
+    /// The pull request has moved on, or is closed. What has waited for an approval never runs.
+    async fn withdraw_waiting(&mut self, name: &str, changes: &mut DocumentChanges) -> Result<(), Problem> {
+        let Some(tip) = self.tips.get(name) else { return Ok(()) };
+        let prefix = Trigger::waiting_prefix(&self.repository.id, &tip.object);
+        let waiting: Vec<Trigger> = self.api.store.read_all(range(Kind::WaitingTrigger, &prefix, u32::MAX)).await?;
+        for old in waiting.into_iter().filter(|old| old.reference == name) {
+            self.conclude(old, Conclusion::Withdrawn, changes);
         }
-        if let Some(trigger) = &trigger {
-            trigger.save(id, &mut changes);
-        }
-        self.set_tip(&name, trigger.as_ref().map(|trigger| &*trigger.commit), changes).await
+        Ok(())
     }
 
-    /// Fetches a commit unless the mirror has it. `false` if the remote has none either.
-    pub(super) async fn has_commit(&self, id: &str) -> Result<bool, Problem> {
-        if self.mirror.commit(id).await?.is_some() {
-            return Ok(true);
+    /// Fetches a commit unless the mirror has it. `None` if the remote has none either.
+    pub(super) async fn find_commit(&self, id: &str) -> Result<Option<Commit>, Problem> {
+        if let Some(commit) = self.mirror.commit(id).await? {
+            return Ok(Some(commit));
         }
         // First, so that a refusal of everything is not taken for a missing commit.
         self.fetch().await?;
-        let is_there = async || Ok::<_, GitError>(self.mirror.commit(id).await?.is_some());
-        Ok(is_there().await?
-            || (self.mirror.fetch_commit(&self.connection.remote().await?, id).await? && is_there().await?))
+        if self.mirror.commit(id).await?.is_none() {
+            self.mirror.fetch_commit(&self.connection.remote().await?, id).await?;
+        }
+        Ok(self.mirror.commit(id).await?)
     }
 }

@@ -3,14 +3,35 @@
 use longshore_pipeline::EventName;
 
 use super::problem::Problem;
+use super::rules::pulls::in_merge_queue;
+use super::rules::refs::{Delivered, Gone, gone, next_object};
 use super::watcher::Watcher;
 use crate::git::Refs;
-use crate::repositories::{Topic, Trigger};
+use crate::repositories::{Tip, Topic, Trigger};
 use crate::store::documents::DocumentChanges;
 
 impl Watcher<'_> {
-    /// Moves a tip to where a delivery says, so that each of several quick pushes has its run; without one, to where the
-    /// ref is now. `changes` are saved with it.
+    /// Updates the tips of the branches and tags that the remote no longer has.
+    pub(super) async fn follow_deletions(&mut self, refs: &Refs) -> Result<(), Problem> {
+        let id = &self.repository.id;
+        match gone(&self.tips, refs) {
+            Gone::Deleted(name) => {
+                let message = format!("{} was deleted; that starts nothing", shown(&name));
+                self.remove_tip(&name, Topic::Deleted.note(id, Some(&message))).await
+            }
+            Gone::Missing(tips) => {
+                let Some(first) = tips.first() else { return Ok(()) };
+                let message = format!(
+                    "{} was deleted, with {} more; those that return unchanged start nothing",
+                    shown(&first.name),
+                    tips.len() - 1
+                );
+                self.set_tips(tips, Topic::Deleted.note(id, Some(&message))).await
+            }
+        }
+    }
+
+    /// Moves a tip to where a delivery says; without one, to where the ref is now. `changes` are saved with it.
     pub(super) async fn follow_ref(
         &mut self,
         name: &str,
@@ -18,44 +39,49 @@ impl Watcher<'_> {
         refs: &Refs,
         mut changes: DocumentChanges,
     ) -> Result<(), Problem> {
-        let (id, tip) = (&self.repository.id, self.tips.get(name).cloned());
-        let shown = name.replacen("refs/heads/", "the branch ", 1).replacen("refs/tags/", "the tag ", 1);
-        let Some(now) = refs.get(name) else {
-            let message = format!("{shown} was deleted; that starts nothing");
-            changes.extend(tip.iter().flat_map(|_| Topic::Deleted.note(id, Some(&message))));
-            return self.set_tip(name, None, changes).await;
-        };
-        let mut object = now.clone();
+        let id = &self.repository.id;
+        let tip = self.tips.get(name);
+        let Some(newest) = refs.get(name) else { return self.set_tips(Vec::new(), changes).await };
         // The delivery of a tag may name the tag or its commit.
-        if let Some(delivered) = delivered.filter(|delivered| delivered != now && name.starts_with("refs/heads/")) {
-            let is_handled = match &tip {
-                Some(tip) => self.mirror.leads_to(&delivered, tip).await?,
-                None => false,
-            };
-            if !self.mirror.leads_to(&delivered, now).await? {
-                let message = format!("commit {} was pushed to {shown}, and is no longer on it", short(&delivered));
-                if !is_handled {
-                    changes.extend(Topic::Gone.note(id, Some(&message)));
-                }
-            } else if is_handled {
-                return Ok(self.api.save(changes).await?);
-            } else {
-                object = delivered;
-            }
+        let delivered = match delivered.filter(|commit| commit != newest && name.starts_with("refs/heads/")) {
+            Some(commit) => Some(self.locate(commit, tip, newest).await?),
+            None => None,
+        };
+        if let Some(Delivered { commit, is_handled: false, is_on_branch: false }) = &delivered {
+            let message = format!("commit {} was pushed to {}, and is no longer on it", short(commit), shown(name));
+            changes.extend(Topic::Gone.note(id, Some(&message)));
         }
-        if tip.as_ref() == Some(&object) {
-            return if changes.is_empty() { Ok(()) } else { Ok(self.api.save(changes).await?) };
-        }
-        if let Some(tip) = &tip
-            && !self.mirror.leads_to(tip, &object).await?
+        let Some(object) = next_object(tip, newest, delivered.as_ref()) else {
+            let returned = tip.filter(|tip| tip.missing).map(|tip| Tip::new(name, &tip.object));
+            return self.set_tips(returned.into_iter().collect(), changes).await;
+        };
+        let before = tip.filter(|tip| !tip.missing).map(|tip| tip.object.clone());
+        if let Some(before) = &before
+            && !self.mirror.leads_to(before, object).await?
         {
-            let message = format!("{shown} was forced from {} to {}, which runs as usual", short(tip), short(&object));
+            let message =
+                format!("{} was forced from {} to {}, which runs as usual", shown(name), short(before), short(object));
             changes.extend(Topic::ForcePush.note(id, Some(&message)));
         }
-        Trigger { before: tip, ..Trigger::new(EventName::Push, name.to_owned(), object.clone()) }
-            .save(id, &mut changes);
-        self.set_tip(name, Some(&object), changes).await
+        let trigger = |event| Trigger::new(event, name.to_owned(), object.to_owned());
+        Trigger { before, ..trigger(EventName::Push) }.save(id, &mut changes);
+        if let Some(pull) = in_merge_queue(name) {
+            Trigger { pull: Some(pull), ..trigger(EventName::PullRequest) }.save(id, &mut changes);
+        }
+        self.set_tips(vec![Tip::new(name, object)], changes).await
     }
+
+    async fn locate(&self, commit: String, tip: Option<&Tip>, newest: &str) -> Result<Delivered, Problem> {
+        let is_handled = match tip {
+            Some(tip) => self.mirror.leads_to(&commit, &tip.object).await?,
+            None => false,
+        };
+        Ok(Delivered { is_handled, is_on_branch: self.mirror.leads_to(&commit, newest).await?, commit })
+    }
+}
+
+fn shown(name: &str) -> String {
+    name.replacen("refs/heads/", "the branch ", 1).replacen("refs/tags/", "the tag ", 1)
 }
 
 /// The id of an object, for people.

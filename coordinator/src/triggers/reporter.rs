@@ -85,6 +85,7 @@ impl Reporter<'_> {
 
     async fn send(&self, id: String, status: &Status) -> Result<(), Problem> {
         let mut changes = DocumentChanges::from([((Kind::DueStatus, id), None)]);
+        let status = &self.combine(status, &mut changes).await?;
         let (repository, commit) = (&self.repository.id, short(&status.commit));
         match self.forge.report(status, &self.api.link(&status.page), &self.summaries(status).await).await {
             Ok(true) => {}

@@ -28,11 +28,13 @@ pub(super) struct Watcher<'a> {
     pub(super) mirror: Mirror,
     pub(super) tree: Tree,
     /// INVARIANT: these two are as in the store.
-    pub(super) tips: BTreeMap<String, String>,
+    pub(super) tips: BTreeMap<String, Tip>,
     pub(super) overview: Overview,
     /// The last refs that are known to have come from this repository, and not from another one with its name.
     pub(super) confirmed_refs: Mutex<Option<Refs>>,
     pub(super) polling: Polling,
+    /// The highest [`order`](crate::repositories::Trigger::order) that was given out.
+    pub(super) last_order: u64,
     compare_at: Instant,
 }
 
@@ -45,6 +47,7 @@ impl<'a> Watcher<'a> {
     ) -> Result<Self, ApiError> {
         let tips = api.store.read_all(range(Kind::Tip, &repository.prefix(), u32::MAX)).await?;
         let overview = api.store.read(Kind::Overview, &repository.id).await?.unwrap_or_default();
+        let last_order = api.store.read(Kind::EventOrder, &repository.id).await?.unwrap_or_default();
         let home = config.dir.join(&repository.id);
         let (mirror, tree) = (Mirror::new(home.join("mirror"), config.bytes_max), Tree::new(home));
         let (tips, compare_at) = (Tip::by_name(tips), Instant::now());
@@ -59,6 +62,7 @@ impl<'a> Watcher<'a> {
             overview,
             confirmed_refs: Mutex::default(),
             polling,
+            last_order,
             compare_at,
         })
     }
@@ -96,6 +100,7 @@ impl<'a> Watcher<'a> {
             }
             let refs = self.fetch().await?;
             self.webhook_delivered().await?;
+            self.follow_deletions(&refs).await?;
             for Delivery { id, hint } in deliveries {
                 let done = DocumentChanges::from([((Kind::ForgeDelivery, id), None)]);
                 match hint {
@@ -123,29 +128,32 @@ impl<'a> Watcher<'a> {
             (Err(problem), Err(_)) | (_, Err(problem)) => return Err(problem),
             (asked, Ok(refs)) => (asked, refs),
         };
-        let gone = self.tips.keys().filter(|name| !refs.contains_key(*name) && Tip::pull_of(name).is_none());
-        let moved = refs.iter().filter(|(name, object)| self.tips.get(*name) != Some(object)).map(|(name, _)| name);
-        for name in gone.chain(moved).cloned().collect::<Vec<_>>() {
-            self.follow_ref(&name, None, &refs, [].into()).await?;
+        self.follow_deletions(&refs).await?;
+        for name in refs.keys() {
+            self.follow_ref(name, None, &refs, [].into()).await?;
         }
         self.mirror.collect_garbage().await;
         asked?;
         self.compare_pulls().await
     }
 
-    /// Moves a tip or removes it, in one transaction with what follows from that.
-    pub(super) async fn set_tip(
-        &mut self,
-        name: &str,
-        object: Option<&str>,
-        mut changes: DocumentChanges,
-    ) -> Result<(), Problem> {
-        Tip::save(&self.repository.id, name, object, &mut changes);
+    /// Moves some tips, in one transaction with what follows from that.
+    pub(super) async fn set_tips(&mut self, tips: Vec<Tip>, mut changes: DocumentChanges) -> Result<(), Problem> {
+        for tip in &tips {
+            tip.save(&self.repository.id, &mut changes);
+        }
+        if !changes.is_empty() {
+            self.api.save(changes).await?;
+        }
+        self.tips.extend(Tip::by_name(tips));
+        Ok(())
+    }
+
+    /// Removes a tip, in one transaction with what follows from that.
+    pub(super) async fn remove_tip(&mut self, name: &str, mut changes: DocumentChanges) -> Result<(), Problem> {
+        Tip::remove(&self.repository.id, name, &mut changes);
         self.api.save(changes).await?;
-        match object {
-            Some(object) => self.tips.insert(name.to_owned(), object.to_owned()),
-            None => self.tips.remove(name),
-        };
+        self.tips.remove(name);
         Ok(())
     }
 }

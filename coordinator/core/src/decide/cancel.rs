@@ -35,12 +35,15 @@ impl Core {
         }
     }
 
-    /// A new run ends the others of its concurrency group, if it says so.
+    /// A new run ends the others of its kind in its concurrency group, if it says so.
     pub(super) fn cancel_older_runs(&mut self, id: RunId, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
         let cancels = run.pipeline.group.as_ref().is_some_and(|group| group.cancel);
         let Some(name) = run_group(run).filter(|_| cancels) else { return };
-        for older in self.run_groups.runs(&name).filter(|other| *other != id).collect::<Vec<_>>() {
+        let kind_of = |run: &RunId| self.state.runs.get(run)?.pipeline.group.as_ref()?.kind.as_ref();
+        // The runs of an earlier release have no kind.
+        let is_alike = |other: &RunId| kind_of(other).is_none() || kind_of(other) == kind_of(&id);
+        for older in self.run_groups.runs(&name).filter(|other| *other != id && is_alike(other)).collect::<Vec<_>>() {
             self.cancel(older, &CancelledBy::NewerRun, now, out);
         }
     }

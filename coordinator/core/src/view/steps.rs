@@ -1,8 +1,10 @@
 //! Makes the views of runs, steps and workers.
 
+use std::collections::BTreeSet;
+
 use longshore_protocol::capabilities::Capability;
 use longshore_protocol::event::AttemptResult;
-use longshore_protocol::{RunId, WorkerId};
+use longshore_protocol::{Outcome, RunId, WorkerId};
 
 use super::{
     AttemptView, RebuildView, RowsView, RunSummary, RunView, RunningStep, SnapshotView, StepPhase, StepView, WorkerView,
@@ -23,6 +25,21 @@ impl Core {
     pub fn step_view(&self, run: RunId, index: usize) -> Option<StepView> {
         let run = self.state.runs.get(&run)?;
         run.steps.listed.get(index)?.rebuild_of.is_none().then(|| step_view(run, index))
+    }
+
+    /// Whether a step that this one waits for, directly or not, has failed, was lost or was cancelled. An allowed failure
+    /// does not count.
+    pub fn follows_failure(&self, run: RunId, index: usize) -> bool {
+        let Some(run) = self.state.runs.get(&run) else { return false };
+        let has_failed = |step: &usize| {
+            !matches!(run.steps[*step].outcome, None | Some(Outcome::Skipped { .. })) && !run.counts_as_passed(*step)
+        };
+        let mut ahead: Vec<usize> = run.users_steps().filter(has_failed).collect();
+        let mut reached = BTreeSet::new();
+        while let Some(step) = ahead.pop() {
+            ahead.extend(run.graph.dependents[step].iter().filter(|after| reached.insert(**after)));
+        }
+        reached.contains(&index)
     }
 
     /// Whether a computed matrix appended this step to its run.

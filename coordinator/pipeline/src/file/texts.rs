@@ -34,6 +34,11 @@ impl Texts {
         &self.files[0].1
     }
 
+    /// The names of all files.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.files.iter().map(|(_, name)| name.as_str())
+    }
+
     /// The file that has an offset: its name, where it begins, and its text.
     pub(crate) fn at(&self, offset: usize) -> (&str, usize, &str) {
         let next = self.files.partition_point(|(start, _)| *start <= offset);

@@ -67,7 +67,6 @@ pub(super) fn resolve(
     if triggers::read::triggers(raw, root, diagnostics).is_some() {
         untrusted::check(root, |part, value| errors::place_of(part, Some(value), text), diagnostics);
     }
-    let touched = triggers::read::touched(nodes, &submission.event, diagnostics);
     let parameters = parameters::values(submission, raw, root, diagnostics)?;
     let templates = Templates::new(submission, &raw.name, parameters);
     let reader = MatrixReader { templates: &templates, text, errors: Vec::new() };
@@ -106,8 +105,7 @@ pub(super) fn resolve(
     let mut steps: Vec<PlannedStep> = Vec::new();
     for at in order {
         resolver.has_rows = with_rows[at];
-        let instances = resolver.step(at, &nodes[at], &links[at], read.contains(&at));
-        steps.extend(instances.into_iter().map(|step| if touched[at] { step } else { skipped(step) }));
+        steps.extend(resolver.step(at, &nodes[at], &links[at], read.contains(&at)));
         check_text_bytes(resolver.text_bytes, root, resolver.diagnostics)?;
     }
     // Without the steps that have errors, others would seem not to wait for what they do.
@@ -125,12 +123,6 @@ pub(super) fn resolve(
         concurrency: concurrency?,
         steps,
     })
-}
-
-/// A step whose `paths` have not changed is like one whose `when` is false.
-fn skipped(mut step: PlannedStep) -> PlannedStep {
-    step.deferred.get_or_insert_default().condition = Some(false.to_string());
-    step
 }
 
 /// Checks the number of dependencies between instances before they are created.

@@ -26,7 +26,7 @@ impl Resolver<'_> {
             Some(Either::Short(group)) => (group, false, place),
             Some(Either::Long(long)) => (&long.group, long.cancel.unwrap_or_default(), place?.get("group")),
         };
-        Some(Some(RunGroup { group: self.checked(group, place, &Values::new(), limits::group)?, cancel }))
+        Some(Some(RunGroup { group: self.checked(group, place, &Values::new(), limits::group)?, cancel, kind: None }))
     }
 
     /// The step's own value, that of `defaults`, or that of the pipeline.

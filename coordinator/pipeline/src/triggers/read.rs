@@ -1,10 +1,11 @@
 //! Checks the keys of triggers, and the `paths` of steps.
 
 use super::keys::{RawEvents, RawOn, RawSchedule, RawStatuses};
-use super::{Event, Filter, Parameter, Patterns, Schedule, Triggers};
+use super::{Filter, Parameter, PathFilters, Patterns, Schedule, Triggers};
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::file::keys::RawPipeline;
 use crate::file::nested_keys::ParameterKind;
+use crate::file::texts::Texts;
 use crate::syntax::scalars::Switch;
 use crate::syntax::tree::Node;
 
@@ -40,10 +41,17 @@ pub(crate) fn triggers(raw: &RawPipeline, root: &Node, diagnostics: &mut Diagnos
     })
 }
 
-/// For each step, whether its `paths` let it run.
-pub(crate) fn touched(steps: &[Node], event: &Event, diagnostics: &mut Diagnostics) -> Vec<bool> {
+/// The `paths` of the steps that have some.
+pub(crate) fn path_filters(
+    raw: &RawPipeline,
+    root: &Node,
+    texts: &Texts,
+    diagnostics: &mut Diagnostics,
+) -> PathFilters {
     let mut reader = Reader { diagnostics, bytes_left: PATTERNS_BYTES_MAX };
-    steps.iter().map(|step| reader.patterns(step, "paths").is_none_or(|paths| event.touches(&paths))).collect()
+    let steps = raw.steps.iter().zip(root.get("steps").map(Node::items).unwrap_or_default());
+    let of_steps = steps.filter_map(|(step, node)| Some((step.name.clone(), reader.patterns(node, "paths")?)));
+    PathFilters { of_steps: of_steps.collect(), definitions: texts.names().map(str::to_owned).collect() }
 }
 
 struct Reader<'a> {

@@ -15,6 +15,7 @@ use proptest::prelude::*;
 mod cases;
 mod jobs;
 mod operators;
+mod paths;
 mod rows;
 mod sharing;
 mod triggers;

@@ -12,7 +12,8 @@ fn push(name: &str, changed: Option<&[&str]>) -> Event {
 }
 
 fn wants(on: &str, event: &Event) -> bool {
-    triggers_of("f", &format!("on: {on}\n{STEPS}")).unwrap().unwrap().wants(event)
+    let on = triggers_of("f", &format!("on: {on}\n{STEPS}")).unwrap().unwrap();
+    on.wants(event) && on.untouched_paths(event).is_none()
 }
 
 #[test]
@@ -35,7 +36,7 @@ fn a_filter_for_branches_leaves_tags_out_and_the_other_way_round() {
 }
 
 #[test]
-fn paths_choose_runs_and_steps() {
+fn paths_choose_runs() {
     let on = "{push: {paths: [api/, '*.lock', '!**.md']}}";
     for (path, expected) in
         [("api/a/b.c", true), ("a.lock", true), ("x/a.lock", false), ("api/a/b.md", false), ("apis", false)]
@@ -43,15 +44,6 @@ fn paths_choose_runs_and_steps() {
         assert_eq!(wants(on, &push("heads/main", Some(&[path]))), expected, "{path}");
     }
     assert!(wants(on, &push("heads/main", None)) && wants(on, &push("tags/v1", Some(&[]))));
-    let text = "{name: p, defaults: {image: i}, steps: [{name: a, run: x, paths: [a]}, {name: b, run: x, paths: [b]}]}";
-    let skipped = |event| -> Vec<bool> {
-        let planned = parse_for(&Submission { event, ..Submission::default() }, "f", text).unwrap();
-        planned.pipeline.steps.iter().map(|step| step.deferred.is_some()).collect()
-    };
-    assert_eq!(
-        [skipped(push("heads/main", Some(&["b/c"]))), skipped(Event::default())],
-        [[true, false], [false, false]]
-    );
 }
 
 /// The times in UTC at which it is due on the day that begins then.

@@ -86,7 +86,7 @@ pub(crate) async fn add(
     }
     // What it has when we first see it is no event.
     for (name, object) in refs.iter().filter(|(name, _)| is_new || (was_plain && Tip::pull_of(name).is_some())) {
-        Tip::save(&repository.id, name, Some(object), &mut changes);
+        Tip::new(name, object).save(&repository.id, &mut changes);
     }
     let stored =
         StoredRepository::new(repository.clone(), &Credentials { access: request.access, webhook_secret }, key);
@@ -218,8 +218,9 @@ impl ApiState {
         let (id, prefix, mut changes) = (&repository.id, repository.prefix(), DocumentChanges::new());
         let all = |kind| range(kind, &prefix, u32::MAX);
         for Tip { name, .. } in self.store.read_all(all(Kind::Tip)).await? {
-            Tip::save(id, &name, None, &mut changes);
+            Tip::remove(id, &name, &mut changes);
         }
+        changes.insert((Kind::EventOrder, id.clone()), None);
         for kind in [Kind::DueTrigger, Kind::WaitingTrigger] {
             for trigger in self.store.read_all::<Trigger>(all(kind)).await? {
                 trigger.dismissed("its repository was removed").save(id, &mut changes);

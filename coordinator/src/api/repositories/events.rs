@@ -122,11 +122,15 @@ impl ApiState {
         if events.is_empty() {
             return Err(ApiError::NotFound("commit that waits for an approval; its pull request may have a newer one"));
         }
+        if !self.policy().await?.pools.values().any(|pool| pool.forks) {
+            return Err(ApiError::NoPoolForForks);
+        }
         for trigger in &mut events {
             if let Some(pull) = &mut trigger.pull {
                 (pull.needs_approval, pull.approved_by) = (false, Some(by.name().to_owned()));
             }
             trigger.state = TriggerState::Queued;
+            trigger.refused = false;
             trigger.save(id, &mut changes);
         }
         let deed = (Action::Approve, None, format!("{} {commit}", repository.name));

@@ -11,6 +11,7 @@ use longshore_protocol::secret::{SecretValue, SecretsAnswer};
 use super::{Changes, Writer};
 use crate::accounts::WorkerPass;
 use crate::repositories::SecretRule;
+use crate::repositories::labels::DEPENDABOT;
 use crate::secrets::SecretSource;
 use crate::store::documents::Kind;
 use crate::store::{StoreError, from_json};
@@ -58,8 +59,11 @@ impl Writer {
 
     /// Asked for each attempt, so a rule also holds for the retry of an older run.
     async fn why_not(&self, run: RunId, tenant: &str, name: &str) -> Result<Option<String>, StoreError> {
+        let hint = "skip the step with `when: not event.fork`";
+        if self.core.run_summary(run).is_some_and(|run| run.labels.contains_key(DEPENDABOT)) {
+            return Ok(Some(format!("it needs the secret {name}, and Dependabot's branches get none; {hint}")));
+        }
         if tenant.starts_with(FORK_TENANTS) {
-            let hint = "skip the step with `when: not event.fork`";
             return Ok(Some(format!("it needs the secret {name}, and pull requests from forks get none; {hint}")));
         }
         let id = SecretRule::id(tenant, name);

@@ -55,18 +55,15 @@ impl Writer {
         if let Entry::Settled { execution, outcome, .. } = entry {
             // A rebuild and a row have no view there.
             let step = changed.iter().filter(|_| has_step_statuses).find(|row| row.view.execution == *execution);
-            let step = step.filter(|row| row.index < STEPS_MAX);
-            return step
-                .map(|row| Status::of_step(run, &row.view.step, Some(outcome), &all_steps()))
-                .into_iter()
-                .collect();
+            let Some(row) = step.filter(|row| row.index < STEPS_MAX) else { return Vec::new() };
+            return vec![Status::of_step(run, &row.view, Some(outcome), self.core.follows_failure(run.run, row.index))];
         }
         let mut opened = if has_step_statuses { all_steps() } else { Vec::new() };
         opened.truncate(STEPS_MAX);
         if let Entry::RetryAsked { steps, .. } = entry {
             opened.retain(|step| steps.contains(&step.execution));
         }
-        let of_steps = opened.iter().map(|step| Status::of_step(run, &step.step, None, &[]));
+        let of_steps = opened.iter().map(|step| Status::of_step(run, step, None, false));
         [Status::of_run(run, None, &[])].into_iter().chain(of_steps).collect()
     }
 }

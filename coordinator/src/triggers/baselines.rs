@@ -1,0 +1,92 @@
+//! Finds the earlier runs with which `paths` compares a commit.
+
+use std::cmp::Reverse;
+
+use longshore_core::journal::Entry;
+use longshore_core::view::{RunOutcome, RunSummary};
+use longshore_pipeline::{Baseline, EventName};
+
+use super::problem::Problem;
+use super::rules::evidence::passed_steps;
+use super::watcher::Watcher;
+use crate::repositories::Trigger;
+use crate::repositories::labels::{self, BRANCH, COMMIT, EVENT, FILE, PULL_REQUEST, REPOSITORY};
+use crate::store::runs::RunFilter;
+
+/// Runs that one search reads. Repeats of older commits may stand before the newest event's run.
+const LISTED: u32 = 10;
+
+/// Runs that one search keeps. Each costs a diff, and one too few only makes a step run that could have been skipped.
+const KEPT: usize = 2;
+
+impl Watcher<'_> {
+    /// The last runs of the trigger's own ref; then those of the commit at which it left its base, those of the base, and
+    /// for a file that runs on no branch those of other pull requests. A stranger's run proves nothing to others.
+    pub(super) async fn baselines(&self, trigger: &Trigger, file: &str) -> Result<Vec<Baseline>, Problem> {
+        let mut runs = self.runs_of_ref(trigger, file).await?;
+        let own = runs.len();
+        let base = trigger.pull.as_ref().map_or(&self.overview.default_branch, |pull| &pull.base);
+        if trigger.branch() != Some(base) {
+            let tenant = Some(self.repository.tenant.clone());
+            let fork_point = self.mirror.merge_base(&format!("refs/heads/{base}"), &trigger.commit).await?;
+            let pushed = [(EVENT, EventName::Push.word()), (BRANCH, base)];
+            if let Some(commit) = &fork_point {
+                runs.extend(self.last_runs(file, tenant.clone(), &[(COMMIT, commit), pushed[0], pushed[1]]).await?);
+            }
+            runs.extend(self.last_runs(file, tenant.clone(), &pushed).await?);
+            if trigger.pull.is_some() {
+                runs.extend(self.last_runs(file, tenant, &[(EVENT, EventName::PullRequest.word())]).await?);
+            }
+        }
+        let mut baselines = Vec::new();
+        for (index, run) in runs.iter().enumerate().filter(|(index, run)| !runs[..*index].contains(run)) {
+            let has_same_base = run.labels.get(labels::BASE) == trigger.pull.as_ref().map(|pull| &pull.base);
+            baselines.extend(self.baseline(run, &trigger.commit, index < own && has_same_base).await?);
+        }
+        Ok(baselines)
+    }
+
+    /// Whether the file's last run on the trigger's ref has ended without passing.
+    pub(super) async fn is_failing(&self, trigger: &Trigger, file: &str) -> Result<bool, Problem> {
+        let outcome = self.runs_of_ref(trigger, file).await?.first().and_then(|run| run.outcome);
+        Ok(outcome.is_some_and(|outcome| outcome != RunOutcome::Passed))
+    }
+
+    async fn runs_of_ref(&self, trigger: &Trigger, file: &str) -> Result<Vec<RunSummary>, Problem> {
+        let number = trigger.pull.as_ref().map(|pull| pull.number.to_string());
+        let mut labels = vec![(BRANCH, trigger.branch().unwrap_or_default()), (EVENT, trigger.event.word())];
+        labels.extend(number.as_deref().map(|number| (PULL_REQUEST, number)));
+        self.last_runs(file, None, &labels).await
+    }
+
+    /// The newest event's run comes first.
+    async fn last_runs(
+        &self,
+        file: &str,
+        tenant: Option<String>,
+        labels: &[(&str, &str)],
+    ) -> Result<Vec<RunSummary>, Problem> {
+        let labels = labels.iter().copied().chain([(REPOSITORY, self.repository.label()), (FILE, file)]);
+        let filter = RunFilter { tenant, ..RunFilter::labelled(labels) };
+        let mut runs = self.api.store.list_runs(&filter, LISTED).await?;
+        runs.sort_by_key(|run| Reverse(labels::order_of(run)));
+        runs.truncate(KEPT);
+        Ok(runs)
+    }
+
+    /// `None` if the run or its commit is gone.
+    async fn baseline(&self, run: &RunSummary, new: &str, is_same_ref: bool) -> Result<Option<Baseline>, Problem> {
+        // Before format 12, a step could pass with the sources of another commit.
+        let Some(commit) = run.labels.get(COMMIT).filter(|_| labels::order_of(run) > 0) else { return Ok(None) };
+        let Some(changed) = self.mirror.changed(&format!("{commit}..{new}")).await? else { return Ok(None) };
+        let Some(Entry::Submitted { pipeline, .. }) = self.api.store.first_entry(run.run).await? else {
+            return Ok(None);
+        };
+        let Some(state) = self.api.store.run(run.run).await? else { return Ok(None) };
+        Ok(Some(Baseline {
+            commit: commit.clone(),
+            changed,
+            passed: passed_steps(&pipeline, &state.view, is_same_ref),
+        }))
+    }
+}

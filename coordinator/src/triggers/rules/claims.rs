@@ -1,0 +1,74 @@
+//! A forge keeps one status for each commit and name, and the last one wins. But two branches or pull requests at one
+//! commit may run different steps. So the result of each is a *claim*, and the commit shows the worst of them.
+
+use serde::{Deserialize, Serialize};
+
+use crate::repositories::{State, Status};
+
+/// More refs at one commit are rare. The claims that count least are dropped.
+const CLAIMS_MAX: usize = 32;
+
+/// The claims to one status of one commit.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Claims {
+    /// The last status of each ref. INVARIANT: the last one is shown.
+    claims: Vec<Status>,
+    /// How often the commit has gone from showing one ref's claim to showing another's.
+    switches: u32,
+}
+
+impl Claims {
+    pub(crate) fn references(&self) -> impl Iterator<Item = &str> {
+        self.claims.iter().map(|claim| claim.origin.reference.as_str())
+    }
+
+    /// A branch was deleted or a pull request closed, so nobody will finish its run. What the run has found stays true.
+    pub(crate) fn abandon(&mut self, reference: &str) {
+        let has_verdict = |claim: &Status| matches!(claim.state, State::Passed | State::Failed) && claim.run.is_some();
+        self.claims.retain(|claim| claim.origin.reference != reference || has_verdict(claim));
+    }
+
+    /// Records a status, unless a later event of its ref has replaced its run. Returns what the commit is to show.
+    pub(crate) fn add(&mut self, status: Status) -> Status {
+        let shown_before = self.claims.last().map(|claim| claim.origin.reference.clone());
+        let is_same_ref = |claim: &Status| claim.origin.reference == status.origin.reference;
+        if !self.claims.iter().any(|claim| is_same_ref(claim) && claim.origin.order > status.origin.order) {
+            self.claims.retain(|claim| !is_same_ref(claim));
+            self.claims.push(status);
+        }
+        self.claims.sort_by_key(weight);
+        self.claims.drain(..self.claims.len().saturating_sub(CLAIMS_MAX));
+
+        let mut shown = self.claims.last().expect("the ref has a claim").clone();
+        self.switches += u32::from(shown_before.is_some_and(|before| before != shown.origin.reference));
+        if self.switches > 0 {
+            // GitHub shows the newest check of a name, so a change to an older one would stay hidden.
+            shown.key = format!("{}/{}", shown.key, self.switches);
+        }
+        if self.claims.iter().any(|claim| claim.state != shown.state) {
+            shown.description = format!("{} ({})", shown.description, shown.origin.name());
+        }
+        shown
+    }
+}
+
+/// The heaviest claim is shown. Anybody can open a pull request with any commit, so a stranger's claim yields to those
+/// of the repository's own refs, and without a run also to those of other strangers.
+fn weight(claim: &Status) -> (u8, u8) {
+    let trust = match (claim.origin.is_stranger, claim.run) {
+        (false, _) => 2,
+        (true, Some(_)) => 1,
+        (true, None) => 0,
+    };
+    let severity = match claim.state {
+        State::Skipped => 0,
+        State::Passed => 1,
+        State::Cancelled => 2,
+        State::Infra => 3,
+        State::Waiting => 4,
+        State::Running => 5,
+        State::Failed => 6,
+    };
+    // A skip has tested nothing, so it hides no result.
+    (if claim.state == State::Skipped { trust.min(1) } else { trust }, severity)
+}

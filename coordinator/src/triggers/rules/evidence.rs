@@ -1,0 +1,32 @@
+//! What an earlier run proves about its steps, for `paths`.
+
+use std::collections::BTreeMap;
+
+use longshore_core::view::{RunOutcome, RunView};
+use longshore_pipeline::{Pipeline, When};
+use longshore_protocol::{Outcome, StepName};
+
+/// Whether each step is known to pass at the run's commit. A step that is still open is not. `is_same_ref`: the run is of
+/// the branch or the pull request that asks.
+pub(crate) fn passed_steps(pipeline: &Pipeline, run: &RunView, is_same_ref: bool) -> BTreeMap<StepName, bool> {
+    let disabled = pipeline.disabled_steps();
+    let views: BTreeMap<_, _> = run.steps.iter().map(|view| (&view.step, view)).collect();
+    let has_run_passed = run.summary.outcome == Some(RunOutcome::Passed);
+    let enabled = pipeline.steps.iter().filter(|step| !disabled.contains(&step.name));
+    let verdicts = enabled.filter_map(|step| {
+        let view = views.get(&step.name)?;
+        let passed = match &view.outcome {
+            // That run had the proof, so it outlives the run that has executed the step.
+            _ if step.unchanged_since().is_some() => true,
+            Some(Outcome::Passed) => true,
+            // A condition has skipped it, which may hold on another ref.
+            Some(Outcome::Skipped { .. }) if has_run_passed && !is_same_ref && step.when != When::Failed => {
+                return None;
+            }
+            Some(Outcome::Skipped { .. }) => has_run_passed,
+            _ => view.failure_allowed,
+        };
+        Some((step.name.clone(), passed))
+    });
+    verdicts.collect()
+}

@@ -1,0 +1,95 @@
+"""A deployment runs once, in order, and only for those who may start it."""
+
+import pytest
+from fleet import pipeline
+from gitea import Clone, until
+
+CI = ".longshore/ci.yaml"
+GROUP = {"group": "ci-${{ git.branch }}", "cancel": True}
+
+
+def asking(fleet, app, commit):
+    """The run of a push, once it waits for an approval."""
+    run = fleet.event(app.view, commit, kind="push")["started"][0]["run"]
+    until("it asks", lambda: "awaits_approval" in fleet.get(f"/v1/runs/{run}").text)
+    return run
+
+
+def test_an_older_commit_is_deployed_after_a_newer_one_only_by_a_repeat(fleet, app):
+    file = pipeline("push", {"approval": True, "run": "cat n"})
+    first, second, third = (asking(fleet, app, app.push({CI: file, "n": it})) for it in "123")
+    fleet.ok("approve", first, "s")
+    fleet.ok("approve", third, "s")
+    assert f"newer commit {app.git('rev-parse', 'HEAD')}" in fleet.refused("approve", second, "s")
+    fleet.ok("cancel", second)
+    assert fleet.log(second) == []
+    fleet.ok("repeat", second)
+    repeat = fleet.runs(app.view)[0]["run"]
+    fleet.ok("approve", repeat, "s")
+    assert fleet.log(repeat) == ["2"]
+
+
+def test_an_event_of_another_kind_cancels_nothing(fleet, app):
+    step = {"approval": "${{ event.name == 'push' }}", "run": "true"}
+    commit = app.push({CI: pipeline(["push", "manual"], step, concurrency=GROUP)})
+    pushed = asking(fleet, app, commit)
+    fleet.ok("repo", "run", app.name, "ci.yaml")
+    fleet.ok("approve", pushed, "s")
+    assert app.status(commit)["status"] == app.status(commit, "ci (manual)")["status"] == "success"
+
+
+@pytest.mark.usefixtures("forks_allowed")
+def test_a_readers_pull_request_from_main_neither_deploys_nor_cancels(gitea, fleet, app):
+    reader = gitea.user("reader")
+    app.api("PUT", f"/collaborators/{reader}", {"permission": "read"})
+    fleet.event(app.view, app.push(to="old"))
+    deploy = {"name": "deploy", "when": "git.branch == 'main'", "approval": True, "run": "echo deployed"}
+    commit = app.push({CI: pipeline(["push", "pull_request"], "echo tested", deploy, concurrency=GROUP)})
+    pushed = asking(fleet, app, commit)
+    gitea.api(reader, "POST", f"/repos/{app.name}/pulls", {"title": "Back", "head": "main", "base": "old"})
+    assert fleet.event(app.view, commit, "waiting")["pull"]["fork"]
+    fleet.ok("repo", "approve", app.name, commit)
+    assert fleet.log(app.status(commit, "ci (pull_request)")) == ["tested"]
+    fleet.ok("approve", pushed, "deploy")
+    assert app.status(commit)["status"] == "success"
+
+
+def test_dependabots_branch_runs_without_secrets_until_a_person_starts_it(fleet, app):
+    fleet.ok("secret", "set", "REGISTRY", stdin="a-password")
+    file = pipeline(["push", "manual"], "true", {"name": "secret", "secrets": ["REGISTRY"], "run": "true"})
+    commit = app.push({CI: file}, to="dependabot/npm/left-pad")
+    plain, secret = fleet.settled(fleet.event(app.view, commit)["started"][0]["run"])["steps"]
+    assert plain["outcome"]["kind"] == "passed"
+    assert "Dependabot's branches get none" in secret["outcome"]["reason"]
+    fleet.ok("repo", "run", app.name, "ci.yaml", "--ref", "dependabot/npm/left-pad", "--watch")
+
+
+def test_a_remote_that_was_empty_releases_no_tag_again(fleet, tmp_path):
+    remote = tmp_path / "restored.git"
+    clone = Clone(tmp_path / "clone", str(remote))
+    clone.git("init", "--quiet", "--bare", "--initial-branch", "main", clone.remote)
+    released = clone.push({CI: pipeline({"push": {"tags": ["v*"]}}, "true")})
+    tags = [f"{released}:refs/tags/v{n}" for n in (1, 2)]
+    clone.git("push", "--quiet", clone.remote, *tags)
+    view = fleet.add(clone.remote, None, "--poll", "1s")
+    remote.rename(tmp_path / "lost.git")
+    clone.git("init", "--quiet", "--bare", "--initial-branch", "main", clone.remote)
+    fleet.noted(view, "deleted", "with 2 more")
+    fleet.event(view, clone.push({"n": "1"}))
+    clone.git("push", "--quiet", clone.remote, *tags)
+    for n in "23":
+        fleet.event(view, clone.push({"n": n}))
+    assert fleet.runs(view) == []
+
+    # Deleting one tag and pushing it again is how people release it again.
+    clone.git("push", "--quiet", clone.remote, ":refs/tags/v2")
+    fleet.noted(view, "deleted", "the tag v2 was deleted;")
+    clone.git("push", "--quiet", clone.remote, *tags)
+    assert fleet.event(view, released)["ref"] == "refs/tags/v2"
+    fleet.ok("repo", "remove", "restored")
+
+
+def test_the_page_of_a_run_has_the_warnings_of_its_plan(fleet, app):
+    commit = app.push({CI: pipeline("push", {"env": {"a-b": "c"}, "run": "true"})})
+    run = fleet.event(app.view, commit)["started"][0]["run"]
+    assert "does not pass the variable" in fleet.get(f"/runs/{run}").text
