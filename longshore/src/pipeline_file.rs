@@ -5,9 +5,10 @@ use std::io::{ErrorKind, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use longshore_coordinator::sources::{Directory, Packed, SourceError, Sources};
+use longshore_coordinator::sources::{Directory, Indexes, Packed, SourceError, Sources};
 use longshore_pipeline::{self as pipeline, FILE_BYTES_MAX, Pipeline, Planned, Submission};
 use longshore_protocol::RunId;
+use longshore_protocol::capabilities::Capability;
 use longshore_protocol::encoding::{SAVE_AS_UTF8, decode};
 
 use crate::checkout::Local;
@@ -16,6 +17,7 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::render::format::{bytes, counted};
 use crate::render::screen;
+use crate::state_dir::StateDir;
 
 /// UTF-16 takes up to twice as many bytes as the parser accepts. A file that has as many is too large in any encoding.
 const READ_BYTES_MAX: u64 = 2 * FILE_BYTES_MAX as u64 + 4;
@@ -30,6 +32,7 @@ const EXAMPLES_MAX: usize = 3;
 pub(crate) struct Prepared {
     pub(crate) pipeline: Pipeline,
     sources: Sources,
+    base: Directory,
 }
 
 /// A file that was read and planned.
@@ -96,29 +99,48 @@ pub(crate) fn text_of(path: &Path) -> Result<String, Failure> {
 }
 
 /// Packs the sources, build contexts and rows of a pipeline, which are relative to `dir`. Submits nothing.
-pub(crate) async fn prepare(mut pipeline: Pipeline, dir: &Path) -> Result<Prepared, Failure> {
+/// `destination` names the blob store that gets them: what was packed for it before is not packed again.
+pub(crate) async fn prepare(mut pipeline: Pipeline, dir: &Path, destination: &str) -> Result<Prepared, Failure> {
     let base = Directory::own(dir.to_owned());
-    let packing = tokio::task::spawn_blocking(move || {
-        let sources = Sources::pack(&mut pipeline, &base)?;
-        Ok::<_, SourceError>(Prepared { pipeline, sources })
-    });
-    let prepared =
-        packing.await.map_err(|error| Failure::infra(format!("the sources cannot be packed: {error}")))??;
+    let indexes = StateDir::source_indexes().map(|dir| Indexes::new(dir, destination));
+    let prepared = packing(move || {
+        let sources = Sources::pack_changes(&mut pipeline, &base, indexes)?;
+        Ok(Prepared { pipeline, sources, base })
+    })
+    .await?;
     for (path, packed) in prepared.sources.iter() {
         report(path, packed);
     }
     Ok(prepared)
 }
 
+async fn packing(pack: impl FnOnce() -> Result<Prepared, SourceError> + Send + 'static) -> Result<Prepared, Failure> {
+    let packed = tokio::task::spawn_blocking(pack).await;
+    Ok(packed.map_err(|error| Failure::infra(format!("the sources cannot be packed: {error}")))??)
+}
+
 impl Prepared {
     /// Uploads the sources that the coordinator does not have.
-    pub(crate) async fn upload(self, client: &Client) -> Result<Pipeline, Failure> {
+    pub(crate) async fn upload(mut self, client: &Client) -> Result<Pipeline, Failure> {
+        if !self.can_reuse_packs(client).await? {
+            self = packing(move || self.sources.pack_whole(&mut self.pipeline, &self.base).map(|()| self)).await?;
+        }
         for packed in self.sources.into_packs() {
             if !client.has_blob(&packed.hash).await? {
                 client.put_blob(&packed.hash, tokio::fs::File::from_std(packed.file), packed.bytes).await?;
             }
         }
         Ok(self.pipeline)
+    }
+
+    /// Whether the coordinator still has the earlier packs, and its workers can apply the changes to them.
+    async fn can_reuse_packs(&self, client: &Client) -> Result<bool, Failure> {
+        for blob in self.sources.reused() {
+            if !client.has_blob(&blob).await? {
+                return Ok(false);
+            }
+        }
+        Ok(!self.pipeline.has_deltas() || client.capabilities().await?.has(Capability::SourceUpdates))
     }
 }
 

@@ -37,6 +37,8 @@ pub enum Capability {
     Reports,
     /// It gives a secret under the name in its `env`. Since 0.3.0.
     RenamedSecrets,
+    /// It applies the deltas of sources, and updates the sources in a cached snapshot. Since 0.3.0.
+    SourceUpdates,
     /// A name from a later version. No worker of this one has it.
     #[serde(other)]
     Unknown,
@@ -56,6 +58,7 @@ impl Capability {
             Self::Sandboxes => "a sandbox",
             Self::Reports => "`reports`",
             Self::RenamedSecrets => "a secret with `env`",
+            Self::SourceUpdates => "sources that are sent as changes to earlier ones",
             Self::Unknown => "something of a later version",
         }
     }
@@ -180,7 +183,7 @@ mod tests {
         let own = Capabilities::of_this_version();
         assert_eq!(
             serde_json::to_string(&own).unwrap(),
-            r#"["transfers","features","chained_builds","rows","fresh","gpus","guards","sandboxes","reports","renamed_secrets"]"#
+            r#"["transfers","features","chained_builds","rows","fresh","gpus","guards","sandboxes","reports","renamed_secrets","source_updates"]"#
         );
         assert!(own.covers(read(r#"["chained_builds"]"#)));
         assert!(!own.covers(read(r#"["chained_builds", "teleport"]"#)));

@@ -170,6 +170,9 @@ pub struct AttemptResult {
     /// The limits that it hit, and the hosts that it asked for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed: Option<Box<Observed>>,
+    /// The [staged](SnapshotId::staged) snapshot that it started from. Its run keeps that (P27).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub staged: Option<Box<SnapshotId>>,
 }
 
 impl AttemptResult {
@@ -189,6 +192,7 @@ impl AttemptResult {
             outputs: None,
             container_use: None,
             observed: None,
+            staged: None,
         }
     }
 }

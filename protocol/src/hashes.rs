@@ -9,6 +9,9 @@ use uuid::Uuid;
 
 use crate::ids::{Attempt, ExecutionId, Fence, InvalidName};
 
+/// A blob: its hash and its size in bytes.
+pub type Blob = (BlobHash, u64);
+
 /// The blake3 hash of a blob's bytes, 64 hex digits.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String", into = "String")]

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::capabilities::Capabilities;
 use crate::capacity::{Size, millicpus};
 use crate::features::{Build, Features};
-use crate::hashes::{BlobHash, ImageHash};
+use crate::hashes::{Blob, BlobHash, ImageHash};
 use crate::ids::{Attempt, Epoch, ExecutionId, PoolName, RunId, Shard, StepName};
 pub use crate::resources::Resources;
 use crate::snapshot::SnapshotId;
@@ -163,7 +163,8 @@ impl StepSpec {
         let contexts =
             self.features.builds().flat_map(Build::with_parents).filter_map(|build| Some(&build.blob.as_ref()?.0));
         let inputs = self.features.inputs.iter().map(|input| &input.files.blob);
-        self.sources.iter().map(|source| &source.blob).chain(contexts).chain(inputs)
+        let tracked = self.features.tracked_sources.iter().flat_map(|tracked| tracked.blobs());
+        self.sources.iter().flat_map(Source::blobs).chain(contexts).chain(inputs).chain(tracked)
     }
 
     /// Whether it can reach anything but its own services.
@@ -206,6 +207,34 @@ pub struct Source {
     pub bytes: u64,
     /// The directory in the container that receives it: absolute; created if missing.
     pub target: String,
+    /// The manifest of the tar. Only in runs whose cached snapshots may need an update.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub manifest: Option<Blob>,
+    /// What has changed since the tar was packed, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deltas: Vec<Delta>,
+}
+
+/// The changes to a directory between two packs. No name changes its type in a delta.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Delta {
+    /// A tar of the changed and new entries, with the directories above them.
+    pub tar: Blob,
+    /// The manifest of that tar, which also names the deleted entries.
+    pub manifest: Blob,
+}
+
+impl Source {
+    /// A source that is one tar.
+    pub fn whole((blob, bytes): Blob, target: &str) -> Self {
+        Self { blob, bytes, target: target.to_owned(), manifest: None, deltas: Vec::new() }
+    }
+
+    /// Its tars and manifests.
+    pub fn blobs(&self) -> impl Iterator<Item = &BlobHash> {
+        let deltas = self.deltas.iter().flat_map(|delta| [&delta.tar, &delta.manifest]);
+        std::iter::once(&self.blob).chain(self.manifest.iter().chain(deltas).map(|(hash, _)| hash))
+    }
 }
 
 /// What a step can reach.

@@ -15,7 +15,7 @@
 //!    [`dockerfile`]: the images that a build starts from. [`capabilities`]: what a worker can do.
 //! 2. The messages: [`job`], [`output`], [`event`], [`heartbeat`], [`control`], [`transfer`]. Beside them [`cache`],
 //!    the keys of cached snapshots; [`fit`], whether a container serves a step; and [`lease`], how much of a lease an
-//!    exclusive step may use (P18). [`debug`] is what a debug session sends over HTTP.
+//!    exclusive step may use (P18). [`debug`] is what a debug session sends over HTTP. [`sources`] compares manifests.
 //! 3. [`wire`]: messages as versioned JSON (P1). [`topology`]: the queues.
 //! 4. [`broker`]: the trait that moves messages, over RabbitMQ or in memory.
 //!
@@ -54,13 +54,14 @@ mod resources;
 pub mod reuse;
 pub mod secret;
 pub mod snapshot;
+pub mod sources;
 pub mod tls;
 pub mod topology;
 pub mod transfer;
 pub mod version;
 pub mod wire;
 
-pub use hashes::{BlobHash, ImageHash};
+pub use hashes::{Blob, BlobHash, ImageHash};
 pub use ids::{Attempt, EngineId, Epoch, ExecutionId, Fence, Incarnation, PoolName, RunId, Shard, StepName, WorkerId};
 pub use outcome::{InfraCause, InfraStage, Outcome};
 pub use snapshot::SnapshotId;

@@ -28,6 +28,12 @@ impl SnapshotId {
         Self(format!("longshore/cache:{recipe}"))
     }
 
+    /// The name of a *staged* snapshot: an image or a cached snapshot with sources added to it (P36). `description` must
+    /// cover everything that determines its files. It is evicted and deleted like a cached snapshot.
+    pub fn staged(description: &[u8], image: ImageHash) -> Self {
+        Self::cached(&RecipeHash::of(&[b"staged ", description].concat())).on_image(image)
+    }
+
     /// The whole name of a [cached](Self::cached) snapshot whose files started from this image.
     #[must_use]
     pub fn on_image(&self, image: ImageHash) -> Self {

@@ -4,12 +4,12 @@
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, BufWriter, Read, Write};
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
-use longshore_supervisor::extraction::{Extract, Extracted, PackError, Packer, Pattern};
+use longshore_supervisor::extraction::{Extract, Extracted, FileInfo, PackError, Packer, Pattern};
 use longshore_supervisor::injection::Kind;
 
 /// Large enough that the worker's work for each chunk does not count.
@@ -25,7 +25,7 @@ pub(crate) fn send(socket: &Path, key: &[u8], request: &Extract, patience: Durat
     worker.set_write_timeout(Some(patience))?;
     worker.write_all(key)?;
     let mut chunks = BufWriter::with_capacity(CHUNK_BYTES, Chunks(&worker));
-    let extracted = Packer::pack_all(&mut chunks, &request.patterns, request.bytes_max, |packer, pattern| {
+    let extracted = Packer::pack_all(&mut chunks, request, |packer, pattern| {
         pack(packer, pattern, &pattern.path_in(request.workdir.as_deref()))
     })?;
     chunks.flush()?;
@@ -47,9 +47,15 @@ fn pack(packer: &mut Packer<impl Write>, pattern: &Pattern, base: &Path) -> Resu
         if pattern.selects(below)
             && let Some((kind, mut file)) = open(&path, &metadata).map_err(unreadable)?
         {
-            let (name, mode) = (pattern.base().join(below), metadata.permissions().mode());
+            let info = FileInfo {
+                mode: metadata.mode(),
+                size: metadata.len(),
+                mtime: metadata.mtime().try_into().unwrap_or(0),
+                uid: metadata.uid().into(),
+                gid: metadata.gid().into(),
+            };
             let content: &mut dyn Read = if let Some(file) = &mut file { file } else { &mut io::empty() };
-            packer.add(&name, &kind, mode, metadata.len(), content)?;
+            packer.add(&pattern.base().join(below), &kind, info, content)?;
         }
         if metadata.is_dir() && pattern.enters(below) {
             let entries = fs::read_dir(&path).map_err(unreadable)?.map(|entry| Ok(entry?.path()));

@@ -2,8 +2,8 @@
 
 push.py BINARY DOCKER IMAGE WORKLOAD DIRECTORY
 
-It prints the address that the coordinator needs as --public-url, and reads the coordinator's own. Then for each line
-`ours` or `docker` it prints the milliseconds of that side.
+It prints the address that the coordinator needs as --public-url, and reads the coordinator's own and its directory.
+For each line `ours` or `docker` it prints that side's milliseconds, and its kilobytes for a push and for a submit.
 """
 
 import os
@@ -18,6 +18,7 @@ from gitea import Gitea, Repository
 from relay import Relay
 
 FILES, CHANGED = 10_000, 5
+BLOBS = "**/blobs/??/*"
 
 binary, docker, image, workload, folder = sys.argv[1:]
 dice, folder = random.Random(1), Path(folder)
@@ -38,20 +39,29 @@ def output(*command, env=None):
     return subprocess.run(command, check=True, capture_output=True, text=True, env=env).stdout
 
 
-def ours(app, deliveries):
-    """Until a delivery arrives, only Gitea has worked."""
+def kilobytes(folder, pattern):
+    return sum(file.stat().st_size for file in folder.glob(pattern)) / 1000
+
+
+def ours(app, deliveries, fleet):
+    """Until a delivery arrives, only Gitea has worked. A submit uploads the blobs that the coordinator lacks."""
+    before = kilobytes(fleet, BLOBS)
     commit = app.push(files(dice.sample(range(FILES), CHANGED)))
     status = app.status(commit)
     assert status["status"] == "success", status
-    return int(output(binary, "logs", status["target_url"].split("/")[-1], "s").split()[0]) - deliveries[-1]
+    took = int(output(binary, "logs", status["target_url"].split("/")[-1], "s").split()[0]) - deliveries[-1]
+    pushed = kilobytes(fleet, BLOBS)
+    output(binary, "submit", "--watch", app.folder / ".longshore/ci.yaml")
+    return took / 1e6, pushed - before, kilobytes(fleet, BLOBS) - pushed
 
 
 def with_docker(app, token):
     clone, began = folder / "clone", time.time_ns()
     output("git", "clone", "--quiet", "--depth", "1", app.url.replace("://", f"://token:{token}@"), clone)
     stamp = output(docker, "run", "--rm", "--network", "none", "--volume", f"{clone}:/src", image, workload, "stamp")
+    tree = kilobytes(clone, "src/**/*.c")
     shutil.rmtree(clone)
-    return int(stamp.split()[0]) - began
+    return (int(stamp.split()[0]) - began) / 1e6, tree, tree
 
 
 def main(gitea):
@@ -63,15 +73,20 @@ def main(gitea):
 
     print(Relay(targets).url, flush=True)
     os.environ["LONGSHORE_COORDINATOR"] = input()
+    os.environ["LONGSHORE_STATE"] = str(folder / "client")
+    fleet = Path(input())
     app = Repository(gitea, folder, gitea.user("owner"), private=True)
     step = {"name": "s", "image": image, "sources": [{"path": ".", "target": "/src"}], "command": [workload, "stamp"]}
-    app.push(files(range(FILES)) | {".longshore/ci.yaml": {"name": "ci", "on": "push", "steps": [step]}})
+    settings = {".longshore/ci.yaml": {"name": "ci", "on": "push", "steps": [step]}, ".longshoreignore": ".git"}
+    app.push(files(range(FILES)) | settings)
     token = gitea.token(app.owner)["sha1"]
     output(binary, "repo", "add", app.url, env=os.environ | {"LONGSHORE_FORGE_TOKEN": token})
+    # This packs the bases. The warm-up then stages them.
+    ours(app, deliveries, fleet)
     for side in sys.stdin:
         # Neither side pays for what the other has left to write.
         os.sync()
-        print((ours(app, deliveries) if side.strip() == "ours" else with_docker(app, token)) / 1e6, flush=True)
+        print(*(ours(app, deliveries, fleet) if side.strip() == "ours" else with_docker(app, token)), flush=True)
 
 
 server = Gitea()

@@ -6,6 +6,7 @@ import pytest
 from fleet import Fleet, pipeline
 from gitea import Clone, Repository, until
 from harness import ROOT
+from make_image import image_with_make
 
 CI = ".longshore/ci.yaml"
 KNOWN = {"name": "event.name", "ref": "event.ref", "branch": "git.branch", "tag": "git.tag", "title": "event.title"}
@@ -262,11 +263,11 @@ def test_the_guide_leads_from_up_to_a_green_mark(gitea, tmp_path):
     assert len(commands) <= 5
     app, user = Repository(gitea, tmp_path, gitea.user("newcomer")), Fleet(tmp_path)
     app.git("remote", "add", "origin", app.remote)
-    app.push({"README.md": "an app"})
+    app.push({"Makefile": "app:\n\ttouch app\ntest:\n\ttest -f app\n"})
     app.git("fetch", "--quiet")
     app.git("branch", "--set-upstream-to", "origin/main")
     (app.folder / ".longshore").mkdir()
-    (app.folder / CI).write_text(file.replace("busybox", "longshore-test/busybox"))
+    (app.folder / CI).write_text(file.replace("gcc:14", image_with_make()))
     user.env["LONGSHORE_FORGE_TOKEN"] = gitea.token(app.owner)["sha1"]
     try:
         for command in commands:

@@ -213,6 +213,8 @@ pub(crate) enum Cause {
     Leaving,
     /// A sandbox is snapshotted, forked, or paused without its processes.
     Sandbox,
+    /// Sources are staged for later steps (P36).
+    Sources,
 }
 
 impl Cause {

@@ -23,7 +23,6 @@
 
 #![deny(clippy::disallowed_methods)] // pure: see clippy.toml
 
-mod blob;
 mod budget;
 mod deferred;
 mod diagnostic;
@@ -56,12 +55,12 @@ mod units;
 mod validate;
 mod warnings;
 
-pub use blob::Blob;
 pub use deferred::{Axis, ComputedMatrix, Deferred, Known, Part, Template};
 pub use diagnostic::{Diagnostic, PipelineErrors};
 pub use file::json_schema;
 pub use labels::{check_labels, label_value};
 pub use limits::{FILE_BYTES_MAX, STEPS_MAX, TEXT_BYTES_MAX, TIMEOUT_MS_MAX};
+pub use longshore_protocol::Blob;
 pub use matrix::{Values, instance_dir, instance_target};
 pub use model::{
     CacheRule, Concurrency, Parent, Pipeline, PlannedInput, PlannedStep, RunGroup, SnapshotRule, SourceDir, When,
@@ -145,7 +144,8 @@ fn checked<T>(
 fn read(submission: &Submission, texts: &mut Texts, diagnostics: &mut Diagnostics) -> Option<Planned> {
     let (raw, root) = file::read(texts, submission.checkout.as_deref(), diagnostics)?;
     let paths = triggers::read::path_filters(&raw, &root, texts, diagnostics);
-    let pipeline = resolve::resolve(submission, &raw, &root, texts.all(), diagnostics)?;
+    let mut pipeline = resolve::resolve(submission, &raw, &root, texts.all(), diagnostics)?;
+    resolve::cache::pass_on_withheld_sources(&mut pipeline.steps);
     if diagnostics.is_empty()
         && let Err(message) = validate(&pipeline)
     {

@@ -4,12 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use longshore_protocol::capabilities::{Capabilities, Capability};
 use longshore_protocol::features::Build;
-use longshore_protocol::job::StepSpec;
-use longshore_protocol::{BlobHash, StepName};
+use longshore_protocol::job::{Delta, Source, StepSpec};
+use longshore_protocol::{Blob, BlobHash, StepName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::blob::Blob;
 use super::deferred::Deferred;
 use super::retry::Retry;
 use super::row_limits::Limit;
@@ -154,6 +153,9 @@ pub struct CacheRule {
     /// The hash of those files. `None` until the submitter has read them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub files_hash: Option<BlobHash>,
+    /// Whether the submitter packs only those files into the step's sources.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub only_files: bool,
 }
 
 /// A concurrency group: limits how many of its steps run at the same time, across all runs of a tenant.
@@ -181,7 +183,7 @@ pub enum Parent {
 }
 
 /// A directory that is copied into a step's container.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SourceDir {
     /// On the submitter's machine, relative to the pipeline file.
     pub path: String,
@@ -190,12 +192,33 @@ pub struct SourceDir {
     /// The packed directory. `None` until the submitter has uploaded it.
     #[serde(default)]
     pub blob: Option<Blob>,
-    /// The hash of its files without their times, which differ in every checkout. Only in pipelines with cached steps.
+    /// The hash of its files without their times, which differ in every checkout. Only with cached steps or deltas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub content: Option<BlobHash>,
+    /// The manifest of `blob`. Without it, a snapshot that was cached with other sources is a miss.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub manifest: Option<Blob>,
+    /// What has changed since `blob` was packed, oldest first. `content` is required with them, and includes them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deltas: Vec<Delta>,
 }
 
 impl SourceDir {
+    /// A worker reads two blobs for each delta, and each step of a pipeline names them all.
+    pub const DELTAS_MAX: usize = 8;
+
+    /// Its tars and manifests.
+    pub fn blobs(&self) -> impl Iterator<Item = &Blob> {
+        let deltas = self.deltas.iter().flat_map(|delta| [&delta.tar, &delta.manifest]);
+        self.blob.iter().chain(&self.manifest).chain(deltas)
+    }
+
+    /// What a job says of it; `None` until it is packed.
+    pub fn packed(&self) -> Option<Source> {
+        let whole = Source::whole(self.blob.clone()?, &self.target);
+        Some(Source { manifest: self.manifest.clone(), deltas: self.deltas.clone(), ..whole })
+    }
+
     /// What stands for it in a cache key; `None` until it is packed.
     pub fn content_hash(&self) -> Option<&BlobHash> {
         self.content.as_ref().or(self.blob.as_ref().map(|(hash, _)| hash))
@@ -239,14 +262,20 @@ impl Pipeline {
         let of_run = Capabilities::NONE
             .with_if(self.is_extended(), Capability::Features)
             .with_if(has_rows, Capability::Rows)
+            .with_if(self.has_deltas(), Capability::SourceUpdates)
             .with_if(deferred.any(|deferred| deferred.limits.contains_key(&Limit::Gpus)), Capability::Gpus);
         self.steps.iter().fold(of_run, |needs, step| needs.union(step.spec.features.needs()))
     }
 
+    /// Whether one of its sources is packed as changes to an earlier pack.
+    pub fn has_deltas(&self) -> bool {
+        self.steps.iter().flat_map(|step| &step.sources).any(|source| !source.deltas.is_empty())
+    }
+
     /// The size of its commands, environments, uploaded directories and rows. Each blob counts once.
     pub fn bytes(&self) -> u64 {
-        let sources = self.steps.iter().flat_map(|step| &step.sources).map(|source| &source.blob);
-        let packs = sources.chain(self.builds().map(|build| &build.blob)).flatten();
+        let sources = self.steps.iter().flat_map(|step| &step.sources).flat_map(SourceDir::blobs);
+        let packs = sources.chain(self.builds().flat_map(|build| &build.blob));
         let blobs: BTreeSet<&Blob> = packs.chain(self.row_blobs()).collect();
         let texts = self.steps.iter().map(|step| step.text_bytes() as u64);
         texts.chain(blobs.into_iter().map(|(_, bytes)| *bytes)).fold(0, u64::saturating_add)
@@ -298,6 +327,17 @@ impl PlannedStep {
     /// Whether it takes the result of an equal step.
     pub fn is_cached(&self) -> bool {
         self.cache_key.is_some() || self.cache.is_some()
+    }
+
+    /// Whether `cache.key` or `cache.files` counts in its cache key instead of the content of its sources.
+    pub fn is_cached_across_sources(&self) -> bool {
+        self.cache_key.is_some()
+            || self.cache.as_ref().is_some_and(|it| !it.files.is_empty() || it.files_hash.is_some())
+    }
+
+    /// The patterns to which its sources are limited, if it has `cache.only_files`.
+    pub fn only_files(&self) -> Option<&[String]> {
+        self.cache.as_ref().filter(|cache| cache.only_files).map(|cache| &cache.files[..])
     }
 
     /// The steps that it waits for: the parent first, then `needs`.

@@ -1,6 +1,7 @@
 //! The rows of a whole pipeline: which of them run, and the blobs that hold them.
 
-use super::blob::Blob;
+use longshore_protocol::Blob;
+
 use super::features::for_each::check_selection;
 use super::model::Pipeline;
 use super::rows::RowData;

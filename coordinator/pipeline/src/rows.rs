@@ -3,12 +3,11 @@
 //! Such a step is a *head*. With the steps that continue its files, its *members*, it stands for one instance of each per
 //! row and repeat.
 
+use longshore_protocol::Blob;
 use longshore_protocol::StepName;
 use longshore_protocol::job::Resources;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use super::blob::Blob;
 
 /// Most rows of a step, with their repeats.
 pub const ROWS_MAX: u64 = 10_000_000;

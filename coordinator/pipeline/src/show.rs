@@ -259,6 +259,7 @@ fn cache(step: &PlannedStep) -> String {
     words.extend(step.cache_key.clone());
     if let Some(rule) = &step.cache {
         words.extend((!rule.files.is_empty()).then(|| format!("by {}", rule.files.join(" "))));
+        words.extend(rule.only_files.then(|| "(gets only these)".to_owned()));
         words.extend(rule.ttl_ms.map(|ttl| format!("for {}", duration_text(ttl))));
     }
     words.join(" ")

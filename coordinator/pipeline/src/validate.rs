@@ -11,7 +11,7 @@ use super::labels::check_labels;
 use super::limits::{self, EDGES_MAX, MATRIX_NAMES_MAX, STEPS_MAX, TEXT_BYTES_MAX};
 use super::matrix::ADJUSTMENTS_MAX;
 use super::members::{Members, Violation};
-use super::model::{Parent, Pipeline, PlannedStep};
+use super::model::{Parent, Pipeline, PlannedStep, SourceDir};
 use super::row_value::uses_row;
 
 /// Checks a resolved pipeline without its file. The result of [`parse`](super::parse) always passes.
@@ -122,6 +122,12 @@ fn step(step: &PlannedStep) -> Result<(), String> {
     for source in &step.sources {
         limits::source_path(&source.path)?;
         limits::absolute("the target", &source.target)?;
+        if source.deltas.len() > SourceDir::DELTAS_MAX {
+            return Err(format!("a source has at most {} `deltas`", SourceDir::DELTAS_MAX));
+        }
+        if !source.deltas.is_empty() && source.content.is_none() {
+            return Err("a source with `deltas` needs `content`".to_owned());
+        }
     }
     step.approval.as_deref().map_or(Ok(()), limits::question)?;
     limits::retry(&step.retry)?;

@@ -30,7 +30,6 @@ pub(super) fn of(raw: &RawPipeline, pipeline: &Pipeline) -> Vec<String> {
             sources_in_cache(step),
             heads[at].and_then(|_| image_for_each_row(step)),
             heads[at].and_then(|head| rows_in_key(step, &pipeline.steps[head], &by_name)),
-            parent.and_then(|parent| old_sources(step, parent)),
             parent.filter(|_| !with_pool.contains(name)).and_then(|parent| other_pool(step, parent)),
         ];
         warnings.extend(found.into_iter().flatten().map(|warning| format!("step `{name}`: {warning}")));
@@ -39,22 +38,6 @@ pub(super) fn of(raw: &RawPipeline, pipeline: &Pipeline) -> Vec<String> {
     let lost = |step: &PlannedStep| Some(format!("step `{}`: {}", step.name.base(), lost_variable(step)?));
     warnings.extend(pipeline.steps.iter().find_map(lost));
     warnings.into_iter().collect()
-}
-
-/// A hit has the sources of the run that made it.
-fn old_sources(child: &PlannedStep, parent: &PlannedStep) -> Option<String> {
-    let files = parent.cache.iter().flat_map(|cache| &cache.files);
-    let by = if parent.cache_key.is_some() { "key" } else { files.clone().next().map(|_| "files")? };
-    let is_current = |source: &SourceDir| {
-        let mut covered = files.clone().chain(child.sources.iter().map(|own| &own.path));
-        covered.any(|dir| is_within(&source.path, dir.trim_end_matches("**")))
-    };
-    let SourceDir { path, target, .. } = parent.sources.iter().find(|source| !is_current(source))?;
-    Some(format!(
-        "`{}` is cached by its `{by}`, so after a hit {target} has the sources of an earlier run; to get today's, add \
-         `sources: [{{path: {path}, target: {target}}}]`",
-        parent.name.base()
-    ))
 }
 
 fn other_pool(child: &PlannedStep, parent: &PlannedStep) -> Option<String> {

@@ -27,7 +27,7 @@ pub(crate) struct AnswerHere;
 /// Runs after authentication, so that no large body is read without a valid token. The leader checks the token again.
 pub(crate) async fn forward(State(state): State<Arc<ApiState>>, request: Request, next: Next) -> Response {
     let needs_leader = match request.uri().path() {
-        "/v1/workers" | "/v1/snapshots" | "/workers" | "/signed-in" => true,
+        "/v1/workers" | "/v1/capabilities" | "/v1/snapshots" | "/workers" | "/signed-in" => true,
         // Only the leader knows which blobs a worker may have.
         path if path.starts_with("/v1/blobs/") => state.strict_workers && request.method() == Method::GET,
         // The page of a step says how many are ahead of it.

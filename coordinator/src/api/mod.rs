@@ -14,6 +14,7 @@ mod audit;
 pub(crate) mod auth;
 mod blobs;
 pub(crate) mod body_limit;
+mod checkouts;
 mod cleanup;
 mod debug;
 mod deliveries;

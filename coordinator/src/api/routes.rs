@@ -10,11 +10,11 @@ use longshore_protocol::secret::SECRET_BYTES_MAX;
 
 use super::route::{Content, Route};
 use super::types::{
-    Approval, AuditList, DeliveryList, LogEvent, LogExcerpt, LogLines, LogMatches, LogOutline, NewArchive, NewToken,
-    NewWebhook, OutputFileList, Problem, RemovedRepository, RepeatRequest, RepositoryList, RepositoryRequest,
-    RepositoryView, RetryRequest, RunEvent, RunList, SecretList, SignInRequest, SignInSet, SnapshotList, StartRequest,
-    StepDefinition, StepList, SubmitRequest, SubmittedRun, TokenList, TokenRequest, TriggerList, WebhookList,
-    WebhookRequest, WorkerList,
+    Approval, AuditList, DeliveryList, FleetCapabilities, LogEvent, LogExcerpt, LogLines, LogMatches, LogOutline,
+    NewArchive, NewToken, NewWebhook, OutputFileList, Problem, RemovedRepository, RepeatRequest, RepositoryList,
+    RepositoryRequest, RepositoryView, RetryRequest, RunEvent, RunList, SecretList, SignInRequest, SignInSet,
+    SnapshotList, StartRequest, StepDefinition, StepList, SubmitRequest, SubmittedRun, TokenList, TokenRequest,
+    TriggerList, WebhookList, WebhookRequest, WorkerList,
 };
 use super::{
     audit, blobs, cleanup, debug, deliveries, events, excerpts, health, log_lines, logs, outputs, paging, passes,
@@ -388,6 +388,9 @@ fn of_fleet() -> Vec<Route> {
         Route::new(Method::GET, "/v1/workers", &[Read], workers::list)
             .named("listWorkers", "List the workers")
             .json::<WorkerList>(200, "All of them."),
+        Route::new(Method::GET, "/v1/capabilities", &[Submit], workers::capabilities)
+            .named("getCapabilities", "Ask what all workers can do")
+            .json::<FleetCapabilities>(200, "What they have in common."),
         Route::new(Method::POST, "/v1/workers/{worker}/drain", &[Admin], workers::drain::<true>)
             .named("drainWorker", "Let a worker finish its steps and take no more")
             .json::<WorkerView>(202, "It was told. `draining` says whether it has answered."),

@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
 use longshore_core::view::RunSummary;
-use longshore_pipeline::{Pipeline, RowData, RowSource, validate};
+use longshore_pipeline::{Pipeline, RowData, RowSource, SourceDir, validate};
 use longshore_protocol::features::Build;
 use longshore_protocol::{BlobHash, RunId};
 
@@ -190,6 +190,7 @@ async fn check_blobs(state: &ApiState, tenant: &str, pipeline: &Pipeline) -> Res
             let not_packed = || format!("step {}: the source {path} was not packed", step.name);
             blobs.push(blob.as_ref().ok_or_else(|| ApiError::InvalidPipeline(not_packed()))?);
         }
+        blobs.extend(step.sources.iter().flat_map(SourceDir::blobs));
         for (hash, bytes) in blobs {
             // Each blob is looked up once, however many steps use it.
             let found = match sizes.get(hash) {

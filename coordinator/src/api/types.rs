@@ -7,6 +7,7 @@ use axum::http::HeaderName;
 use longshore_core::journal::NotPassed;
 use longshore_core::view::{RunSummary, RunView, SnapshotView, StepView, WorkerView};
 use longshore_pipeline::{Pipeline, StepBreach};
+use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::{BlobHash, RunId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -121,6 +122,13 @@ pub struct RunList {
 pub struct StepList {
     /// The selected steps in the pipeline's order, as they are now.
     pub steps: Vec<StepView>,
+}
+
+/// The answer to `GET /v1/capabilities`.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct FleetCapabilities {
+    /// What every worker can do. With `source_updates`, the sources of a run may have `deltas`.
+    pub capabilities: Capabilities,
 }
 
 /// The answer to `GET /v1/workers`.

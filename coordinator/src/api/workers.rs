@@ -9,10 +9,11 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use longshore_core::view::WorkerView;
 use longshore_protocol::WorkerId;
+use longshore_protocol::capabilities::Capabilities;
 
 use super::error::ApiError;
 use super::state::ApiState;
-use super::types::WorkerList;
+use super::types::{FleetCapabilities, WorkerList};
 use crate::driver::request::Request;
 
 /// A worker answers at once, and the list of workers is made once a second.
@@ -22,6 +23,16 @@ impl ApiState {
     /// The workers that this coordinator knows. A standby and a past run's file know none.
     pub(crate) fn workers(&self) -> Vec<WorkerView> {
         self.live.as_ref().map(|live| live.workers.borrow().clone()).unwrap_or_default()
+    }
+
+    /// What every live worker can do. While none is alive, those that may return count.
+    pub(crate) fn common_capabilities(&self) -> Capabilities {
+        let mut workers = self.workers();
+        if workers.iter().any(|worker| worker.alive) {
+            workers.retain(|worker| worker.alive);
+        }
+        let known = Capabilities::of_this_version().each();
+        known.filter(|capability| workers.iter().all(|worker| worker.capabilities.has(*capability))).collect()
     }
 
     /// Tells a worker, and waits a moment until it has obeyed. Returns it as it is then.
@@ -47,4 +58,8 @@ pub(super) async fn drain<const DRAINING: bool>(
     worker: Result<Path<WorkerId>, PathRejection>,
 ) -> Result<(StatusCode, Json<WorkerView>), ApiError> {
     Ok((StatusCode::ACCEPTED, Json(state.drain(worker?.0, DRAINING).await?)))
+}
+
+pub(super) async fn capabilities(State(state): State<Arc<ApiState>>) -> Json<FleetCapabilities> {
+    Json(FleetCapabilities { capabilities: state.common_capabilities() })
 }

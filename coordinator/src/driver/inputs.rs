@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use longshore_core::journal::{JobQueue, RowsAnswer, RowsAsker};
+use longshore_core::journal::{Comparison, JobQueue, RowsAnswer, RowsAsker};
 use longshore_pipeline::STEPS_MAX;
 use longshore_protocol::broker::Delivery;
 use longshore_protocol::event::AttemptId;
@@ -50,6 +50,8 @@ pub(super) enum TaskResult {
     Sealed { claim: AttemptId, chunks: Result<Vec<(ChunkRow, Sealed)>, ChunkError> },
     /// Some of a log was read for a follower.
     Copied(LogPiece),
+    /// Sources were compared for the core.
+    Compared { comparison: Box<Comparison>, obstacle: Option<String> },
     /// Rows were read for the core.
     Rows { by: RowsAsker, answer: RowsAnswer },
     /// Deliveries of a webhook were tried. The reply comes once that is saved.

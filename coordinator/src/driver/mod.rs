@@ -9,6 +9,7 @@
 //!    jobs (P6), [`log_copies`] reads logs for followers (P26), [`row_reader`] reads rows (P32),
 //!    [`webhook_sender`] posts events, and [`feed`] wakes the streams of the API.
 
+mod comparisons;
 mod deliveries;
 mod error;
 pub(crate) mod feed;

@@ -88,5 +88,7 @@ fn keeps_something(entry: &Entry) -> bool {
         Entry::Transferred { transfer, .. } => return transfer.snapshot.is_image(),
         _ => return false,
     };
-    result.snapshot.is_some() || result.outputs.iter().any(|outputs| outputs.blobs().next().is_some())
+    result.snapshot.is_some()
+        || result.staged.is_some()
+        || result.outputs.iter().any(|outputs| outputs.blobs().next().is_some())
 }

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use longshore_core::journal::{End, Entry};
 use longshore_core::view::RunSummary;
-use longshore_pipeline::RowId;
+use longshore_pipeline::{PlannedStep, RowId, SourceDir};
 use longshore_protocol::event::AttemptResult;
 use longshore_protocol::transfer::{Transfer, TransferEnd};
-use longshore_protocol::{EngineId, ExecutionId, RunId, StepName, WorkerId};
+use longshore_protocol::{EngineId, ExecutionId, RunId, SnapshotId, StepName, WorkerId};
 
 use super::kept::{KeptRun, KeptSnapshot, Named};
 use super::references::References;
@@ -69,13 +69,15 @@ impl KeptRun {
 
     fn add_entries(&mut self, entries: &[Entry], engines: &BTreeMap<WorkerId, EngineId>, named: &mut Named) {
         let (id, mut names, mut ran_on) = (self.summary.run, BTreeMap::new(), BTreeMap::new());
+        let mut base_bytes = BTreeMap::new();
         for entry in entries {
             match entry {
                 Entry::Submitted { run, pipeline, .. } => {
                     names
                         .extend(pipeline.steps.iter().map(|step| (ExecutionId::of_step(*run, &step.name), &step.name)));
+                    base_bytes.extend(pipeline.steps.iter().filter_map(|step| Some((&step.name, staged_bytes(step)?))));
                     let sources = pipeline.steps.iter().flat_map(|step| &step.sources);
-                    named.blobs.extend(sources.filter_map(|source| Some(source.blob.clone()?.0)));
+                    named.blobs.extend(sources.flat_map(SourceDir::blobs).map(|(hash, _)| hash.clone()));
                     named.blobs.extend(pipeline.builds().filter_map(|build| Some(build.blob.clone()?.0)));
                     named.blobs.extend(pipeline.row_blobs().map(|(hash, _)| hash.clone()));
                     let caches = pipeline.steps.iter().flat_map(|step| &step.spec.features.shape.caches);
@@ -103,6 +105,14 @@ impl KeptRun {
                 }
                 Entry::Ended { execution, end: End::Finished(result), .. } => {
                     named.add(id, result, names.get(execution).copied(), ran_on.get(execution).copied());
+                    if let (Some(staged), Some(engine)) = (&result.staged, ran_on.get(execution).copied().cloned()) {
+                        let step = names.get(execution).copied();
+                        let bytes = step.and_then(|step| base_bytes.get(step).copied());
+                        named.add_staged(
+                            staged,
+                            KeptSnapshot { run: id, step: step.cloned(), engine, copies: BTreeSet::new(), bytes },
+                        );
+                    }
                 }
                 Entry::Reused { execution, shared, .. } => {
                     named.add(id, &shared.result, names.get(execution).copied(), Some(&shared.engine));
@@ -137,6 +147,12 @@ impl KeptRun {
     }
 }
 
+/// About the size of a step's staged snapshot: that of its largest base. An update is too small to count.
+fn staged_bytes(step: &PlannedStep) -> Option<u64> {
+    let with_deltas = step.sources.iter().filter(|source| !source.deltas.is_empty());
+    with_deltas.filter_map(|source| Some(source.blob.as_ref()?.1)).max()
+}
+
 impl Named {
     fn add(&mut self, run: RunId, result: &AttemptResult, step: Option<&StepName>, engine: Option<&EngineId>) {
         self.blobs.extend(result.outputs.iter().flat_map(|outputs| outputs.blobs()).cloned());
@@ -144,6 +160,13 @@ impl Named {
             let kept = KeptSnapshot { run, step, engine, copies: BTreeSet::new(), bytes: result.snapshot_bytes };
             self.snapshots.insert(snapshot, kept);
         }
+    }
+
+    /// Each host makes its own staged snapshot, under the same name (P36).
+    fn add_staged(&mut self, id: &SnapshotId, on_host: KeptSnapshot) {
+        let engine = on_host.engine.clone();
+        let kept = self.snapshots.entry(id.clone()).or_insert(on_host);
+        kept.copies.extend((kept.engine != engine).then_some(engine));
     }
 
     fn add_copy(&mut self, run: RunId, transfer: &Transfer, engine: &EngineId) {

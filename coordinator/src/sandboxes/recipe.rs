@@ -154,7 +154,7 @@ impl Sandboxes {
                             path: ".".to_owned(),
                             target: STAGE.to_owned(),
                             blob: Some(files.clone()),
-                            content: None,
+                            ..SourceDir::default()
                         };
                         step.sources = vec![source];
                         let named = [

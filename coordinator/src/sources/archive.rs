@@ -79,7 +79,12 @@ impl Archive {
 
     /// As [`Sources::pack`].
     pub(crate) fn pack(&self, pipeline: &mut Pipeline) -> Result<Sources, NotPacked> {
-        Sources::pack(pipeline, &self.directory).map_err(|error| match error {
+        self.reading(|directory| Sources::pack(pipeline, directory))
+    }
+
+    /// Runs something that reads its directory, and takes the paths of this machine out of the error.
+    pub(crate) fn reading<T>(&self, work: impl FnOnce(&Directory) -> Result<T, SourceError>) -> Result<T, NotPacked> {
+        work(&self.directory).map_err(|error| match error {
             SourceError::Write { error, .. } => NotPacked::Disk(error),
             error => NotPacked::Pipeline(self.directory.shown(&error.to_string())),
         })

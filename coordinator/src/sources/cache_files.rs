@@ -1,15 +1,15 @@
 //! Hashes the files that steps name in `cache.files`, and templates in `hash(…)`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use globset::{GlobBuilder, GlobSet};
 use longshore_pipeline::Pipeline;
-use longshore_protocol::BlobHash;
+use longshore_protocol::{BlobHash, StepName};
 use walkdir::WalkDir;
 
 use super::directory::{Directory, ENTRY_COST};
@@ -43,6 +43,39 @@ pub(super) fn hash_all(pipeline: &mut Pipeline, base: &Directory) -> Result<(), 
 /// The hash of the files that match, and of those in directories that match. None is an error: after a typing error the
 /// step would never run again.
 pub fn hash(pattern: &str, base: &Directory) -> Result<BlobHash, String> {
+    let mut hasher = blake3::Hasher::new();
+    each_match(pattern, base, |name, file| add_content(base, file, hasher.update(name).update(&[0])))?;
+    match (hasher.count(), pattern.contains('\\')) {
+        (0, true) => Err("no file matches; write `/` between directories".to_owned()),
+        (0, false) => {
+            Err("no file matches; patterns are relative to the pipeline file, or with `on` to the repository"
+                .to_owned())
+        }
+        _ => Ok(BlobHash::finish(&hasher)),
+    }
+}
+
+/// The real paths of the files that a step's patterns match, and of the links through which they match.
+pub(super) fn paths(step: &StepName, patterns: &[String], base: &Directory) -> Result<BTreeSet<PathBuf>, SourceError> {
+    let mut paths = BTreeSet::new();
+    for pattern in patterns {
+        let found = each_match(pattern, base, |_, file| {
+            paths.insert(base.follow(file)?);
+            let links = file.ancestors().filter(|path| path.is_symlink());
+            paths.extend(links.filter_map(|link| Some(base.follow(link.parent()?).ok()?.join(link.file_name()?))));
+            Ok(())
+        });
+        found.map_err(|reason| SourceError::CacheFiles { step: step.clone(), pattern: pattern.clone(), reason })?;
+    }
+    Ok(paths)
+}
+
+/// Calls `found` with each matching file's name as the pattern writes it, and with its path, in the order of the names.
+fn each_match(
+    pattern: &str,
+    base: &Directory,
+    mut found: impl FnMut(&[u8], &Path) -> io::Result<()>,
+) -> Result<(), String> {
     // Only the directory before the first wildcard is walked.
     let wildcard = pattern.find(['*', '?', '[', '{']);
     let (fixed, rest) =
@@ -67,7 +100,6 @@ pub fn hash(pattern: &str, base: &Directory) -> Result<BlobHash, String> {
             || ((entry.depth() == 0 || may_match()) && (!may_lead_outside || base.follow(entry.path()).is_ok()))
     };
 
-    let mut hasher = blake3::Hasher::new();
     for entry in WalkDir::new(&root).follow_links(true).sort_by_file_name().into_iter().filter_entry(is_wanted) {
         base.spend(ENTRY_COST).map_err(|error| error.to_string())?;
         let file = match entry {
@@ -78,19 +110,11 @@ pub fn hash(pattern: &str, base: &Directory) -> Result<BlobHash, String> {
             entry => entry.map_err(|error| error.to_string())?.into_path(),
         };
         if matches(&file) && file.is_file() {
-            hasher.update(fixed.as_bytes()).update(below(&file).as_os_str().as_bytes()).update(&[0]);
-            add_content(base, &file, &mut hasher)
-                .map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
+            let name = [fixed.as_bytes(), below(&file).as_os_str().as_bytes()].concat();
+            found(&name, &file).map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
         }
     }
-    match (hasher.count(), pattern.contains('\\')) {
-        (0, true) => Err("no file matches; write `/` between directories".to_owned()),
-        (0, false) => {
-            Err("no file matches; patterns are relative to the pipeline file, or with `on` to the repository"
-                .to_owned())
-        }
-        _ => Ok(BlobHash::finish(&hasher)),
-    }
+    Ok(())
 }
 
 fn add_content(base: &Directory, file: &Path, hasher: &mut blake3::Hasher) -> io::Result<()> {

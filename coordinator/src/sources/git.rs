@@ -25,10 +25,15 @@ pub(super) struct Repository {
 }
 
 impl Repository {
+    /// Whether [`add`](Self::add) needs the real content of this file. For any other, its hash will do.
+    pub(super) fn parses(name: &str, bytes: u64) -> bool {
+        let is_wanted = matches!(name, "HEAD" | "index" | "packed-refs" | "shallow") || name.starts_with("refs/");
+        is_wanted && (1..=READ_BYTES_MAX).contains(&bytes)
+    }
+
     pub(super) fn add(&mut self, name: &str, bytes: u64, mut file: impl Read) -> io::Result<()> {
         self.whole.update(name.as_bytes()).update(&bytes.to_le_bytes());
-        let is_wanted = matches!(name, "HEAD" | "index" | "packed-refs" | "shallow") || name.starts_with("refs/");
-        if !is_wanted || !(1..=READ_BYTES_MAX).contains(&bytes) {
+        if !Self::parses(name, bytes) {
             return self.whole.update_reader(file).map(drop);
         }
         let mut content = Vec::new();

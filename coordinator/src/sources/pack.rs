@@ -6,13 +6,14 @@
 //! complete.
 
 use std::fs::File;
-use std::io::{self, BufReader, Read};
-use std::os::unix::fs::FileTypeExt;
+use std::io::{self, BufReader, Read, Seek as _};
+use std::os::unix::fs::{FileExt as _, FileTypeExt};
 use std::path::{Path, PathBuf};
 
 use longshore_pipeline::Blob;
 use longshore_protocol::BlobHash;
 use longshore_protocol::dockerfile::Dockerfile;
+use longshore_protocol::sources::Manifest;
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 use walkdir::{DirEntry, WalkDir};
@@ -30,7 +31,7 @@ const READS_MAX: u32 = 5;
 /// What comparing one name with one pattern costs, in the terms of [`ENTRY_COST`].
 const COMPARISON_COST: u64 = 32;
 
-/// A packed directory, or rows.
+/// A packed directory, a manifest, or rows.
 #[derive(Debug)]
 pub struct Packed {
     /// The blob, positioned at its start. It has no name, so nothing is left if this process is killed.
@@ -50,6 +51,24 @@ pub struct Packed {
 }
 
 impl Packed {
+    /// Lists and hashes the entries of its tar, and rewinds that.
+    pub(super) fn manifest(&self) -> io::Result<Manifest> {
+        let manifest = Manifest::of_tar(BufReader::with_capacity(BUFFER_BYTES, &self.file))?;
+        (&self.file).rewind().map(|()| manifest)
+    }
+
+    /// The blob of a manifest, in a file in `scratch`.
+    pub(super) fn of_manifest(manifest: &Manifest, scratch: &Path) -> io::Result<Self> {
+        let bytes = manifest.encode();
+        let file = tempfile::tempfile_in(scratch)?;
+        file.write_all_at(&bytes, 0)?;
+        Ok(Self::of_file(file, (BlobHash::of(&bytes), bytes.len() as u64)))
+    }
+
+    pub(super) fn blob(&self) -> Blob {
+        (self.hash.clone(), self.bytes)
+    }
+
     pub(super) fn of_file(file: File, (hash, bytes): Blob) -> Self {
         Self { file, hash, bytes, entries: 1, special: Vec::new(), vanished: Vec::new(), dockerfile: None }
     }
@@ -61,15 +80,20 @@ pub(super) fn pack(base: &Directory, dir: &Path, dockerfile: Option<&str>) -> Re
     if let Some(file) = dockerfile {
         (packer.context_rules, packer.dockerfile) = (DockerIgnore::read(base, dir, file)?, Some(dir.join(file)));
     }
-    let mut entries = walk(dir);
-    while let Some(entry) = entries.next() {
-        if packer.add(entry)? == Next::SkipDirectory {
-            entries.skip_current_dir();
-        }
-    }
+    packer.add_all()?;
     let set_aside = packer.set_dockerfile_aside()?;
     let dockerfile = dockerfile.map(|file| if set_aside { Dockerfile::ASIDE } else { file }.to_owned());
     Ok(Packed { dockerfile, ..packer.finish()? })
+}
+
+/// Gets each entry that is not ignored, with its name in the pack, and returns whether to pack it.
+pub(super) type Filter<'f> = &'f mut dyn FnMut(&Path, &DirEntry) -> bool;
+
+/// Packs the entries that a filter wants, and the directories above them.
+pub(super) fn pack_some<'d>(base: &'d Directory, dir: &'d Path, filter: Filter<'d>) -> Result<Packed, SourceError> {
+    let mut packer = Packer { filter: Some(filter), ..Packer::new(base, dir)? };
+    packer.add_all()?;
+    packer.finish()
 }
 
 /// Every entry, sorted by name, a directory before its content.
@@ -100,6 +124,7 @@ struct Packer<'d> {
     tar: TarFile,
     ignored: IgnoreRules,
     context_rules: DockerIgnore,
+    filter: Option<Filter<'d>>,
     /// Directories on the way to the current entry that are packed when something in them is.
     pending: Vec<PathBuf>,
     /// The Dockerfile, until it is packed as a plain file.
@@ -118,6 +143,7 @@ impl<'d> Packer<'d> {
             tar: TarFile::new(base.scratch()).map_err(|error| in_scratch(base, error))?,
             ignored: IgnoreRules::default(),
             context_rules: DockerIgnore::default(),
+            filter: None,
             pending: Vec::new(),
             dockerfile: None,
             buffer: Vec::new(),
@@ -125,6 +151,16 @@ impl<'d> Packer<'d> {
             special: Vec::new(),
             vanished: Vec::new(),
         })
+    }
+
+    fn add_all(&mut self) -> Result<(), SourceError> {
+        let mut entries = walk(self.dir);
+        while let Some(entry) = entries.next() {
+            if self.add(entry)? == Next::SkipDirectory {
+                entries.skip_current_dir();
+            }
+        }
+        Ok(())
     }
 
     fn add(&mut self, entry: walkdir::Result<DirEntry>) -> Result<Next, SourceError> {
@@ -143,8 +179,10 @@ impl<'d> Packer<'d> {
             return Ok(skip);
         }
         self.pending.retain(|dir| entry.path().starts_with(dir));
-        if verdict == Verdict::InWithContent {
-            self.pending.push(entry.path().to_owned());
+        let name = self.name(entry.path());
+        let is_unwanted = entry.depth() > 0 && self.filter.as_mut().is_some_and(|is_wanted| !is_wanted(name, &entry));
+        if verdict == Verdict::InWithContent || is_unwanted {
+            self.pending.extend(is_dir.then(|| entry.path().to_owned()));
         } else if entry.depth() > 0 {
             // Not the source directory itself: its target in the container has its own mode.
             for dir in std::mem::take(&mut self.pending) {
@@ -278,7 +316,7 @@ impl<'d> Packer<'d> {
 }
 
 /// Does not follow a link, and does not wait for the writer of a pipe.
-fn open(path: &Path) -> io::Result<File> {
+pub(super) fn open(path: &Path) -> io::Result<File> {
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
     Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
 }

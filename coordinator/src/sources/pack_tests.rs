@@ -8,10 +8,15 @@ use std::time::{Duration, SystemTime};
 use tar::EntryType;
 
 use super::*;
+use crate::sources::content;
 use crate::sources::ignore_file::IGNORE_FILE;
 
 fn pack(dir: &Path) -> Result<Packed, SourceError> {
     super::pack(&Directory::own(dir.to_owned()), dir, None)
+}
+
+fn content_of(dir: &Path) -> BlobHash {
+    content::of_sources(dir, &pack(dir).unwrap().manifest().unwrap()).unwrap()
 }
 
 fn touch(path: &Path, content: &str) {
@@ -275,7 +280,7 @@ fn clones_of_one_commit_have_the_same_content_whatever_their_umask() {
         let git = "git() { command git -c user.name=test -c user.email=test@example.com \"$@\"; }";
         let done = shell.args(["-ec", &format!("{git}; {script}")]).current_dir(dir.path()).output().unwrap();
         assert!(done.status.success(), "{done:?}");
-        crate::sources::content::hash(&pack(&dir.path().join(clone)).unwrap().file, false).unwrap()
+        content_of(&dir.path().join(clone))
     };
     let make =
         "git init -q a; cd a; mkdir d; echo 1 >d/f; echo 2 >run; chmod +x run; git add .; git commit -qm 1; git tag v1";
@@ -310,7 +315,7 @@ fn a_file_that_only_its_owner_reads_makes_another_image_but_the_same_sources() {
     touch(&dir.path().join("a"), "");
     let content = |mode, is_build| {
         fs::set_permissions(dir.path().join("a"), fs::Permissions::from_mode(mode)).unwrap();
-        crate::sources::content::hash(&pack(dir.path()).unwrap().file, is_build).unwrap()
+        if is_build { content::of_context(&pack(dir.path()).unwrap().file).unwrap() } else { content_of(dir.path()) }
     };
     assert_eq!([content(0o600, false), content(0o664, true)], [content(0o644, false), content(0o644, true)]);
     assert_ne!(content(0o600, true), content(0o644, true));

@@ -19,7 +19,7 @@ use crate::api::submit::Ticket;
 use crate::git::{GitError, Wanted};
 use crate::repositories::scope::{check_unscoped, scope_caches, scoped};
 use crate::repositories::{SecretRule, Trigger};
-use crate::sources::{Archive, Sources, Uploaded};
+use crate::sources::{Archive, Uploaded};
 use crate::store::documents::Kind;
 
 /// Each is a request to the forge, twice.
@@ -101,16 +101,17 @@ impl Watcher<'_> {
             let with_statuses = planned.pipeline.steps.into_iter().filter(|_| step_statuses);
             return Ok(FileResult::Unchanged(with_statuses.map(|step| step.name).collect()));
         }
-        let (mut planned, sources) = blocking(move || -> Result<(Planned, Sources), ApiError> {
+        let mut planned: Planned = blocking(move || {
             let _turn = turn;
             let mut planned = planned;
             if let Some(changed) = changed {
                 planned.paths.skip_unchanged(&mut planned.pipeline, &changed, &baselines);
             }
-            let sources = uploaded.pack(&mut planned.pipeline)?;
-            Ok((planned, sources))
+            planned
         })
-        .await?;
+        .await;
+        let (pipeline, sources) = self.api.pack_checkout(&ticket.tenant, uploaded, planned.pipeline).await?;
+        planned.pipeline = pipeline;
         planned.pipeline.labels = trigger.labels(self.repository, &file.name, step_statuses);
         self.keep_apart(&mut planned.pipeline, trigger).await?;
         let hash = BlobHash::of(ticket.run.0.as_bytes()).to_string();

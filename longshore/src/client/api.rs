@@ -7,8 +7,8 @@ use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt as _};
 use longshore_coordinator::accounts::TokenInfo;
 use longshore_coordinator::api::types::{
-    AuditList, ListedSnapshot, LogExcerpt, NewToken, RepeatRequest, RetryRequest, RunList, SecretInfo, SecretList,
-    SnapshotList, StepList, SubmitRequest, TokenList, TokenRequest, WorkerList,
+    AuditList, FleetCapabilities, ListedSnapshot, LogExcerpt, NewToken, RepeatRequest, RetryRequest, RunList,
+    SecretInfo, SecretList, SnapshotList, StepList, SubmitRequest, TokenList, TokenRequest, WorkerList,
 };
 use longshore_coordinator::reports::RunTests;
 use longshore_coordinator::retention::Garbage;
@@ -16,6 +16,7 @@ use longshore_core::journal::NotPassed;
 use longshore_core::view::{RunSummary, RunView, StepView, WorkerView};
 use longshore_core::why::Why;
 use longshore_pipeline::Pipeline;
+use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::http::percent_encoded;
 use longshore_protocol::policy::Policy;
 use longshore_protocol::secret::SecretValue;
@@ -275,6 +276,15 @@ impl Client {
         match self.send(Request::new(Method::HEAD, format!("/v1/blobs/{hash}"))).await {
             Ok(_) => Ok(true),
             Err(ClientError::Refused { status: StatusCode::NOT_FOUND, .. }) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// What all workers can do. Nothing, if the coordinator is too old to say.
+    pub(crate) async fn capabilities(&self) -> Result<Capabilities, ClientError> {
+        match self.get("/v1/capabilities".to_owned()).await {
+            Ok(FleetCapabilities { capabilities }) => Ok(capabilities),
+            Err(ClientError::Refused { status, .. }) if status.is_client_error() => Ok(Capabilities::NONE),
             Err(error) => Err(error),
         }
     }

@@ -20,7 +20,7 @@ pub(super) async fn run(args: SubmitArgs, output: Output) -> Result<u8, Failure>
     let Read { pipeline, text, dir } = pipeline_file::read(&args.pipeline, Some(run), args.name.as_deref())?;
     let pipeline = labelled(Pipeline { no_cache: args.no_cache, ..pipeline }, &args.label)?;
     let client = runs::fleet(&args.remote)?;
-    let pipeline = pipeline_file::prepare(pipeline, &dir).await?.upload(&client).await?;
+    let pipeline = pipeline_file::prepare(pipeline, &dir, &client.url_of("")).await?.upload(&client).await?;
     match client.submit(run, &pipeline).await {
         Err(ClientError::Breaches { breaches, .. }) => {
             return Err(locate(&args.pipeline.file.display().to_string(), &text, &breaches).into());
@@ -50,6 +50,6 @@ pub(super) fn labelled(pipeline: Pipeline, labels: &[(String, String)]) -> Resul
 
 /// Uploads the sources and rows of a pipeline, which are relative to `dir`, and submits it.
 pub(super) async fn send(client: &Client, run: RunId, pipeline: Pipeline, dir: &Path) -> Result<(), Failure> {
-    let pipeline = pipeline_file::prepare(pipeline, dir).await?.upload(client).await?;
+    let pipeline = pipeline_file::prepare(pipeline, dir, &client.url_of("")).await?.upload(client).await?;
     Ok(client.submit(run, &pipeline).await?)
 }

@@ -7,6 +7,7 @@
 //! id              16 hex digits, written once: part of every container's name
 //! cleaned         its time is that of the last cleanup by `longshore run`
 //! engine.json     what the last run found out about its Engine
+//! source-indexes/ what was last packed of each large source directory
 //! workers/RUN/    what the run's worker has on disk
 //! up/             what only `longshore up` needs
 //! ```
@@ -67,6 +68,11 @@ impl StateDir {
             .ok_or_else(|| {
                 Failure::infra("no state directory: HOME is not set").hint("name a directory in LONGSHORE_STATE")
             })
+    }
+
+    /// Where the indexes of source directories are. `submit` uses them too, and works without a state directory.
+    pub(crate) fn source_indexes() -> Option<PathBuf> {
+        Some(Self::path().ok()?.join("source-indexes"))
     }
 
     /// Creates the directory if it does not exist.

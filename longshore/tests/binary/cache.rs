@@ -71,10 +71,6 @@ fn with_files_only_those_count() {
     assert_eq!(built(&sandbox, &[]), first);
     sandbox.file("src/lock", "2");
     assert_ne!(built(&sandbox, &[]), first);
-    for command in ["plan", "run"] {
-        let warned = stderr(&finish(sandbox.with_docker(&[command, "p.yaml"])));
-        assert!(warned.contains("warning: step `use`: `build` is cached by its `files`"), "{warned}");
-    }
     delete_all(&sandbox);
 }
 

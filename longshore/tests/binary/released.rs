@@ -156,6 +156,15 @@ fn format_11_has_its_tests_its_allowed_failure_and_its_approval() {
 }
 
 #[test]
+fn format_12_has_its_updated_sources_and_the_reason_for_its_miss() {
+    let sandbox = opened("format-12");
+    assert!(printed(&sandbox, &["gc", "--keep", "0s"]).ends_with("nothing to delete\n"));
+    assert_eq!(printed(&sandbox, &["logs", "last", "test[n=1]"]), "old\nnew\n");
+    assert!(printed(&sandbox, &["why", "last", "patch"]).contains("the new sources changed /src/code"));
+    assert!(printed(&sandbox, &["replay", "last"]).contains("format-12  same"));
+}
+
+#[test]
 fn a_missing_damaged_or_outdated_index_is_made_again() {
     let sandbox = opened("format-5");
     let (listed, index) = (printed(&sandbox, &["ls"]), sandbox.state().join("index.json"));

@@ -12,6 +12,7 @@ mod sandboxes;
 mod secrets;
 mod services;
 mod shape;
+mod sources;
 mod values;
 
 use std::ops::Not;
@@ -29,6 +30,7 @@ pub use self::sandboxes::{KeptFiles, Sandbox};
 pub use self::secrets::SecretUse;
 pub use self::services::{Probe, Service};
 pub use self::shape::Shape;
+pub use self::sources::{EarlierUpdate, TrackedSources};
 pub use self::values::{SUMMARY_BYTES_MAX, SUMMARY_VARIABLE, VALUES_BYTES_MAX, VALUES_VARIABLE};
 use crate::capabilities::{Capabilities, Capability};
 
@@ -90,6 +92,10 @@ pub struct Features {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(skip)]
     pub sandbox: Option<Box<Sandbox>>,
+    /// How the sources in cached snapshots are kept up to date. The coordinator fills this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    pub tracked_sources: Option<Box<TrackedSources>>,
 }
 
 impl Features {

@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::reports::TestReport;
-use crate::hashes::BlobHash;
+use crate::hashes::{Blob, BlobHash};
 use crate::ids::StepName;
 
 /// The directory among a step's outputs that has the logs of its services.
@@ -45,12 +45,18 @@ pub struct Outputs {
     /// What its test reports say.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tests: Option<TestReport>,
+    /// The [survey](crate::sources::Survey) of the sources in its cached snapshot. The API does not show it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    pub survey: Option<Blob>,
 }
 
 impl Outputs {
     /// The blobs that it names.
     pub fn blobs(&self) -> impl Iterator<Item = &BlobHash> {
-        self.files.iter().map(|files| &files.blob).chain(&self.summary).chain(self.tests.iter().map(|it| &it.blob))
+        let files = self.files.iter().map(|files| &files.blob);
+        let tests = self.tests.iter().map(|tests| &tests.blob);
+        files.chain(&self.summary).chain(tests).chain(self.survey.iter().map(|(hash, _)| hash))
     }
 }
 

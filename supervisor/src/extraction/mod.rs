@@ -8,11 +8,11 @@ mod pattern;
 
 use serde::{Deserialize, Serialize};
 
-pub use packer::{PackError, Packer};
+pub use packer::{FileInfo, PackError, Packer};
 pub use pattern::Pattern;
 
 /// What to pack.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Extract {
     /// Where relative patterns begin. `None`: in `/`.
     pub workdir: Option<String>,
@@ -20,6 +20,9 @@ pub struct Extract {
     pub patterns: Vec<String>,
     /// The largest tar.
     pub bytes_max: u64,
+    /// Whether entries have their owners and modification times. Older supervisors write 0 for both.
+    #[serde(default)]
+    pub with_metadata: bool,
 }
 
 /// What was packed.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use tar::{Builder, EntryType, Header};
 
-use super::Extracted;
+use super::{Extract, Extracted};
 use crate::injection::Kind;
 
 /// The unit of a tar, and the size of a header.
@@ -27,10 +27,26 @@ impl From<io::Error> for PackError {
     }
 }
 
-/// Writes entries without times and owners, so that equal files make an equal tar.
+/// What the container's file system says of an entry.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct FileInfo {
+    /// Only its permission bits are packed.
+    pub mode: u32,
+    /// Of a file, in bytes.
+    pub size: u64,
+    /// In seconds since the Unix epoch.
+    pub mtime: u64,
+    /// The owner.
+    pub uid: u64,
+    /// The group.
+    pub gid: u64,
+}
+
+/// Writes entries without times and owners unless they are asked for, so that equal files make an equal tar.
 pub struct Packer<W: Write> {
     tar: Builder<W>,
     bytes_left: u64,
+    with_metadata: bool,
     /// The names so far, because patterns may overlap. Not those of the last pattern: nothing can repeat them.
     seen: HashSet<PathBuf>,
     is_last: bool,
@@ -44,20 +60,21 @@ impl<W: Write> Packer<W> {
     /// Packs the files of each pattern with `pack`, and ends the tar.
     pub fn pack_all(
         out: W,
-        patterns: &[String],
-        bytes_max: u64,
+        request: &Extract,
         mut pack: impl FnMut(&mut Self, &super::Pattern) -> Result<(), PackError>,
     ) -> io::Result<Extracted> {
         let (seen, missing) = (HashSet::new(), Vec::new());
         let mut packer = Self {
             tar: Builder::new(out),
-            bytes_left: bytes_max,
+            bytes_left: request.bytes_max,
+            with_metadata: request.with_metadata,
             seen,
             is_last: false,
             files: 0,
             missing,
             matched: false,
         };
+        let patterns = &request.patterns;
         for (n, text) in patterns.iter().enumerate() {
             (packer.matched, packer.is_last) = (false, n + 1 == patterns.len());
             match pack(&mut packer, &super::Pattern::parse(text).map_err(io::Error::other)?) {
@@ -70,8 +87,8 @@ impl<W: Write> Packer<W> {
         Ok(Extracted::Packed { files: packer.files, missing: packer.missing })
     }
 
-    /// Adds what the current pattern selects. `content` has `size` bytes if it is a file.
-    pub fn add(&mut self, name: &Path, kind: &Kind, mode: u32, size: u64, content: impl Read) -> Result<(), PackError> {
+    /// Adds what the current pattern selects. `content` has `info.size` bytes if it is a file.
+    pub fn add(&mut self, name: &Path, kind: &Kind, info: FileInfo, content: impl Read) -> Result<(), PackError> {
         let name: PathBuf = name.components().collect();
         let (entry_type, link) = match kind {
             Kind::File => (EntryType::Regular, None),
@@ -85,18 +102,19 @@ impl<W: Write> Packer<W> {
         if !is_new || name.as_os_str().is_empty() {
             return Ok(());
         }
-        let size = if *kind == Kind::File { size } else { 0 };
+        let size = if *kind == Kind::File { info.size } else { 0 };
         let too_large = || PackError::Refused(Extracted::TooLarge(name.display().to_string()));
         self.bytes_left = self.bytes_left.checked_sub(size.next_multiple_of(BLOCK) + BLOCK).ok_or_else(too_large)?;
         self.files += u64::from(*kind != Kind::Directory);
 
         let mut header = Header::new_gnu();
         header.set_entry_type(entry_type);
-        header.set_mode(mode & 0o777);
+        header.set_mode(info.mode & 0o777);
         header.set_size(size);
-        header.set_mtime(0);
-        header.set_uid(0);
-        header.set_gid(0);
+        let metadata = if self.with_metadata { info } else { FileInfo::default() };
+        header.set_mtime(metadata.mtime);
+        header.set_uid(metadata.uid);
+        header.set_gid(metadata.gid);
         match link {
             Some(to) => self.tar.append_link(&mut header, &name, to)?,
             // A file in a shared cache may shrink meanwhile, and the tar must stay readable.

@@ -1,4 +1,4 @@
-//! From a forge's delivery to the step's first instruction (`push.py`).
+//! From a forge's delivery to the step's first instruction, and the bytes that an edit costs (`push.py`).
 
 use std::process::Stdio;
 
@@ -22,14 +22,32 @@ struct Script {
 }
 
 impl Row for Push {
-    const FIGURES: &'static [Figure] = &[Figure {
-        name: "push",
-        title: "from the delivery of a push to the step's first instruction, with 10,000 files and a warm mirror",
-        unit: "ms",
-        baseline: "`git clone --depth 1`, `docker run`",
-        goal: Goal::RatioAtMost(1.5),
-        limit: None,
-    }];
+    const FIGURES: &'static [Figure] = &[
+        Figure {
+            name: "push",
+            title: "from the delivery of a push to the step's first instruction, with 10,000 files and a warm mirror",
+            unit: "ms",
+            baseline: "`git clone --depth 1`, `docker run`",
+            goal: Goal::RatioAtMost(0.25),
+            limit: None,
+        },
+        Figure {
+            name: "push_stored",
+            title: "sources that the coordinator stores for that push, which changes 5 files",
+            unit: "kB",
+            baseline: "all files of the commit",
+            goal: Goal::RatioAtMost(0.01),
+            limit: None,
+        },
+        Figure {
+            name: "submit_uploaded",
+            title: "sources that `longshore submit` uploads for the same edit",
+            unit: "kB",
+            baseline: "all files of the commit",
+            goal: Goal::RatioAtMost(0.01),
+            limit: None,
+        },
+    ];
 
     async fn set_up(testbed: &Testbed) -> Result<Self> {
         let mut python = Command::new(testbed.venv.join("bin/python"));
@@ -43,6 +61,7 @@ impl Row for Push {
         let fleet =
             testbed.fleet(2).with_secrets().coordinator_args(&["--public-url", &script.read().await?]).start().await;
         script.write(&fleet.url("")).await?;
+        script.write(&fleet.coordinator_state().display().to_string()).await?;
         Ok(Self { fleet, script })
     }
 
@@ -56,7 +75,8 @@ impl Row for Push {
 
     fn settings(&self) -> String {
         "both from one Gitea on the same cores, with a token; files of 6 kB on average, 5 changed by each push; the clone is \
-         mounted, while Longshore copies the files into its container"
+         mounted, while Longshore copies the changed files into a container of its staged base; after one whole \
+         pack and the edit that stages it"
             .to_owned()
     }
 
@@ -71,7 +91,7 @@ impl Row for Push {
 impl Script {
     async fn measure(&mut self, side: &str) -> Result<Vec<f64>> {
         self.write(side).await?;
-        Ok(vec![self.read().await?.parse()?])
+        self.read().await?.split(' ').map(|figure| Ok(figure.parse()?)).collect()
     }
 
     async fn write(&mut self, line: &str) -> Result<()> {

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::Path;
 
 use longshore_engine::{EngineError, Extract, Extracted, StepFile};
-use longshore_supervisor::extraction::{PackError, Packer, Pattern};
+use longshore_supervisor::extraction::{FileInfo, PackError, Packer, Pattern};
 use longshore_supervisor::injection::Kind;
 
 use crate::container::Container;
@@ -18,7 +18,7 @@ impl Container {
             return Err(conflict("extract", format!("a command runs in {}", self.spec.name)));
         }
         let (files, mut tar) = (self.files(), Vec::new());
-        let extracted = Packer::pack_all(&mut tar, &request.patterns, request.bytes_max, |packer, pattern| {
+        let extracted = Packer::pack_all(&mut tar, request, |packer, pattern| {
             pack(&files, packer, pattern, &pattern.path_in(request.workdir.as_deref()))
         });
         Ok((extracted.map_err(|error| conflict("extract", error.to_string()))?, tar))
@@ -47,7 +47,9 @@ fn pack(files: &Files, packer: &mut Packer<impl Write>, pattern: &Pattern, base:
             Node::Dir => (Kind::Directory, 0o755, &[][..]),
             Node::Link(to) => (Kind::Symlink(to.into()), 0o777, &[][..]),
         };
-        packer.add(&pattern.base().join(below), &kind, mode, content.len() as u64, content)?;
+        // Its files have no times. 0 would stand for a supervisor that cannot report them.
+        let info = FileInfo { mode, size: content.len() as u64, mtime: 1, uid: 0, gid: 0 };
+        packer.add(&pattern.base().join(below), &kind, info, content)?;
     }
     Ok(())
 }

@@ -23,8 +23,12 @@ fn key(number: u64) -> CacheKey {
 }
 
 fn record(number: u64, run: RunId) -> CacheRecord {
-    let shared =
-        SharedResult { result: AttemptResult::bare(Outcome::Passed), engine: "e".into(), worker: "w".parse().unwrap() };
+    let shared = SharedResult {
+        result: AttemptResult::bare(Outcome::Passed),
+        engine: "e".into(),
+        worker: "w".parse().unwrap(),
+        sources: None,
+    };
     CacheRecord {
         key: key(number),
         origin: Origin { run, step: "s".into(), at_ms: 1 },

@@ -3,9 +3,10 @@
 mod cache;
 
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use longshore_protocol::BlobHash;
 use longshore_protocol::job::Source;
-use tokio::io::{AsyncWriteExt as _, DuplexStream};
+use longshore_protocol::sources::MANIFEST_BYTES_MAX;
+use longshore_protocol::{Blob, BlobHash};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 
 use self::cache::Cache;
 use crate::config::{BlobSource, Config};
@@ -73,6 +74,19 @@ impl Blobs {
         Err(failed(reason))
     }
 
+    /// Reads a manifest or a survey into memory. The error is for people.
+    pub(crate) async fn read(&self, blob: Blob) -> Result<Vec<u8>, String> {
+        let source = Source::whole(blob, "");
+        if source.bytes > MANIFEST_BYTES_MAX {
+            return Err(format!("manifest {} has more than {MANIFEST_BYTES_MAX} bytes", source.blob));
+        }
+        let (sink, mut reader) = tokio::io::duplex(PIPE_BYTES);
+        let mut content = Vec::new();
+        let (copied, read) = tokio::join!(self.copy(&source, sink), reader.read_to_end(&mut content));
+        copied.map_err(|error| error.to_string())?;
+        read.map(|_| content).map_err(|error| error.to_string())
+    }
+
     async fn open(&self, source: &Source) -> Result<Download, RemoteError> {
         if let Some(cache) = &self.cache
             && let Some(file) = cache.open(&self.store, source).await?
@@ -85,12 +99,10 @@ impl Blobs {
 
 #[cfg(test)]
 mod tests {
-    use tokio::io::AsyncReadExt as _;
-
     use super::*;
 
     fn source(content: &[u8]) -> Source {
-        Source { blob: BlobHash::of(content), bytes: content.len() as u64, target: "/src".to_owned() }
+        Source::whole((BlobHash::of(content), content.len() as u64), "/src")
     }
 
     async fn fetched(from: BlobSource, source: &Source) -> Result<Vec<u8>, BlobError> {

@@ -109,7 +109,7 @@ async fn rebuild<E: Engine>(scratch: &mut Scratch<'_, E>, step: &PastStep, user:
     let entrypoint = if step.spec.features.entrypoint { scratch.entrypoint().await? } else { Entrypoint::default() };
     let (context, command) = (scratch.context, scratch.command(step, &entrypoint).await);
     let container = scratch.container_for(step, &command).await?;
-    user.waits_for(inputs::inject_all(context, &container, &step.spec)).await?;
+    user.waits_for(inputs::inject_all(context, &container, &step.spec, None)).await?;
     let running = context.engine.start(&container, &command).await?;
     let ended = tokio::time::timeout(command.limit, show(running, user));
     user.waits_for(async { ended.await.map_err(|_| Failed(format!("`{}` has timed out this time", step.name)))? }).await

@@ -34,7 +34,7 @@ pub(super) async fn run<E: Engine>(
     own.provided.sandbox = context.supervised().await;
     let container = scratch.container_for(step, &own).await?;
     for step in missing {
-        user.waits_for(inject_all(context, &container, &step.spec)).await?;
+        user.waits_for(inject_all(context, &container, &step.spec, None)).await?;
     }
     if let Some(left_out) = left_out(step) {
         user.note(format!("a session does not get the step's {left_out}")).await;

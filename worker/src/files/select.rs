@@ -82,7 +82,7 @@ fn encode(old: &Header, name: &Path, link: Option<&Path>) -> io::Result<Vec<u8>>
 
 #[cfg(test)]
 mod tests {
-    use longshore_supervisor::extraction::Packer;
+    use longshore_supervisor::extraction::{Extract, FileInfo, Packer};
     use longshore_supervisor::injection::{Kind, each_entry};
 
     use super::*;
@@ -97,10 +97,16 @@ mod tests {
             ("distant".to_owned(), Kind::File, "far"),
         ];
         let mut tar = Vec::new();
-        Packer::pack_all(&mut tar, &[".".to_owned()], u64::MAX, |packer, _| {
+        let request = Extract { patterns: vec![".".to_owned()], bytes_max: u64::MAX, ..Extract::default() };
+        Packer::pack_all(&mut tar, &request, |packer, _| {
             let mut entries = entries.iter();
             entries.try_for_each(|(name, kind, text)| {
-                packer.add(name.as_ref(), kind, 0o750, text.len() as u64, text.as_bytes())
+                packer.add(
+                    name.as_ref(),
+                    kind,
+                    FileInfo { mode: 0o750, size: text.len() as u64, ..FileInfo::default() },
+                    text.as_bytes(),
+                )
             })
         })
         .unwrap();

@@ -27,6 +27,7 @@ use super::reporter::{self, EventQueue, Reporter};
 use super::sandboxes::Sandboxes;
 use super::secrets::KeyPair;
 use super::snapshots::Snapshots;
+use super::staging::Staging;
 use crate::blobs::Blobs;
 use crate::config::{Config, DEBUG_SESSIONS_MAX};
 use crate::costs::Costs;
@@ -71,6 +72,7 @@ pub(crate) struct Context<E> {
     /// P30: whether an operator has drained the worker.
     pub(crate) draining: watch::Sender<bool>,
     pub(crate) snapshots: Snapshots,
+    pub(crate) staging: Staging,
     pub(crate) host_disk: Arc<HostDisk>,
     pub(crate) host_caches: HostCacheUses,
     pub(crate) rebuilt: Rebuilt,
@@ -142,6 +144,7 @@ impl<E: Engine> Context<E> {
             reachable: watch::Sender::new(true),
             draining: watch::Sender::new(disk.is_draining()?),
             snapshots: Snapshots::default(),
+            staging: Staging::default(),
             host_disk: Arc::default(),
             host_caches: HostCacheUses::default(),
             rebuilt: Rebuilt::default(),

@@ -2,6 +2,7 @@
 
 use longshore_protocol::SnapshotId;
 use longshore_protocol::fit::MadeWith;
+use longshore_protocol::job::Job;
 
 use crate::disk::records::AttemptKey;
 
@@ -15,4 +16,11 @@ pub(crate) struct Fork {
     /// Of rows from an image: the directories above a container's mounts belong to the user for whom it was made.
     pub(crate) user: Option<String>,
     pub(crate) made_with: MadeWith,
+}
+
+impl Fork {
+    /// The fork of a job that starts from this snapshot of its parent's files.
+    pub(crate) fn of_parent(parent: AttemptKey, snapshot: SnapshotId, job: &Job) -> Self {
+        Self { parent: Some(parent), snapshot, user: None, made_with: MadeWith::of(&job.tenant, &job.spec) }
+    }
 }

@@ -20,5 +20,6 @@ pub mod retry;
 pub(crate) mod sandboxes;
 pub mod secrets;
 pub mod snapshots;
+mod staging;
 pub mod stop;
 pub mod unsettled;

@@ -105,6 +105,7 @@ fn finished(task: &Task, end: End, output: Offsets, parked: bool) -> Finished {
         outputs,
         container_use: task.workspace.container_use(&task.job),
         observed: task.observed.boxed(),
+        staged: task.staged.clone(),
     };
     Finished { claim: task.attempt.claim.clone(), result }
 }

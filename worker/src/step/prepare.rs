@@ -7,10 +7,14 @@ use longshore_protocol::{Fence, ImageHash, InfraStage, SnapshotId};
 use tokio::time::Instant;
 
 use super::admit::admit;
+use super::features::sources::Staged;
+use super::features::sources::stage::{self, StagedSnapshot};
 use super::features::{self, builds, inputs};
 use super::task::{End, Task, record_phase, unless_stopped};
 use super::{exclusive, image};
+use crate::disk::records::AttemptKey;
 use crate::state::context::Context;
+use crate::state::fork::Fork;
 use crate::state::stop::Stop;
 use crate::workspace::Inherited;
 use crate::workspace::commit;
@@ -36,7 +40,7 @@ pub(super) async fn prepare<E: Engine>(context: &Context<E>, task: &mut Task) ->
 pub(super) async fn prepare_taken<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
     let began = Instant::now();
     let prepared = match features::before_workspace(context, task).await {
-        Ok(()) => inject_files(context, task).await,
+        Ok(()) => inject_files(context, task, None).await,
         Err(end) => Err(end),
     };
     end_phase(task, began, prepared).await
@@ -63,7 +67,13 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
             }
             let _in_use = context.host_disk.hold(vec![SnapshotId::of_image(hash)]); // P27
             admit(context, task).await?;
-            start_from_image(context, task, id.0).await?;
+            if let Some(staged) = stage::find_or_make(context, task, &id.0).await {
+                let fork = task.workspace.fork_of_image(&task.job, staged.id.as_str());
+                return Box::pin(start_from_staged(context, task, staged, fork)).await;
+            }
+            // Rows that start from one image are siblings too.
+            let fork = task.workspace.fork_of_image(&task.job, &id.0);
+            start_from(context, task, id.0, fork).await?;
         }
         Base::Parent { execution, attempt, snapshot, image: _ } => {
             // Before the parent's container is taken.
@@ -71,6 +81,12 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
                 return Ok(Prepared::Cached(id));
             }
             admit(context, task).await?;
+            if let Some(cached) = snapshot.as_ref().filter(|snapshot| snapshot.is_cached())
+                && let Some(staged) = stage::find_or_make(context, task, cached.as_str()).await
+            {
+                let fork = Fork::of_parent(AttemptKey::new(execution, attempt), staged.id.clone(), &task.job);
+                return Box::pin(start_from_staged(context, task, staged, Some(fork))).await;
+            }
             let parent = Fence { execution, attempt, owner: context.id.clone() };
             let (child, parent) = ((&task.attempt, &task.job), (&parent, snapshot));
             let inherited = task.workspace.inherit(context, child, parent, &mut task.spool).await;
@@ -84,7 +100,7 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
             }
         }
     }
-    inject_files(context, task).await?;
+    inject_files(context, task, None).await?;
     Ok(Prepared::Container)
 }
 
@@ -100,9 +116,28 @@ async fn find_image<E: Engine>(
     unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, image::find(context, reference, pinned)).await?
 }
 
-/// Rows that start from one image are siblings too.
-async fn start_from_image<E: Engine>(context: &Context<E>, task: &mut Task, image: String) -> Result<(), End> {
-    let Some(fork) = task.workspace.fork_of_image(&task.job, &image) else {
+async fn start_from_staged<E: Engine>(
+    context: &Context<E>,
+    task: &mut Task,
+    staged: StagedSnapshot,
+    fork: Option<Fork>,
+) -> Result<Prepared, End> {
+    // The cleanup reads every row that names a snapshot, and one row is enough.
+    if staged.is_new || task.job.spec.features.row.is_none() {
+        task.staged = Some(Box::new(staged.id.clone()));
+    }
+    start_from(context, task, staged.id.to_string(), fork).await?;
+    inject_files(context, task, Some(staged.has)).await.map(|()| Prepared::Container)
+}
+
+/// Takes a spare container of the fork, or creates one from `image`.
+async fn start_from<E: Engine>(
+    context: &Context<E>,
+    task: &mut Task,
+    image: String,
+    fork: Option<Fork>,
+) -> Result<(), End> {
+    let Some(fork) = fork else {
         return create_container(context, task, image).await;
     };
     let taken = task.workspace.take_spare(context, &task.attempt, &task.job, &fork).await;
@@ -158,10 +193,16 @@ async fn create_container<E: Engine>(context: &Context<E>, task: &mut Task, imag
 /// fetched or rebuilt.
 async fn image_lost<E: Engine>(context: &Context<E>, task: &mut Task, image: String, error: EngineError) -> End {
     context.host_disk.image_lost.send_replace(());
+    let image = SnapshotId(image);
     if matches!(task.job.base, Base::Parent { .. }) {
         task.note(&error.to_string()).await;
-        commit::remove_snapshot(context, &SnapshotId(image)).await;
+        commit::remove_snapshot(context, &image).await;
         return End::infra(InfraStage::Prepare, InfraCause::SnapshotLost);
+    }
+    if image.is_cached() {
+        // A staged snapshot, which the next attempt makes again.
+        commit::remove_snapshot(context, &image).await;
+        return End::unprepared(error);
     }
     if let Some(hash) = task.image {
         commit::remove_snapshot(context, &SnapshotId::of_image(hash)).await;
@@ -170,12 +211,13 @@ async fn image_lost<E: Engine>(context: &Context<E>, task: &mut Task, image: Str
 }
 
 /// If this is dropped half-way, the container has only half of the files, and is removed.
-async fn inject_files<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
+async fn inject_files<E: Engine>(context: &Context<E>, task: &mut Task, staged: Option<Staged>) -> Result<(), End> {
     let (container, job) = (task.workspace.container(), &task.job);
-    if job.spec.sources.is_empty() && job.spec.features.inputs.is_empty() {
+    if job.spec.sources.is_empty() && job.spec.features.inputs.is_empty() && job.spec.features.tracked_sources.is_none()
+    {
         return Ok(());
     }
-    let all = inputs::inject_all(context, container, &job.spec);
+    let all = inputs::inject_all(context, container, &job.spec, staged);
     let injected = unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, all).await;
     for note in injected.and_then(|injected| injected).map_err(|end| End { may_still_run: true, ..end })? {
         task.note(&note).await;

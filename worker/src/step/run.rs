@@ -62,6 +62,7 @@ async fn run<E: Engine>(
             let mut task = Task {
                 image: job.base.image().or(image),
                 other_images: ImageContents::new(),
+                staged: None,
                 slot_to_start: slot.take_if(|_| job.spec.features.sandbox.is_some()),
                 is_left: false,
                 job,

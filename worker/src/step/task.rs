@@ -35,6 +35,8 @@ pub(crate) struct Task {
     pub(crate) image: Option<ImageHash>,
     /// The images of its services and the bases of its builds, as far as this incarnation has found them.
     pub(crate) other_images: ImageContents,
+    /// The staged snapshot that its run must keep (P36).
+    pub(crate) staged: Option<Box<SnapshotId>>,
     /// A sandbox's slot, until it runs (P34).
     pub(crate) slot_to_start: Option<OwnedSemaphorePermit>,
     /// It is a sandbox that runs on while this worker stops. Nothing more is done about it.

@@ -41,12 +41,7 @@ impl Workspace {
         log: &mut SpoolWriter,
     ) -> Result<Inherited, TakeError> {
         let key = AttemptKey::new(parent.execution, parent.attempt);
-        let fork_of = |snapshot| Fork {
-            parent: Some(key),
-            snapshot,
-            user: None,
-            made_with: MadeWith::of(&job.tenant, &job.spec),
-        };
+        let fork_of = |snapshot| Fork::of_parent(key, snapshot, job);
         let found = |what: &'static str, inherited| {
             metrics::counter!(PARENTS, "found" => what).increment(1);
             Ok(inherited)

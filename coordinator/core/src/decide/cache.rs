@@ -24,7 +24,7 @@ impl Core {
         let run = &self.state.runs[&id];
         let may_reuse = !run.pipeline.no_cache && run.steps[index].rebuild_of.is_none();
         let Some(key) = run.cache_key(index).filter(|_| may_reuse) else { return false };
-        if self.follow_running(id, index, &key, now, out) {
+        if self.is_comparing_sources(id, index) || self.follow_running(id, index, &key, now, out) {
             return true;
         }
         let missed = self.equal.has_missed(&key, (id, index));
@@ -44,6 +44,9 @@ impl Core {
         for (id, index) in self.equal.looked_up(key) {
             self.changed.insert((id, index));
             let Some(record) = record.filter(|record| self.is_hit(id, index, record, now)) else { continue };
+            if !self.accepts_sources(id, index, record, out) {
+                continue;
+            }
             let attempt = self.follow(id, index, record.origin.clone(), record.log.clone(), now, out);
             self.reuse(attempt, record.shared.clone(), now, out);
             if let (Some(snapshot), Some(pushed)) = (&record.shared.result.snapshot, &record.pushed) {
@@ -71,7 +74,7 @@ impl Core {
     }
 
     /// Whether a live worker has listed a record's snapshot, or cannot have done so yet.
-    fn has_snapshot(&self, record: &CacheRecord) -> bool {
+    pub(super) fn has_snapshot(&self, record: &CacheRecord) -> bool {
         let Some(snapshot) = &record.shared.result.snapshot else { return false };
         let unlisted = |worker| {
             self.fleet

@@ -270,6 +270,7 @@ impl Core {
         self.leave_lane(id, step);
         self.leave_group(id, step);
         self.equal.stop_waiting((id, step));
+        self.sources_checks.remove(&(id, step));
     }
 
     /// P25: a step whose last child has settled needs no files any more, so a result without them will do.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use longshore_pipeline::SnapshotRule;
 use longshore_protocol::capabilities::{Capabilities, Capability};
 use longshore_protocol::fit::MadeWith;
-use longshore_protocol::job::{Base, Handover, Job, Source, StepSpec};
+use longshore_protocol::job::{Base, Handover, Job, StepSpec};
 use longshore_protocol::{RunId, Shard, WorkerId};
 
 use super::placement::Placement;
@@ -56,7 +56,7 @@ impl Core {
             Err(reason) => return self.fail_undispatched(id, index, reason.into(), now, out),
         };
         let origin = JournaledBase::from(&base);
-        let needs = run.pipeline.needs.with_if(spec.features.shape.gpus > 0, Capability::Gpus);
+        let needs = run.capabilities_for(index).with_if(spec.features.shape.gpus > 0, Capability::Gpus);
         let job = Box::new(Job {
             run: id,
             step: run.planned(index).name.clone(),
@@ -74,7 +74,9 @@ impl Core {
         });
         let cache = self.who_has_cache(run, index);
         let queued = queue.clone();
-        self.append(Entry::Dispatched { run: id, execution, attempt, queue: queued, base: origin, cache }, now, out);
+        let not_updated = self.why_not_updated(id, index);
+        let entry = Entry::Dispatched { run: id, execution, attempt, queue: queued, base: origin, cache, not_updated };
+        self.append(entry, now, out);
         out.effects.push(Effect::Dispatch { queue, job });
     }
 
@@ -144,9 +146,9 @@ pub(crate) fn spec_of(run: &Run, index: usize) -> Result<StepSpec, String> {
     let planned = run.planned(index);
     let mut spec = planned.whole_spec();
     for source in &planned.sources {
-        let Some((blob, bytes)) = &source.blob else { return Err(format!("{} was never uploaded", source.path)) };
-        spec.sources.push(Source { blob: blob.clone(), bytes: *bytes, target: source.target.clone() });
+        spec.sources.push(source.packed().ok_or_else(|| format!("{} was never uploaded", source.path))?);
     }
+    spec.features.tracked_sources = run.tracked_sources(index);
     if let Some(evaluated) = &run.steps[run.original(index)].evaluated {
         let Rendered { command, env } = evaluated.rendered.clone();
         spec.command = command.unwrap_or(spec.command);

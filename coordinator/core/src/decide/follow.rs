@@ -22,6 +22,11 @@ impl Core {
         out: &mut Decision,
     ) -> bool {
         let Some(leader) = self.equal.running(key) else { return false };
+        // P36: whether the leader's snapshot can be updated is known only at its end, and its failure may be due to its sources.
+        let sources = &self.state.runs[&id].planned(index).seen_sources;
+        if sources.is_some() && *sources != self.state.runs[&leader.run].planned(leader.step).seen_sources {
+            return false;
+        }
         let attempt = self.state.attempt(leader);
         let origin = self.state.runs[&leader.run].origin(leader.run, leader.step, attempt);
         // One that has passed leads until its log is whole and its record is made.
@@ -81,10 +86,12 @@ impl Core {
                 phases: Phases::default(),
                 usage: None,
                 container_use: None,
+                staged: None,
                 ..result.clone()
             },
             engine: self.state.workers[&worker].hello.engine.clone(),
             worker,
+            sources: run.planned(key.step).seen_sources.clone(),
         })
     }
 

@@ -12,7 +12,7 @@
 //!
 //! `spread` and `transfers` move snapshots to other hosts (P23), `cleanup` removes them (P27). `images`, `cache` and
 //! `follow` find the steps that need not run (P24 to P26). `rows` opens and closes the rows of a data set (P32),
-//! and `pull_ahead` has their images pulled in time.
+//! and `pull_ahead` has their images pulled in time. `sources` says whether a snapshot with other sources is a hit (P36).
 
 mod approval;
 mod cache;
@@ -40,6 +40,7 @@ mod rows;
 mod sandboxes;
 mod secrets;
 mod settle;
+mod sources;
 mod spread;
 mod transfers;
 
@@ -56,7 +57,7 @@ pub use self::retry::NotRetried;
 use super::config::CoreConfig;
 use super::fleet::Fleet;
 use super::journal::{
-    CacheChange, CacheKey, Effect, Entry, ImageName, Input, JobQueue, Millis, RowsWanted, SecretsWanted,
+    CacheChange, CacheKey, Comparison, Effect, Entry, ImageName, Input, JobQueue, Millis, RowsWanted, SecretsWanted,
 };
 use super::schedule::{
     Demands, EqualSteps, FairShare, Groups, Lane, Loads, Pulls, Ready, Reservations, RunGroups, Slots,
@@ -88,6 +89,8 @@ pub struct Core {
     pub(super) reservations: Reservations,
     pub(super) demands: Demands,
     equal: EqualSteps,
+    /// The waiting steps whose cache record was made with other sources (P36).
+    sources_checks: BTreeMap<(RunId, usize), sources::SourcesCheck>,
     pulls: Pulls,
     resolving: BTreeMap<(RunId, ImageName), Resolving>,
     /// By pool: lanes of a worker or an Engine that have a free slot and still wait, because a step in the pool's lane goes
@@ -111,6 +114,8 @@ pub struct Decision {
     pub secrets: Vec<SecretsWanted>,
     /// To be read once the entries are saved (P32).
     pub rows_wanted: Vec<RowsWanted>,
+    /// Each must be answered with [`Input::Compared`].
+    pub comparisons: Vec<Comparison>,
     /// Changes of cache records, to be saved with the entries (P25).
     pub cache: Vec<(CacheKey, CacheChange)>,
     /// Runs whose [`RunSummary`](super::view::RunSummary) changed.
@@ -199,6 +204,7 @@ impl Core {
             reservations: Reservations::default(),
             demands: Demands::default(),
             equal: EqualSteps::default(),
+            sources_checks: BTreeMap::new(),
             pulls: Pulls::default(),
             resolving: BTreeMap::new(),
             yielding: BTreeMap::new(),
@@ -254,6 +260,7 @@ impl Core {
             }
             Input::Stored { claim, offsets } => self.on_stored(claim, *offsets, now, &mut out),
             Input::Gap { claim, stored } => self.on_gap(claim, *stored, now, &mut out),
+            Input::Compared { comparison, obstacle } => self.on_compared(comparison, obstacle.as_ref()),
             Input::LookedUp { key, record } => self.on_looked_up(key, record.as_deref(), now, &mut out),
             Input::LogCopied { claim, stored, whole } => self.on_log_copied(claim, *stored, *whole, now, &mut out),
             Input::Rows { by, answer } => self.on_rows(*by, answer, now, &mut out),

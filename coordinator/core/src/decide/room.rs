@@ -27,7 +27,7 @@ impl Run {
 impl Core {
     /// What a worker must have to get a step, with the fleet as it is now.
     pub(crate) fn needs(&self, run: &Run, index: usize) -> Needs {
-        self.slots.needs(&run.planned(index).spec.pool, run.pipeline.needs, run.size(index))
+        self.slots.needs(&run.planned(index).spec.pool, run.capabilities_for(index), run.size(index))
     }
 
     /// The most devices of any worker that could get a step, if that is too few. `None` if the pool has no workers.

@@ -4,8 +4,11 @@ use std::fmt;
 
 use longshore_protocol::cache::RecipeHash;
 use longshore_protocol::event::{AttemptId, AttemptResult};
+use longshore_protocol::job::Source;
 use longshore_protocol::transfer::Location;
-use longshore_protocol::{EngineId, ImageHash, PoolName, RunId, SnapshotId, StepName, WorkerId};
+use longshore_protocol::{
+    Blob, BlobHash, EngineId, ExecutionId, ImageHash, PoolName, RunId, SnapshotId, StepName, WorkerId,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -65,6 +68,23 @@ pub struct SharedResult {
     pub engine: EngineId,
     /// The worker.
     pub worker: WorkerId,
+    /// The hash of the sources that the snapshot was made with, if the cache key does not determine them (P36). Records
+    /// before format 12 have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sources: Option<BlobHash>,
+}
+
+/// Asks whether a cached snapshot can be [updated](longshore_protocol::sources::Update) to the sources of a step (P36).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Comparison {
+    /// The step's run.
+    pub run: RunId,
+    /// The step.
+    pub execution: ExecutionId,
+    /// The survey of the snapshot.
+    pub survey: Blob,
+    /// The sources of the step's ancestors and its own.
+    pub sources: Vec<Source>,
 }
 
 /// What a cache key leads to. It is deleted with the run that has its log.
@@ -106,7 +126,10 @@ impl CacheChange {
             Self::Rebuilt(origin, mut shared) => {
                 let record = record.filter(|record| record.origin == origin)?;
                 shared.result.output = record.shared.result.output;
-                shared.result.outputs.clone_from(&record.shared.result.outputs);
+                // What the step handed out stays. The survey describes the snapshot, so it is the rebuild's.
+                let mut outputs = record.shared.result.outputs.clone().unwrap_or_default();
+                outputs.survey = shared.result.outputs.take().and_then(|rebuilt| rebuilt.survey);
+                shared.result.outputs = (outputs != Box::default()).then_some(outputs);
                 Some(CacheRecord { shared: *shared, pushed: None, ..record })
             }
             Self::Pushed(snapshot, to) => {

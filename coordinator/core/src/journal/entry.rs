@@ -123,6 +123,9 @@ pub enum Entry {
         /// Of a step with a cache key: which workers were asked for it. Missing in older journals.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         cache: Option<CacheLook>,
+        /// Set if its cache record was made with other sources: why those could not be updated (P36).
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        not_updated: Option<String>,
     },
     /// The first claim of an attempt (P5): the attempt has an owner from now on.
     Accepted {

@@ -9,7 +9,7 @@ use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{EngineId, Epoch, ExecutionId, RunId, SnapshotId, WorkerId};
 
-use super::cache::{CacheKey, CacheRecord};
+use super::cache::{CacheKey, CacheRecord, Comparison};
 use super::effect::JobQueue;
 use super::outcome::NotPassed;
 use super::rows::{RowsAnswer, RowsAsker};
@@ -110,6 +110,13 @@ pub enum Input {
         key: CacheKey,
         /// Its record, with every change that was decided so far.
         record: Option<Box<CacheRecord>>,
+    },
+    /// The answer to one of [`Decision::comparisons`](crate::Decision::comparisons) (P36).
+    Compared {
+        /// The question.
+        comparison: Box<Comparison>,
+        /// Why the snapshot cannot be updated, for people. `None` if it can.
+        obstacle: Option<String>,
     },
     /// The log that an attempt follows is closed, and all that could be read of it is copied.
     LogCopied {

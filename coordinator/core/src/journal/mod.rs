@@ -13,7 +13,7 @@ mod rows;
 mod time;
 
 pub use attempt::{CacheLook, End, JournaledBase, LogGap, RetryCause};
-pub use cache::{CacheChange, CacheKey, CacheRecord, ImageName, Origin, ResolvedImage, SharedResult};
+pub use cache::{CacheChange, CacheKey, CacheRecord, Comparison, ImageName, Origin, ResolvedImage, SharedResult};
 pub use effect::{Effect, JobQueue, SecretsWanted};
 pub use entry::Entry;
 pub(crate) use evaluation::input_bytes;

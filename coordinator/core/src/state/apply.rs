@@ -54,9 +54,13 @@ impl State {
             Entry::RebuildStarted { run, execution, rebuild } => self.rebuild_started(*run, *execution, *rebuild, at),
             Entry::Transferred { run, .. } => self.run(*run).map(drop),
             Entry::ImageResolved { run, name, found, row } => self.image_resolved(*run, name, found.as_ref(), *row),
-            Entry::Followed { run, execution, attempt, origin, log } => {
-                self.followed(*run, *execution, *attempt, Follows { origin: origin.clone(), log: log.clone() }, at)
-            }
+            Entry::Followed { run, execution, attempt, origin, log } => self.followed(
+                *run,
+                *execution,
+                *attempt,
+                Follows { origin: origin.clone(), log: log.clone(), sources: None },
+                at,
+            ),
             Entry::Reused { run, execution, attempt, shared } => self.reused(*run, *execution, *attempt, shared, at),
             Entry::Detached { run, execution, attempt } => self.detached(*run, *execution, *attempt),
             Entry::RowsPrepared { run, execution, data } => self.rows_prepared(*run, *execution, data),

@@ -2,7 +2,7 @@
 
 use longshore_protocol::event::{AttemptId, AttemptResult};
 use longshore_protocol::outcome::InfraCause;
-use longshore_protocol::{InfraStage, Outcome, WorkerId};
+use longshore_protocol::{BlobHash, InfraStage, Outcome, WorkerId};
 
 use crate::journal::{End, JobQueue, JournaledBase, LogGap, Millis, Origin};
 
@@ -90,4 +90,6 @@ impl AttemptState {
 pub(crate) struct Follows {
     pub(crate) origin: Origin,
     pub(crate) log: AttemptId,
+    /// Once it has the result: the hash of the sources that the snapshot was made with (P36).
+    pub(crate) sources: Option<BlobHash>,
 }

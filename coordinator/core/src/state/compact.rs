@@ -9,11 +9,12 @@ use longshore_pipeline::{
     Concurrency, Deferred, Parent, Pipeline, PlannedInput, PlannedStep, Retry, RowLimits, RunGroup, SnapshotRule,
     SourceDir, When,
 };
-use longshore_protocol::StepName;
 use longshore_protocol::cache::RecipeHash;
 use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::job::{Command, StepSpec};
+use longshore_protocol::{BlobHash, StepName};
 
+use super::recipes::CacheIdentity;
 use crate::journal::PlannedInstance;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -58,6 +59,9 @@ pub(crate) struct Common {
     /// With an empty command text: see [`CompactStep::whole_spec`].
     pub(crate) spec: StepSpec,
     pub(crate) sources: Vec<SourceDir>,
+    /// The hash of its ancestors' sources and its own. Set only if a snapshot with its cache key may have other sources, and
+    /// somebody uses its files (P36).
+    pub(crate) seen_sources: Option<BlobHash>,
     pub(crate) retry: Retry,
     pub(crate) has_cache_key: bool,
     pub(crate) cache_ttl_ms: Option<u64>,
@@ -91,11 +95,11 @@ impl Deref for CompactStep {
 }
 
 impl CompactPipeline {
-    /// `cached` has one recipe per step: see [`recipes`](super::recipes).
-    pub(crate) fn new(tenant: &str, pipeline: &Pipeline, cached: Vec<Option<Box<RecipeHash>>>) -> Self {
+    /// `cached` has one entry per step: see [`recipes`](super::recipes).
+    pub(crate) fn new(tenant: &str, pipeline: &Pipeline, cached: Vec<CacheIdentity>) -> Self {
         let mut steps: Vec<CompactStep> = Vec::with_capacity(pipeline.steps.len());
-        for (step, cached) in pipeline.steps.iter().zip(cached) {
-            let (text, common) = split(tenant, step);
+        for (step, CacheIdentity { recipe: cached, seen_sources }) in pipeline.steps.iter().zip(cached) {
+            let (text, common) = split(tenant, step, seen_sources);
             // The instances of a matrix stand together, or alternate with those of one other.
             let before = steps.iter().rev().take(2).find(|before| *before.common == common);
             let common = before.map_or_else(|| Arc::new(common), |before| Arc::clone(&before.common));
@@ -115,7 +119,7 @@ impl CompactPipeline {
     }
 }
 
-fn split(tenant: &str, step: &PlannedStep) -> (Text, Common) {
+fn split(tenant: &str, step: &PlannedStep, seen_sources: Option<BlobHash>) -> (Text, Common) {
     let PlannedStep { name: _, parent, needs: _, spec, sources, retry, cache_key, cache, .. } = step;
     let (text, rest) = match &spec.command {
         Command::Script { script, shell } => {
@@ -134,6 +138,7 @@ fn split(tenant: &str, step: &PlannedStep) -> (Text, Common) {
         image,
         spec: StepSpec { command: rest, ..spec.clone() },
         sources: sources.clone(),
+        seen_sources,
         retry: retry.clone(),
         has_cache_key: cache_key.is_some(),
         cache_ttl_ms: cache.as_ref().and_then(|cache| cache.ttl_ms),

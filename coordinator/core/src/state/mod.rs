@@ -17,6 +17,7 @@ mod row_outcomes;
 mod rows;
 mod sandboxes;
 mod shared;
+mod sources;
 mod steps;
 
 use std::collections::BTreeMap;

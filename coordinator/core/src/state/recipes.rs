@@ -1,12 +1,32 @@
 //! The recipes of a run's cached steps: their keys, without the image.
 
-use longshore_pipeline::{Pipeline, PlannedStep};
+use longshore_pipeline::{Pipeline, PlannedStep, SnapshotRule, SourceDir};
+use longshore_protocol::BlobHash;
 use longshore_protocol::cache::{Recipe, RecipeHash};
 
 use super::Graph;
+use super::evaluated::hash_of;
 
-/// Per step, in the pipeline's order: the hash of its recipe, or `None` if it is not cached.
-pub(super) fn of_steps(tenant: &str, pipeline: &Pipeline, graph: &Graph) -> Vec<Option<Box<RecipeHash>>> {
+/// What decides whether a step may take a cached result.
+#[derive(Default)]
+pub(crate) struct CacheIdentity {
+    /// The hash of its recipe, or `None` if it is not cached.
+    pub(super) recipe: Option<Box<RecipeHash>>,
+    /// See [`Common::seen_sources`](super::compact::Common::seen_sources).
+    pub(super) seen_sources: Option<BlobHash>,
+}
+
+/// What a step's children inherit for their own recipes.
+struct Inherited {
+    recipe: RecipeHash,
+    /// The hash of the sources of the step and its ancestors.
+    sources: BlobHash,
+    /// Whether the recipe leaves out the content of some of these.
+    omits_sources: bool,
+}
+
+/// Per step, in the pipeline's order.
+pub(super) fn of_steps(tenant: &str, pipeline: &Pipeline, graph: &Graph) -> Vec<CacheIdentity> {
     let steps = &pipeline.steps;
     // A recipe depends on the recipes of all ancestors. Most pipelines have no cache key, so compute only those.
     let mut wanted: Vec<bool> = steps.iter().map(PlannedStep::is_cached).collect();
@@ -15,14 +35,38 @@ pub(super) fn of_steps(tenant: &str, pipeline: &Pipeline, graph: &Graph) -> Vec<
             wanted[parent] |= wanted[step];
         }
     }
-    let mut recipes: Vec<Option<RecipeHash>> = Vec::with_capacity(steps.len());
+    let mut all: Vec<Option<Inherited>> = Vec::with_capacity(steps.len());
+    let mut identities = Vec::with_capacity(steps.len());
     for (index, step) in steps.iter().enumerate() {
         // A parent stands before its children.
-        let parent = graph.parent[index].and_then(|parent| recipes[parent].as_ref());
-        let recipe = wanted[index].then(|| recipe(tenant, step, parent));
-        recipes.push(recipe);
+        let parent = graph.parent[index].and_then(|parent| all[parent].as_ref());
+        let has_children = graph.children[index] > 0;
+        let own = wanted[index].then(|| inherit(tenant, step, parent, has_children));
+        let files_are_used = has_children || step.snapshot == SnapshotRule::Always;
+        let identity = own.as_ref().filter(|_| step.is_cached()).map(|own| CacheIdentity {
+            recipe: Some(Box::new(own.recipe.clone())),
+            seen_sources: (own.omits_sources && files_are_used).then(|| own.sources.clone()),
+        });
+        identities.push(identity.unwrap_or_default());
+        all.push(own);
     }
-    steps.iter().zip(recipes).map(|(step, recipe)| recipe.filter(|_| step.is_cached()).map(Box::new)).collect()
+    identities
+}
+
+/// P36: a cached step's key has the sources that it inherits. The exception is a step with its own `key` or `files` that
+/// prepares files for children, because those get an update.
+fn inherit(tenant: &str, step: &PlannedStep, parent: Option<&Inherited>, has_children: bool) -> Inherited {
+    let mut recipe = recipe(tenant, step, parent.map(|parent| &parent.recipe));
+    let mut omits_sources = step.is_cached_across_sources() && !step.sources.is_empty();
+    if let Some(parent) = parent.filter(|parent| parent.omits_sources) {
+        if !step.is_cached() || (step.is_cached_across_sources() && has_children) {
+            omits_sources = true;
+        } else {
+            recipe = recipe.with(&parent.sources);
+        }
+    }
+    let own: Vec<_> = step.sources.iter().map(SourceDir::content_hash).collect();
+    Inherited { recipe, sources: hash_of(&(parent.map(|parent| &parent.sources), own)), omits_sources }
 }
 
 fn recipe(tenant: &str, step: &PlannedStep, parent: Option<&RecipeHash>) -> RecipeHash {

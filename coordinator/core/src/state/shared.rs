@@ -35,6 +35,11 @@ impl Run {
             }
         };
         let last = self.steps[cached].attempts.last()?;
+        // P36: a rebuild keeps the ancestor's execution, but may give it other sources. What has changed since those is
+        // the right list for this step's descendants only if this step's snapshot was made on them.
+        if let Some(sources) = self.sources_of_result(cached).filter(|_| self.graph.children[self.node(step)] > 0) {
+            recipe = recipe.with(sources);
+        }
         if is_of_row(cached) {
             // Its execution does not follow from its name.
             let Origin { run, step, at_ms } = self.origin(self.id, cached, last);
@@ -73,8 +78,13 @@ impl Run {
         let recipe = planned.cached.as_deref()?;
         let any_age = planned.cache_ttl_ms.is_none() && !self.pipeline.no_cache;
         // A worker that finds files has no outputs and values to report.
-        (any_age && !self.pipeline.is_extended && self.resolved_image(step).is_none())
-            .then(|| SnapshotId::cached(recipe))
+        (any_age && !self.pipeline.is_extended && self.resolved_image(step).is_none()).then(|| {
+            match &planned.seen_sources {
+                // P36: without a record nothing says which sources a snapshot has, so its name must.
+                Some(sources) => SnapshotId::cached(&recipe.with(sources)),
+                None => SnapshotId::cached(recipe),
+            }
+        })
     }
 
     /// The name under which an attempt of a cached step commits its files, without the image.
@@ -133,7 +143,7 @@ impl State {
     ) -> Checked {
         let (run, step) = self.of(run, execution)?;
         let current = Self::current(run, step, attempt)?;
-        ensure(current.follows.is_some(), "the attempt follows no other")?;
+        current.follows.as_mut().ok_or("the attempt follows no other")?.sources.clone_from(&shared.sources);
         current.end = Some(End::Finished(shared.result.clone()));
         current.ended_at = Some(at);
         run.steps[step].stage = Stage::Ended;

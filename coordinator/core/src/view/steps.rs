@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use longshore_protocol::capabilities::Capability;
 use longshore_protocol::event::AttemptResult;
+use longshore_protocol::features::Outputs;
 use longshore_protocol::{Outcome, RunId, WorkerId};
 
 use super::{
@@ -149,7 +150,7 @@ pub(super) fn step_view(run: &Run, index: usize) -> StepView {
         awaits_approval: run.planned(index).approval.clone().filter(|_| run.is_asking(index)),
         failure_allowed: run.is_allowed_failure(index),
         cached: matches!(end, Some(End::Finished(AttemptResult { cached: true, .. }))),
-        outputs: run.outputs(index).cloned().map(Box::new),
+        outputs: run.outputs(index).and_then(shown_outputs),
         attempts: attempt_views(step),
         rebuilds: step.rebuilds.iter().map(|rebuild| rebuild_view(run, *rebuild)).collect(),
         rows: rows_view(run, index).map(Box::new),
@@ -229,4 +230,10 @@ fn attempt_view(number: u32, attempt: &AttemptState) -> AttemptView {
         origin: attempt.follows.as_ref().map(|follows| follows.origin.clone()),
         container_use: result.and_then(|result| result.container_use),
     }
+}
+
+/// The survey of a step's sources is only for the cache.
+fn shown_outputs(outputs: &Outputs) -> Option<Box<Outputs>> {
+    let shown = Outputs { survey: None, ..outputs.clone() };
+    (outputs.survey.is_none() || shown != Outputs::default()).then(|| Box::new(shown))
 }

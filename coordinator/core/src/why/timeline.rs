@@ -52,6 +52,7 @@ pub(super) struct CurrentAttempt<'a> {
     accepted_at: Option<Millis>,
     started_at: Option<Millis>,
     cache: Option<&'a CacheLook>,
+    not_updated: Option<&'a str>,
 }
 
 /// How often the step was retried, by whom.
@@ -228,8 +229,8 @@ impl<'a> Timeline<'a> {
                 self.add(at, About::Waits, format!("the row with the key {:?} had its turn{again}", opened.row.key));
             }
             Entry::Evaluated { execution, evaluation, .. } => self.evaluated(at, *execution, evaluation),
-            Entry::Dispatched { execution, attempt, queue, base, cache, .. } if *execution == own => {
-                self.dispatched(at, *attempt, queue, base, cache.as_ref());
+            Entry::Dispatched { execution, attempt, queue, base, cache, not_updated, .. } if *execution == own => {
+                self.dispatched(at, *attempt, queue, base, cache.as_ref(), not_updated.as_deref());
             }
             Entry::Accepted { execution, attempt, worker, .. } if *execution == own => {
                 self.accepted(at, *attempt, worker);
@@ -321,6 +322,7 @@ impl<'a> Timeline<'a> {
         queue: &'a JobQueue,
         base: &JournaledBase,
         cache: Option<&'a CacheLook>,
+        not_updated: Option<&'a str>,
     ) {
         self.backoff_until = None;
         self.attempt = Some(CurrentAttempt {
@@ -331,6 +333,7 @@ impl<'a> Timeline<'a> {
             accepted_at: None,
             started_at: None,
             cache,
+            not_updated,
         });
         let because = match (base, queue) {
             (JournaledBase::Parent { .. } | JournaledBase::Snapshot { .. }, JobQueue::Worker(_)) => {
@@ -361,10 +364,13 @@ impl<'a> Timeline<'a> {
         if let (End::Finished(_), Some(current), Some(_)) = (end, &current, started_at)
             && self.step.is_cached()
         {
-            let text = match (&self.step.cache_key, current.cache) {
+            let text = match (&self.step.cache_key, current.not_updated) {
                 _ if self.no_cache => "it ran because the run was submitted with --no-cache".to_owned(),
-                (Some(key), look) => cache::missed(key, look, owner, self.pool()),
-                (None, _) => cache::no_result(self.step),
+                (_, Some(reason)) => {
+                    format!("the cached result could not be updated to the sources of this run: {reason}")
+                }
+                (Some(key), None) => cache::missed(key, current.cache, owner, self.pool()),
+                (None, None) => cache::no_result(self.step),
             };
             self.add_of(attempt, at, About::Cache, text);
         }

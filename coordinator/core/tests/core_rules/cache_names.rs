@@ -26,7 +26,7 @@ fn with_command(command: &str, step: PlannedStep) -> PlannedStep {
 fn with_source(content: &[u8], step: PlannedStep) -> PlannedStep {
     let blob = Some((BlobHash::of(content), 1));
     PlannedStep {
-        sources: vec![SourceDir { path: "s".to_owned(), target: "/s".to_owned(), blob, content: None }],
+        sources: vec![SourceDir { path: "s".to_owned(), target: "/s".to_owned(), blob, ..SourceDir::default() }],
         ..step
     }
 }

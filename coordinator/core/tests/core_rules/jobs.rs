@@ -13,8 +13,12 @@ fn a_job_names_the_packed_sources_of_its_step() {
     let mut core = TestCore::new();
     core.join("a", "e", 1);
     let blob = BlobHash::of(b"tar");
-    let source =
-        SourceDir { path: "src".to_owned(), target: "/src".to_owned(), blob: Some((blob.clone(), 3)), content: None };
+    let source = SourceDir {
+        path: "src".to_owned(),
+        target: "/src".to_owned(),
+        blob: Some((blob.clone(), 3)),
+        ..SourceDir::default()
+    };
     let (_, submitted) = core.submit(vec![PlannedStep { sources: vec![source], ..step("s") }]);
     let source = &submitted.first_job().spec.sources[0];
     assert_eq!((&source.blob, source.bytes, source.target.as_str()), (&blob, 3, "/src"));

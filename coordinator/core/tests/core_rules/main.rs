@@ -35,6 +35,7 @@ mod parked_containers;
 mod placement;
 mod rebuilds;
 mod snapshots;
+mod source_updates;
 mod transfers;
 
 // Steps that use the results of others.

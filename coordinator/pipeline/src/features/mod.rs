@@ -34,12 +34,16 @@ pub(crate) fn check(features: &Features) -> Check {
         own_size: _,
         row,
         sandbox: _,
+        tracked_sources,
     } = features;
     if !inputs.is_empty() {
         return Err("`spec.extras.inputs` must be empty: the coordinator fills it from `inputs`".to_owned());
     }
     if !unmounted.is_empty() {
         return Err("`spec.extras.unmounted` must be empty: the coordinator fills it".to_owned());
+    }
+    if tracked_sources.is_some() {
+        return Err("`spec.extras.tracked_sources` must be empty: the coordinator fills it".to_owned());
     }
     if row.is_some() {
         return Err("`spec.extras.row` must be empty: the coordinator fills it from `for_each`".to_owned());

@@ -265,6 +265,8 @@ pub(crate) struct RawCacheRule {
     pub(crate) key: Option<String>,
     /// Patterns of files whose content counts instead of that of the step's sources, relative to the pipeline file.
     pub(crate) files: Option<Vec<String>>,
+    /// Whether the step gets only `files` of its sources. The steps that continue with its files get the rest.
+    pub(crate) only_files: Option<bool>,
     /// How old a result may be; no limit by default.
     pub(crate) ttl: Option<DurationText>,
 }

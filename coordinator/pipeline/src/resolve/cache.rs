@@ -1,9 +1,12 @@
 //! Resolves a step's `cache`.
 
+use std::collections::HashMap;
+use std::path::Path;
+
 use super::resolver::Resolver;
 use crate::file::keys::{RawCache, RawStep};
 use crate::matrix::Values;
-use crate::model::CacheRule;
+use crate::model::{CacheRule, Parent, PlannedStep, SourceDir};
 use crate::reader::Reader as _;
 use crate::syntax::tree::Node;
 use crate::{limits, units};
@@ -30,9 +33,35 @@ impl Resolver<'_> {
         if raw.files.is_some() {
             self.check(limits::cache_patterns(files.len()), place("files"))?;
         }
-        let (key, rule) =
-            (key?, CacheRule { ttl_ms: ttl_ms?, files: files.into_iter().collect::<Option<_>>()?, files_hash: None });
+        let only_files = raw.only_files.unwrap_or_default();
+        if only_files && raw.files.is_none() {
+            return self.check(Err("`only_files` needs `files`".to_owned()), place("only_files"));
+        }
+        let key = key?;
+        let files = files.into_iter().collect::<Option<_>>()?;
+        let rule = CacheRule { ttl_ms: ttl_ms?, files, files_hash: None, only_files };
         let is_only_key = key.is_some() && rule == CacheRule::default();
         Some((key, (!is_only_key).then_some(rule)))
+    }
+}
+
+/// Gives the children of each step with `only_files` that step's sources, before their own. `steps` are in topological order.
+pub(crate) fn pass_on_withheld_sources(steps: &mut [PlannedStep]) {
+    let mut withheld: HashMap<_, Vec<SourceDir>> = HashMap::new();
+    for step in steps {
+        if let Parent::Step(parent) = &step.parent
+            && let Some(of_parent) = withheld.get(parent)
+        {
+            let is_repeated = |source: &SourceDir| {
+                step.sources
+                    .iter()
+                    .any(|own| own.path == source.path && Path::new(&own.target) == Path::new(&source.target))
+            };
+            step.sources =
+                of_parent.iter().filter(|source| !is_repeated(source)).chain(&step.sources).cloned().collect();
+        }
+        if step.only_files().is_some() {
+            withheld.insert(step.name.clone(), step.sources.clone());
+        }
     }
 }

@@ -7,7 +7,7 @@
 //! 4. [`step`] resolves each instance with a [`resolver`]: [`images`], [`spec`] (what runs), [`features`],
 //!    [`results`] of other steps and its [`condition`], [`waiting`] (and retries), [`cache`], [`rows`].
 
-mod cache;
+pub(crate) mod cache;
 mod cases;
 mod condition;
 mod deferrable;

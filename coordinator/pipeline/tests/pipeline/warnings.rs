@@ -20,25 +20,6 @@ fn only_a_value_in_a_script_gets_a_warning() {
 }
 
 #[test]
-fn a_child_that_would_get_the_sources_of_an_earlier_run_is_told_what_to_write() {
-    let of = |cache: &str, child: &str| {
-        let parent = format!("sources: [{{path: ./app, target: /src}}], cache: {cache}");
-        warnings(&parent, &format!("from: a, run: x, matrix: {{n: [1, 2]}}, {child}"))
-    };
-    for cache in ["{files: [app/deps.lock]}", "{key: deps-1}"] {
-        let [warning] = &of(cache, "")[..] else { panic!("{cache}") };
-        assert!(warning.starts_with("step `b`: `a` is cached by"), "{warning}");
-        let (_, to_write) = warning.trim_end_matches('`').rsplit_once('`').unwrap();
-        assert_eq!(to_write, "sources: [{path: ./app, target: /src}]");
-        assert_eq!(of(cache, to_write), [""; 0]);
-        assert_eq!(of(cache, "sources: [{path: tests, target: /tests}]").len(), 1);
-    }
-    for cache in ["true", "{ttl: 1d}", "{files: [app]}", "{files: ['**']}"] {
-        assert_eq!(of(cache, ""), [""; 0], "{cache}");
-    }
-}
-
-#[test]
 fn a_child_that_leaves_its_parents_pool_must_say_so() {
     let [warning] = &warnings("pool: arm", "from: a, run: x")[..] else { panic!() };
     assert!(warning.contains("it runs in pool default") && warning.contains("write `pool: arm`"), "{warning}");

@@ -32,6 +32,7 @@ use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, wire};
 use tokio::time::Instant;
 
 use super::Shared;
+use super::comparisons::Comparisons;
 use super::inputs::Arrival;
 use super::job_queues::broker_queue;
 use super::lease_clock::ReturnedTicks;
@@ -68,6 +69,7 @@ pub(super) struct Writer {
     open_steps: OpenSteps,
     rows: OpenRows,
     row_reader: RowReader,
+    comparisons: Comparisons,
     /// Of the steps of open rows: how their last log ends.
     last_lines: BTreeMap<ExecutionId, Option<String>>,
     pool_gauges: PoolGauges,
@@ -97,6 +99,7 @@ impl Writer {
             open_steps,
             rows,
             row_reader: RowReader::default(),
+            comparisons: Comparisons::new(),
             last_lines: BTreeMap::new(),
             pool_gauges: PoolGauges::default(),
             usage,
@@ -173,7 +176,7 @@ impl Writer {
 
     /// Passes an input to the core and collects what it decides.
     fn apply(&mut self, input: &Input, changes: &mut Changes) {
-        let Decision { entries, effects, secrets, rows_wanted, cache, runs, touched, fenced, repeats } =
+        let Decision { entries, effects, secrets, rows_wanted, comparisons, cache, runs, touched, fenced, repeats } =
             self.core.apply(input, self.now);
         for kind in fenced {
             count_fenced(kind.word());
@@ -187,6 +190,9 @@ impl Writer {
         let mut claimed = Vec::new();
         for entry in entries {
             claimed.extend(self.append(entry, changes));
+        }
+        for comparison in comparisons {
+            self.comparisons.start(comparison, self.shared.blobs.clone(), &self.tasks);
         }
         changes.cache.extend(cache);
         changes.secrets.extend(secrets);

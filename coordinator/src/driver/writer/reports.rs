@@ -26,6 +26,9 @@ impl Writer {
                 }
             }
             TaskResult::Copied(piece) => self.copied(piece, changes),
+            TaskResult::Compared { comparison, obstacle } => {
+                self.apply(&Input::Compared { comparison, obstacle }, changes);
+            }
             TaskResult::Rows { by, answer } => self.apply(&Input::Rows { by, answer }, changes),
             TaskResult::Sealed { claim, chunks } => self.sealed(&claim, chunks, changes),
             TaskResult::Documents { changes: documents, reply } => {

@@ -9,7 +9,7 @@ use bollard::query_parameters::{ContainerArchiveInfoOptionsBuilder, DownloadFrom
 use bytes::{Buf as _, Bytes};
 use futures_util::stream::{BoxStream, StreamExt as _};
 use longshore_engine::{ContainerName, EngineError};
-use longshore_supervisor::extraction::{Extract, Extracted, PackError, Packer, Pattern};
+use longshore_supervisor::extraction::{Extract, Extracted, FileInfo, PackError, Packer, Pattern};
 use longshore_supervisor::injection::Kind;
 use tar::EntryType;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
@@ -37,10 +37,10 @@ pub(crate) async fn extract(
     let _guard = abandoned.clone().drop_guard();
     let source = Source { api: api.clone(), container: container.clone(), runtime: Handle::current(), abandoned };
     let (chunks, mut packed) = mpsc::channel(CHUNKS_MAX);
-    let Extract { patterns, bytes_max, .. } = request.clone();
+    let request = request.clone();
     let packing = tokio::task::spawn_blocking(move || {
         let out = BufWriter::with_capacity(CHUNK_BYTES, Outgoing(chunks));
-        Packer::pack_all(out, &patterns, bytes_max, |packer, pattern| {
+        Packer::pack_all(out, &request, |packer, pattern| {
             source.pack(packer, pattern, &pattern.path_in(workdir.as_deref()))
         })
     });
@@ -81,19 +81,13 @@ impl Source {
                 }
                 _ => continue,
             };
-            packer.add(&pattern.base().join(below), &kind, entry.header().mode()?, entry.size(), &mut entry)?;
+            packer.add(&pattern.base().join(below), &kind, info_of(&entry)?, &mut entry)?;
         }
         // The file's other name may not be among the outputs.
         for below in hard_links {
             if let Some(entry) = self.download(&base.join(&below)).entries()?.next() {
                 let mut entry = entry?;
-                packer.add(
-                    &pattern.base().join(below),
-                    &Kind::File,
-                    entry.header().mode()?,
-                    entry.size(),
-                    &mut entry,
-                )?;
+                packer.add(&pattern.base().join(below), &Kind::File, info_of(&entry)?, &mut entry)?;
             }
         }
         Ok(())
@@ -124,6 +118,12 @@ impl Source {
         let chunks = chunks.map(|chunk| chunk.map_err(|error| self.api.error("extract", error))).boxed();
         tar::Archive::new(Incoming { source: self, chunks, current: Bytes::new() })
     }
+}
+
+fn info_of(entry: &tar::Entry<'_, impl Read>) -> io::Result<FileInfo> {
+    let header = entry.header();
+    let [mtime, uid, gid] = [header.mtime(), header.uid(), header.gid()].map(Result::unwrap_or_default);
+    Ok(FileInfo { mode: header.mode()?, size: entry.size(), mtime, uid, gid })
 }
 
 struct Incoming<'a> {

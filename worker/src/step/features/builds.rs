@@ -115,7 +115,7 @@ pub(crate) async fn run<E: Engine>(
     let Some((blob, bytes)) = build.blob.clone() else {
         return Err(EngineError::BuildFailed { reason: format!("the directory `{}` was not uploaded", build.path) });
     };
-    let source = &Source { blob, bytes, target: String::new() };
+    let source = &Source::whole((blob, bytes), "");
     let mut parents = BTreeMap::new();
     for parent in &build.from {
         let Present { reference, image, .. } = find(context, tenant, parent).await?;

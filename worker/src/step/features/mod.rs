@@ -1,5 +1,5 @@
 //! What a step has beside its command: one module for each feature. They join its way at the points below, and nowhere
-//! else but where it needs an image ([`builds`]) or its files ([`inputs`]), and while its command runs ([`network`], [`limits`],
+//! else but where it needs an image ([`builds`]) or its files ([`sources`], [`inputs`]), and while its command runs ([`network`], [`limits`],
 //! [`sandboxes`]).
 //!
 //! The rare ones are boxed, so that they do not make the future of every step large.
@@ -16,6 +16,7 @@ pub(crate) mod rows;
 pub(super) mod sandboxes;
 mod secrets;
 mod services;
+pub(crate) mod sources;
 mod sudo;
 mod summary;
 pub(crate) mod support;
@@ -103,6 +104,9 @@ pub(super) async fn after_command<E: Engine>(
         Box::pin(reports::upload(context, task, &end)).await;
     }
     summary::upload(context, task, &end).await;
+    if !is_collected {
+        sources::survey::upload(context, task, &end).await;
+    }
     if hands_out {
         end = Box::pin(values::wait_for_room(context, task, end)).await;
     }

@@ -140,7 +140,12 @@ async fn pack<E: Engine>(
 ) -> Result<Option<(Archive, u64)>, EngineError> {
     let (patterns, bytes_max) = (&task.job.spec.features.outputs, context.config.outputs_bytes_max);
     if !patterns.is_empty() {
-        let request = Extract { workdir: task.job.spec.workdir.clone(), patterns: patterns.clone(), bytes_max };
+        let request = Extract {
+            workdir: task.job.spec.workdir.clone(),
+            patterns: patterns.clone(),
+            bytes_max,
+            ..Extract::default()
+        };
         match context.retrying("extract", || extract(context, task, logs, &request)).await? {
             (Extracted::Packed { files, missing }, archive) => {
                 let problem = |pattern| Problem::Own(format!("the output `{pattern}` does not exist"));

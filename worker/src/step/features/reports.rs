@@ -38,7 +38,7 @@ async fn store<E: Engine>(
     notes: &mut Vec<String>,
 ) -> Result<Option<TestReport>, String> {
     let (workdir, patterns) = (task.job.spec.workdir.clone(), task.job.spec.features.junit.clone());
-    let request = Extract { workdir, patterns, bytes_max: REPORTS_BYTES_MAX };
+    let request = Extract { workdir, patterns, bytes_max: REPORTS_BYTES_MAX, ..Extract::default() };
     let extracted = context.retrying("extract", || outputs::extract(context, task, &[], &request)).await;
     let (extracted, archive) = extracted.map_err(|error| error.to_string())?;
     match extracted {

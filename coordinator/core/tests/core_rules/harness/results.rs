@@ -13,6 +13,7 @@ use super::{ReadDecision, TestCore, image, worker_id};
 pub(crate) fn outputs(content: &str, values: &[(&str, &str)]) -> Outputs {
     Outputs {
         tests: None,
+        survey: None,
         summary: None,
         files: Some(OutputFiles { blob: BlobHash::of(content.as_bytes()), bytes: 1024, files: 1 }),
         values: values.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect(),

@@ -86,6 +86,7 @@ impl TestCore {
             let more = self.input(&Input::LookedUp { record: self.records.get(&key).cloned().map(Box::new), key });
             decision.entries.extend(more.entries);
             decision.effects.extend(more.effects);
+            decision.comparisons.extend(more.comparisons);
         }
         for wanted in std::mem::take(&mut decision.rows_wanted) {
             let answer = self.rows.answer(wanted.by.run, &wanted.question);

@@ -336,7 +336,7 @@ async fn an_older_supervisor_is_not_asked_for_what_it_would_ignore() {
     let (rig, _supervisor) = Rig::opened().await;
     let run = StartCommand { values: true, ..Default::default() };
     let started = rig.link.call(|answer| Request::Start(Box::new(run), answer)).await.map(drop);
-    let extract = Extract { workdir: None, patterns: Vec::new(), bytes_max: 0 };
+    let extract = Extract { workdir: None, patterns: Vec::new(), bytes_max: 0, ..Extract::default() };
     for refused in [started, rig.link.call(|answer| Request::Extract(extract, answer)).await] {
         assert!(refused.unwrap_err().to_string().contains("of a version without"));
     }

@@ -11,7 +11,8 @@ use crate::contract::bench::{Bench, create, read};
 /// The answer, and each entry of the tar as `name=content`, `name/` or `name->target`, sorted.
 pub async fn extract<E: Engine>(engine: &E, container: &ContainerName, patterns: &[&str]) -> (Extracted, Vec<String>) {
     let patterns = patterns.iter().map(ToString::to_string).collect();
-    let (request, mut tar) = (Extract { workdir: Some("/w".to_owned()), patterns, bytes_max: 1 << 20 }, Vec::new());
+    let (request, mut tar) =
+        (Extract { workdir: Some("/w".to_owned()), patterns, bytes_max: 1 << 20, ..Extract::default() }, Vec::new());
     let extracted = engine.extract(container, &request, &mut tar).await.unwrap();
     let mut entries = Vec::new();
     for entry in tar::Archive::new(&tar[..]).entries().unwrap() {
@@ -46,8 +47,10 @@ pub async fn the_selected_files_of_a_failed_command_are_extracted<E: Engine>(ben
 pub async fn too_many_bytes_are_refused_with_a_name<E: Engine>(bench: Bench<E>) {
     let spec = bench.spec("head -c 3000000 /dev/zero > /big");
     bench.run(&spec).await;
-    let (mut request, mut tar) =
-        (Extract { workdir: None, patterns: vec!["big".into()], bytes_max: 2_000_000 }, Vec::new());
+    let (mut request, mut tar) = (
+        Extract { workdir: None, patterns: vec!["big".into()], bytes_max: 2_000_000, ..Extract::default() },
+        Vec::new(),
+    );
     let extracted = bench.engine.extract(&spec.name, &request, &mut tar).await.unwrap();
     assert_eq!(extracted, Extracted::TooLarge("big".to_owned()));
 

@@ -1,0 +1,85 @@
+//! Which cached snapshots of a run were made with other sources, and what jobs must say about that (P36).
+
+use longshore_pipeline::SourceDir;
+use longshore_protocol::capabilities::{Capabilities, Capability};
+use longshore_protocol::features::{EarlierUpdate, TrackedSources};
+use longshore_protocol::job::Source;
+use longshore_protocol::sources::targets_overlap;
+use longshore_protocol::{Blob, BlobHash};
+
+use super::{Run, is_of_row};
+
+impl Run {
+    /// What a step's job says about the sources in cached snapshots, if anything.
+    pub(crate) fn tracked_sources(&self, step: usize) -> Option<Box<TrackedSources>> {
+        let update = self.pending_update(step).cloned();
+        let overwritten: Vec<_> = self.overwritten_updates(step).collect();
+        let survey = self.planned(step).seen_sources.is_some() && self.can_compare_sources(step);
+        if update.is_none() && overwritten.is_empty() && !survey {
+            return None;
+        }
+        let parent = self.parent(step);
+        let has_siblings = parent.is_some_and(|parent| {
+            let is_instance = self.graph.placeholder.contains_key(&step);
+            !is_of_row(parent) && (is_of_row(step) || is_instance || self.graph.children[parent] > 1)
+        });
+        let inherited = parent.map(|parent| self.sources_seen_by(parent)).unwrap_or_default();
+        Some(Box::new(TrackedSources { inherited, update, has_siblings, overwritten, survey }))
+    }
+
+    /// P28: what a worker must be able to do for a step. One that does not survey only causes a later miss.
+    pub(crate) fn capabilities_for(&self, step: usize) -> Capabilities {
+        let updates = self.pending_update(step).is_some() || self.overwritten_updates(step).next().is_some();
+        self.pipeline.needs.with_if(updates, Capability::SourceUpdates)
+    }
+
+    /// The sources of a step's ancestors and its own, in the order in which they are copied.
+    pub(crate) fn sources_seen_by(&self, step: usize) -> Vec<Source> {
+        let mut sources: Vec<_> = self.sources_newest_first(step).filter_map(SourceDir::packed).collect();
+        sources.reverse();
+        sources
+    }
+
+    /// Whether all sources that a step sees have manifests. Older clients upload none.
+    pub(crate) fn can_compare_sources(&self, step: usize) -> bool {
+        self.sources_newest_first(step).all(|source| source.manifest.is_some())
+    }
+
+    /// The hash of the sources with which a step's result was made, if its cache key does not determine them.
+    pub(super) fn sources_of_result(&self, step: usize) -> Option<&BlobHash> {
+        let own = self.planned(step).seen_sources.as_ref()?;
+        self.steps[step].attempts.last()?.follows.as_ref().map_or(Some(own), |follows| follows.sources.as_ref())
+    }
+
+    /// The survey of the snapshot that a step starts from, if that needs an update. A rebuild has this run's sources.
+    fn pending_update(&self, step: usize) -> Option<&Blob> {
+        let parent = self.parent(step)?;
+        let state = &self.steps[parent];
+        let is_rebuilt = state.files.as_ref().is_some_and(|files| files.execution != state.execution);
+        self.outdated_survey(parent).filter(|_| !is_rebuilt)
+    }
+
+    fn overwritten_updates(&self, step: usize) -> impl Iterator<Item = EarlierUpdate> {
+        let own = &self.planned(step).sources;
+        let first = self.parent(step).filter(|_| !own.is_empty());
+        std::iter::successors(first, |step| self.parent(*step)).filter_map(move |ancestor| {
+            let survey = self.outdated_survey(ancestor)?;
+            let seen = || self.sources_newest_first(ancestor);
+            let overlaps = seen().any(|seen| own.iter().any(|own| targets_overlap(&own.target, &seen.target)));
+            overlaps.then(|| EarlierUpdate { survey: survey.clone(), sources: seen().count() })
+        })
+    }
+
+    /// The survey in a step's result, if that result is a hit with other sources.
+    fn outdated_survey(&self, step: usize) -> Option<&Blob> {
+        if self.sources_of_result(step)? == self.planned(step).seen_sources.as_ref()? {
+            return None;
+        }
+        self.steps[step].attempts.last()?.result()?.outputs.as_ref()?.survey.as_ref()
+    }
+
+    fn sources_newest_first(&self, step: usize) -> impl Iterator<Item = &SourceDir> {
+        let lineage = std::iter::successors(Some(step), |step| self.parent(*step));
+        lineage.flat_map(|step| self.planned(step).sources.iter().rev())
+    }
+}

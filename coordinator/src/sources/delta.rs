@@ -1,0 +1,159 @@
+//! Packs what has changed in a directory since its [`Index`] was written.
+//!
+//! The base and its deltas give exactly the entries of a whole pack, with their modes and modification times. So a file that
+//! was only touched is packed again.
+
+use std::collections::{HashMap, HashSet};
+use std::fs::Metadata;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use longshore_protocol::process::wall_ms;
+use longshore_protocol::sources::{Entry, Kind, Manifest, Name};
+use walkdir::DirEntry;
+
+use super::directory::Directory;
+use super::error::SourceError;
+use super::index::{FileStatus, Index, Layer};
+use super::pack::{self, Packed};
+use super::{TAR_HEADER_BYTES, in_scratch};
+
+/// Deltas may add up to this fraction of their base. Every step unpacks them, so beyond it a new base is cheaper.
+const BASE_SHARE: u64 = 10;
+
+/// Some file systems count time in steps of two seconds. A younger file can change again and keep its status.
+const SETTLED_SECONDS: u64 = 2;
+
+/// Collects the statuses of files for the next index. Note a file before it is read.
+pub(super) struct Statuses {
+    settled_before: i64,
+    pub(super) by_name: HashMap<Name, FileStatus>,
+}
+
+impl Statuses {
+    pub(super) fn new() -> Self {
+        let settled_before = (wall_ms() / 1000).saturating_sub(SETTLED_SECONDS).cast_signed();
+        Self { settled_before, by_name: HashMap::new() }
+    }
+
+    pub(super) fn note(&mut self, name: &Path, metadata: &Metadata) {
+        if metadata.is_file() && metadata.ctime() < self.settled_before {
+            self.by_name.insert(name.as_os_str().as_bytes().to_vec(), FileStatus::of(metadata));
+        }
+    }
+}
+
+/// Returns the new index, and the tar of its last layer; that has no entries if nothing has changed. `None`: the directory
+/// needs a new base.
+pub(super) fn pack(
+    base: &Directory,
+    dir: &Path,
+    mut index: Index,
+    deltas_max: usize,
+) -> Result<Option<(Index, Packed)>, SourceError> {
+    let last = index.manifest();
+    // First on top of all layers. If that makes too many or too large deltas, one delta replaces them all.
+    let mut choices = vec![index.layers.len(), 1];
+    choices.dedup();
+    for kept in choices {
+        let layers = &index.layers[..kept];
+        let spent: u64 = layers[1..].iter().map(|layer| layer.tar.1).sum();
+        let mut scan = Scan {
+            base,
+            index: &index,
+            last: &last,
+            below: if kept == 1 { &layers[0].manifest } else { &last },
+            unchanged: HashSet::new(),
+            statuses: Statuses::new(),
+            room: Some((layers[0].tar.1 / BASE_SHARE).saturating_sub(spent)),
+        };
+        let packed = pack::pack_some(base, dir, &mut |name, entry| scan.must_pack(name, entry))?;
+        let manifest = scan.with_removals(packed.manifest().map_err(|error| in_scratch(base, error))?);
+        let has_changes = manifest.0.iter().any(|(name, entry)| scan.below.0.get(name) != Some(entry));
+        let deltas = kept - 1 + usize::from(has_changes);
+        if scan.room.is_some() && deltas <= deltas_max && !changes_a_type(&manifest, layers) {
+            index.statuses = scan.statuses.by_name;
+            index.layers.truncate(kept);
+            index.layers.extend(has_changes.then(|| Layer { tar: packed.blob(), manifest }));
+            return Ok(Some((index, packed)));
+        }
+    }
+    Ok(None)
+}
+
+/// A directory that is unpacked over a link follows the link, so such a change cannot be applied on top of the base.
+fn changes_a_type(delta: &Manifest, layers: &[Layer]) -> bool {
+    delta.0.iter().filter(|(_, new)| new.kind != Kind::Removed).any(|(name, new)| {
+        let mut earlier = layers.iter().filter_map(|layer| layer.manifest.0.get(name));
+        earlier.any(|old| old.kind != Kind::Removed && old.kind != new.kind)
+    })
+}
+
+/// One walk over the directory.
+struct Scan<'a> {
+    base: &'a Directory,
+    index: &'a Index,
+    /// What all layers of the index add up to.
+    last: &'a Manifest,
+    /// What the delta is applied to.
+    below: &'a Manifest,
+    unchanged: HashSet<&'a [u8]>,
+    statuses: Statuses,
+    /// How many more bytes may change. `None` once too many have: the rest of the walk then reads nothing.
+    room: Option<u64>,
+}
+
+impl Scan<'_> {
+    /// An entry that cannot be compared is packed, and the packer reports what is wrong with it.
+    fn must_pack(&mut self, name: &Path, entry: &DirEntry) -> bool {
+        if self.room.is_none() {
+            return false;
+        }
+        let Ok(metadata) = entry.metadata() else { return true };
+        self.statuses.note(name, &metadata);
+        if let Some((name, old)) = self.below.0.get_key_value(name.as_os_str().as_bytes())
+            && self.is_unchanged(name, old, entry.path(), &metadata)
+        {
+            self.unchanged.insert(name);
+            return false;
+        }
+        self.spend(if metadata.is_file() { metadata.len() } else { 0 });
+        self.room.is_some()
+    }
+
+    fn is_unchanged(&self, name: &[u8], old: &Entry, path: &Path, now: &Metadata) -> bool {
+        if old.mode != now.mode() & 0o7777 || old.mtime != u64::try_from(now.mtime()).unwrap_or(0) {
+            return false;
+        }
+        match old.kind {
+            Kind::File => now.is_file() && old.size == now.len() && self.hash_of(name, path, now) == Some(old.hash),
+            Kind::Directory => now.is_dir(),
+            Kind::Link => path.read_link().is_ok_and(|target| blake3::hash(target.as_os_str().as_bytes()) == old.hash),
+            Kind::Removed => false,
+        }
+    }
+
+    fn hash_of(&self, name: &[u8], path: &Path, metadata: &Metadata) -> Option<blake3::Hash> {
+        if self.index.statuses.get(name) == Some(&FileStatus::of(metadata)) {
+            return self.last.0.get(name).map(|entry| entry.hash);
+        }
+        self.base.spend(metadata.len()).ok()?;
+        Some(blake3::Hasher::new().update_reader(pack::open(path).ok()?).ok()?.finalize())
+    }
+
+    /// Adds the names that the walk has neither packed nor found unchanged.
+    fn with_removals(&mut self, mut packed: Manifest) -> Manifest {
+        for (name, old) in &self.below.0 {
+            if !self.unchanged.contains(&name[..]) && !packed.0.contains_key(name) {
+                packed.0.insert(name.clone(), Entry::REMOVED);
+                self.spend(old.size);
+            }
+        }
+        packed
+    }
+
+    fn spend(&mut self, bytes: u64) {
+        self.room = self.room.and_then(|room| room.checked_sub(bytes.saturating_add(TAR_HEADER_BYTES)));
+    }
+}

@@ -1,0 +1,127 @@
+//! What the last pack of a directory had, so that the next one reads and stores only what has changed.
+//!
+//! An index is a cache. If it is missing, damaged or cannot be written, the directory is packed whole.
+
+use std::collections::HashMap;
+use std::fs::{self, DirBuilder, Metadata};
+use std::io::{self, Write as _};
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::path::{Path, PathBuf};
+
+use longshore_protocol::Blob;
+use longshore_protocol::sources::{Decoder, Manifest, Name, encode_bytes};
+
+/// The first part of the checksum's input, so that another version's file counts as damaged.
+const FORMAT: &str = "longshore source index 1";
+
+/// More than one person's projects, or one repository's source directories. The least recently written ones go.
+const FILES_MAX: usize = 128;
+
+/// A directory of indexes, for the packs that went to one blob store and tenant.
+#[derive(Clone, Debug)]
+pub struct Indexes {
+    dir: PathBuf,
+    destination: String,
+}
+
+/// The packs that add up to a directory.
+#[derive(Debug)]
+pub(super) struct Index {
+    /// INVARIANT: a whole pack, then its deltas, oldest first.
+    pub(super) layers: Vec<Layer>,
+    /// A file that still has this status has the content that the layers give it.
+    pub(super) statuses: HashMap<Name, FileStatus>,
+}
+
+#[derive(Debug)]
+pub(super) struct Layer {
+    pub(super) tar: Blob,
+    pub(super) manifest: Manifest,
+}
+
+/// Inode, size, and the times of modification and of change. A program can set the first time back, but not the second.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct FileStatus([u64; 4]);
+
+impl FileStatus {
+    pub(super) fn of(file: &Metadata) -> Self {
+        let nanoseconds = |seconds: i64, rest| seconds.wrapping_mul(1_000_000_000).wrapping_add(rest).cast_unsigned();
+        let modified = nanoseconds(file.mtime(), file.mtime_nsec());
+        Self([file.ino(), file.len(), modified, nanoseconds(file.ctime(), file.ctime_nsec())])
+    }
+}
+
+impl Indexes {
+    /// `dir` is created when the first index is written. `destination` is any name for where the packs are uploaded.
+    pub fn new(dir: PathBuf, destination: &str) -> Self {
+        Self { dir, destination: destination.to_owned() }
+    }
+
+    pub(super) fn read(&self, source: &Path) -> Option<Index> {
+        let bytes = fs::read(self.file_of(source)).ok()?;
+        let (content, checksum) = bytes.split_last_chunk()?;
+        (blake3::derive_key(FORMAT, content) == *checksum).then(|| Index::decode(content))?
+    }
+
+    /// Replaces the file in one step, so that two commands may pack the same directory at once.
+    pub(super) fn write(&self, source: &Path, index: &Index) -> io::Result<()> {
+        DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)?;
+        let content = index.encode();
+        let mut draft = tempfile::NamedTempFile::new_in(&self.dir)?;
+        draft.write_all(&content)?;
+        draft.write_all(&blake3::derive_key(FORMAT, &content))?;
+        draft.persist(self.file_of(source))?;
+
+        let with_time = |file: fs::DirEntry| Some((file.metadata().ok()?.modified().ok()?, file.path()));
+        let mut files: Vec<_> = fs::read_dir(&self.dir)?.flatten().filter_map(with_time).collect();
+        files.sort_unstable();
+        files.iter().rev().skip(FILES_MAX).try_for_each(|(_, path)| fs::remove_file(path))
+    }
+
+    fn file_of(&self, source: &Path) -> PathBuf {
+        let name = [self.destination.as_bytes(), source.as_os_str().as_bytes()].join(&0);
+        self.dir.join(blake3::hash(&name).to_string())
+    }
+}
+
+impl Index {
+    /// The directory as it was last packed.
+    pub(super) fn manifest(&self) -> Manifest {
+        let mut manifest = self.layers[0].manifest.clone();
+        for delta in &self.layers[1..] {
+            manifest.apply(&delta.manifest);
+        }
+        manifest
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let mut out = (self.layers.len() as u64).to_le_bytes().to_vec();
+        for Layer { tar: (hash, bytes), manifest } in &self.layers {
+            encode_bytes(hash.as_str().as_bytes(), &mut out);
+            out.extend(bytes.to_le_bytes());
+            encode_bytes(&manifest.encode(), &mut out);
+        }
+        for (name, FileStatus(numbers)) in &self.statuses {
+            encode_bytes(name, &mut out);
+            out.extend_from_slice(numbers.map(u64::to_le_bytes).as_flattened());
+        }
+        out
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let mut decoder = Decoder(bytes);
+        let mut layers = Vec::new();
+        for _ in 0..decoder.number().filter(|count| *count > 0)? {
+            let hash = str::from_utf8(decoder.bytes()?).ok()?.parse().ok()?;
+            layers.push(Layer { tar: (hash, decoder.number()?), manifest: Manifest::decode(decoder.bytes()?)? });
+        }
+        let mut statuses = HashMap::new();
+        while !decoder.0.is_empty() {
+            let name = decoder.bytes()?.to_vec();
+            statuses
+                .insert(name, FileStatus([decoder.number()?, decoder.number()?, decoder.number()?, decoder.number()?]));
+        }
+        Some(Self { layers, statuses })
+    }
+}

@@ -1,0 +1,107 @@
+//! Decides whether a cached snapshot can be brought up to date, and what must be written for that (P36). The coordinator
+//! and the worker call the same function, so they agree.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::layout::Layout;
+use super::manifest::{Kind, MANIFEST_BYTES_MAX, Name, ancestors};
+use super::survey::{Owner, Survey};
+use crate::hashes::Blob;
+use crate::job::Source;
+use crate::process::blocking;
+
+/// What brings the sources in a snapshot up to date. Names are paths in the container.
+#[derive(Debug)]
+pub struct Update {
+    /// Directories of git that are removed first. All that belongs into them is in `written`.
+    pub cleared: BTreeSet<Name>,
+    /// The changed and new entries, each with the index of the source that has it.
+    pub written: BTreeMap<Name, usize>,
+    /// By the index of each source in `written`: who must own its entries.
+    pub owners: BTreeMap<usize, Owner>,
+    /// The written entries need a later modification time than this, in seconds since the Unix epoch.
+    pub built_at: u64,
+}
+
+/// Why an update could leave a state that no run on these sources has.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NotUpdatable {
+    /// What was built from the file would stay.
+    #[error("{0} was deleted")]
+    Deleted(String),
+    /// Build tools follow a link and see the old time of its new target.
+    #[error("{0} has another type, or is a link that leads elsewhere")]
+    Replaced(String),
+    /// The update would undo the step's work.
+    #[error("both the cached step and the new sources changed {0}")]
+    Conflict(String),
+}
+
+impl Update {
+    /// Loads a survey and the manifests of `sources` with `read`, and compares them. The error is for people.
+    pub async fn load<F>(survey: &Blob, sources: &[Source], read: impl Fn(Blob) -> F) -> Result<Self, String>
+    where
+        F: Future<Output = Result<Vec<u8>, String>>,
+    {
+        if survey.1 > MANIFEST_BYTES_MAX {
+            return Err("the cached step has too many files".to_owned());
+        }
+        let survey = read(survey.clone()).await?;
+        let layout = Layout::load(sources, read).await?;
+        blocking(move || {
+            let survey = Survey::decode(&survey).ok_or("the list of the cached sources is damaged")?;
+            Self::between(&survey, &layout).map_err(|reason| reason.to_string())
+        })
+        .await
+    }
+
+    /// The update from a surveyed snapshot to the sources of another run.
+    pub fn between(survey: &Survey, layout: &Layout) -> Result<Self, NotUpdatable> {
+        let cleared = cleared_directories(survey, layout)?;
+        let is_cleared = |name: &[u8]| !cleared.is_empty() && ancestors(name).any(|above| cleared.contains(above));
+        // `git status` and `git describe --dirty` rewrite the index, only to refresh the times in it.
+        let is_index = |name: &[u8]| is_in_git(name) && name.ends_with(b"/index");
+        if let Some(lost) = survey.touched.iter().find(|name| is_cleared(name) && !is_index(name)) {
+            return Err(NotUpdatable::Conflict(shown(lost)));
+        }
+        let mut written = BTreeMap::new();
+        let mut owners = BTreeMap::new();
+        for (name, placed) in &layout.entries {
+            match survey.given.0.get(name).filter(|_| !is_cleared(name)) {
+                Some(old) if old.has_content_of(&placed.entry) => continue,
+                Some(old) if old.kind != Kind::File || placed.entry.kind != Kind::File => {
+                    return Err(NotUpdatable::Replaced(shown(name)));
+                }
+                Some(_) | None => {}
+            }
+            let is_touched = ancestors(name).any(|above| survey.touched.contains(above) && !is_index(above));
+            let owner = survey.owners.get(&placed.source).filter(|_| !is_touched);
+            owners.insert(placed.source, *owner.ok_or_else(|| NotUpdatable::Conflict(shown(name)))?);
+            written.insert(name.clone(), placed.source);
+        }
+        Ok(Self { cleared, written, owners, built_at: survey.built_at })
+    }
+}
+
+/// Nothing is built from git's own files, and each fetch renames its packs. So a deletion inside `.git` is allowed: the
+/// directory that had the file is written anew.
+fn cleared_directories(survey: &Survey, layout: &Layout) -> Result<BTreeSet<Name>, NotUpdatable> {
+    let mut cleared = BTreeSet::new();
+    for deleted in survey.given.0.keys().filter(|name| !layout.entries.contains_key(*name)) {
+        let directory = ancestors(deleted).find(|above| layout.entries.contains_key(*above));
+        let directory = directory.filter(|directory| is_in_git(directory));
+        cleared.insert(directory.ok_or_else(|| NotUpdatable::Deleted(shown(deleted)))?);
+    }
+    let outermost = cleared.iter().filter(|name| !ancestors(name).skip(1).any(|above| cleared.contains(above)));
+    Ok(outermost.map(|name| name.to_vec()).collect())
+}
+
+fn is_in_git(name: &[u8]) -> bool {
+    name.split(|byte| *byte == b'/').any(|part| part == b".git")
+}
+
+/// Without control characters, and short enough for a journal entry.
+fn shown(name: &[u8]) -> String {
+    const CHARS_MAX: usize = 300;
+    std::iter::once('/').chain(String::from_utf8_lossy(name).escape_debug().take(CHARS_MAX)).collect()
+}

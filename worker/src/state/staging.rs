@@ -1,0 +1,33 @@
+//! Lets one attempt at a time make a staged snapshot, and remembers those that could not be made (P36).
+
+use std::collections::VecDeque;
+
+use longshore_engine::locks::{Locked, Locks};
+use longshore_protocol::SnapshotId;
+use parking_lot::Mutex;
+
+/// More than a worker's open runs have. One that is forgotten costs one more try.
+const FAILURES_MAX: usize = 256;
+
+#[derive(Default)]
+pub(crate) struct Staging {
+    making: Locks<SnapshotId>,
+    /// Newest first.
+    failed: Mutex<VecDeque<SnapshotId>>,
+}
+
+impl Staging {
+    pub(crate) async fn lock(&self, id: &SnapshotId) -> Locked<'_, SnapshotId> {
+        self.making.lock(vec![id.clone()]).await
+    }
+
+    pub(crate) fn note_failure(&self, id: SnapshotId) {
+        let mut failed = self.failed.lock();
+        failed.push_front(id);
+        failed.truncate(FAILURES_MAX);
+    }
+
+    pub(crate) fn has_failed(&self, id: &SnapshotId) -> bool {
+        self.failed.lock().contains(id)
+    }
+}

@@ -1,0 +1,120 @@
+//! Streams one source from the blob store into a container, as a single tar made of its base and its deltas.
+//!
+//! A deleted entry is never written, so whatever the container has at its path stays.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+use std::sync::OnceLock;
+
+use longshore_engine::scratch::CHUNK_BYTES;
+use longshore_engine::{ContainerName, Engine, EngineError};
+use longshore_protocol::features::CacheDir;
+use longshore_protocol::job::Source;
+use longshore_protocol::sources::{Kind, Manifest, Name};
+use tokio::io::{AsyncWriteExt as _, BufReader, DuplexStream, duplex};
+
+use super::{read, unprepared};
+use crate::blobs::{Blobs, PIPE_BYTES};
+use crate::files::filter::{Choice, END_MARK, filter};
+use crate::files::hide::{caches_below, hide};
+use crate::files::pipe::feeding;
+use crate::state::context::Context;
+use crate::step::task::End;
+
+/// Where files go, and who owns them.
+#[derive(Clone, Copy)]
+pub(super) struct Destination<'a> {
+    pub(super) container: &'a ContainerName,
+    pub(super) user: Option<&'a str>,
+    /// The cache directories that are mounted in the container.
+    pub(super) caches: &'a [CacheDir],
+}
+
+/// Decides by an entry's name in its source. `None` copies all.
+type Chooser<'a> = Option<&'a (dyn Fn(&[u8]) -> Choice + Sync)>;
+
+/// The tars of a source. Layer 0 is its base, and layer n its n-th delta.
+pub(super) struct Layers<'a> {
+    source: &'a Source,
+    /// For each name in a delta: what the last such delta says.
+    pub(super) changes: BTreeMap<Name, Change>,
+    /// Nothing is needed from the base, so it is not even read.
+    pub(super) skips_base: bool,
+}
+
+pub(super) struct Change {
+    pub(super) layer: usize,
+    pub(super) kind: Kind,
+}
+
+impl<'a> Layers<'a> {
+    /// Reads the manifests of the deltas.
+    pub(super) async fn load<E: Engine>(context: &Context<E>, source: &'a Source) -> Result<Self, End> {
+        let mut changes = BTreeMap::new();
+        for (layer, delta) in (1..).zip(&source.deltas) {
+            let manifest = Manifest::decode(&read(context, delta.manifest.clone()).await.map_err(unprepared)?);
+            let manifest = manifest.ok_or_else(|| End::error(format!("blob {} is no manifest", delta.manifest.0)))?;
+            changes.extend(manifest.0.into_iter().map(|(name, entry)| (name, Change { layer, kind: entry.kind })));
+        }
+        Ok(Self { source, changes, skips_base: false })
+    }
+
+    /// Writes the chosen entries, each in its newest version. Returns the first file that a cache hides.
+    pub(super) async fn inject<E: Engine>(
+        &self,
+        context: &Context<E>,
+        to: Destination<'_>,
+        choose: Chooser<'_>,
+    ) -> Result<Option<PathBuf>, End> {
+        let hidden = caches_below(&self.source.target, to.caches);
+        let inject = |tar| context.engine.inject(to.container, to.user, &self.source.target, tar);
+        // The first error wins: a damaged blob is dropped, so later tries only find it missing.
+        let first = OnceLock::new();
+        let call = || async {
+            let (sink, tar) = duplex(PIPE_BYTES);
+            let copied = async {
+                let copied = self.write_tar(&context.blobs, choose, sink).await;
+                copied.map_err(|error| EngineError::Input { reason: first.get_or_init(|| error.to_string()).clone() })
+            };
+            let injected = async {
+                if hidden.is_empty() {
+                    return inject(tar).await.map(|()| None);
+                }
+                let (rest, to_inject) = duplex(CHUNK_BYTES);
+                let filtered = hide(BufReader::with_capacity(CHUNK_BYTES, tar), rest, &hidden);
+                let filtered =
+                    async { filtered.await.map_err(|error| EngineError::Input { reason: error.to_string() }) };
+                feeding(filtered, inject(to_inject)).await.map(|(first, ())| first)
+            };
+            // Both must succeed: a truncated tar may look whole to the Engine.
+            feeding(copied, injected).await.map(|((), first)| first)
+        };
+        context.retrying("inject", call).await.map_err(End::unprepared)
+    }
+
+    async fn write_tar(&self, blobs: &Blobs, choose: Chooser<'_>, mut sink: DuplexStream) -> io::Result<()> {
+        let source = self.source;
+        if source.deltas.is_empty() && choose.is_none() {
+            return blobs.copy(source, sink).await.map_err(io::Error::other);
+        }
+        let mut tars = vec![(source.blob.clone(), source.bytes)];
+        tars.extend(source.deltas.iter().map(|delta| delta.tar.clone()));
+        for (layer, tar) in tars.into_iter().enumerate().skip(self.skips_base.into()) {
+            let tar = Source::whole(tar, &source.target);
+            let choose = |name: &[u8]| match self.changes.get(name) {
+                // A directory comes before its content in each layer. The last one sets its mode and time.
+                Some(change) if change.layer != layer && change.kind != Kind::Directory => Choice::Skip,
+                _ => choose.map_or(Choice::Copy, |choose| choose(name)),
+            };
+            let (writer, reader) = duplex(PIPE_BYTES);
+            let filtered = filter(BufReader::with_capacity(PIPE_BYTES, reader), &mut sink, choose);
+            let (copied, filtered) = tokio::join!(blobs.copy(&tar, writer), filtered);
+            copied.map_err(io::Error::other)?;
+            filtered?;
+        }
+        // The reader may stop after the first half of the mark.
+        let _ = sink.write_all(&END_MARK).await;
+        Ok(())
+    }
+}

@@ -1,0 +1,84 @@
+//! Gives a step the sources of its own run (P36).
+//!
+//! [`inject`] writes a source from its base and deltas. [`update`] brings a cached parent's sources up to date, by the
+//! [`survey`] that its worker made. [`stage`] keeps either result as a snapshot, where many steps would repeat the work.
+
+mod inject;
+pub(crate) mod stage;
+pub(super) mod survey;
+mod update;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use longshore_engine::{ContainerName, Engine, EngineError};
+use longshore_protocol::job::StepSpec;
+use longshore_protocol::sources::name_in_container;
+use longshore_protocol::{Blob, InfraStage};
+
+use self::inject::{Destination, Layers};
+use crate::files::filter::Choice;
+use crate::state::context::Context;
+use crate::step::task::End;
+
+/// What a container already has, because it was created from a staged snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Staged {
+    /// The update of its parent's sources.
+    Update,
+    /// The base of the step's source with this index.
+    Base(usize),
+}
+
+/// Updates the parent's sources, then adds the step's own. It may be repeated after a failure. Returns a line for the log for
+/// each source of which a cache hides something.
+pub(super) async fn inject_all<E: Engine>(
+    context: &Context<E>,
+    container: &ContainerName,
+    spec: &StepSpec,
+    staged: Option<Staged>,
+) -> Result<Vec<String>, End> {
+    let to = Destination { container, user: spec.user.as_deref(), caches: &spec.features.shape.caches };
+    let mut updated = BTreeSet::new();
+    let mut mtime = 0;
+    if let Some(tracked) = &spec.features.tracked_sources {
+        if staged != Some(Staged::Update) {
+            Box::pin(update::apply(context, to, tracked)).await?;
+        }
+        for earlier in &tracked.overwritten {
+            let sources = tracked.inherited.get(..earlier.sources).unwrap_or_default();
+            let update = Box::pin(update::load(context, &earlier.survey, sources)).await?;
+            mtime = mtime.max(update::time_after(update.built_at).await);
+            updated.extend(update.written.into_keys());
+        }
+    }
+    let mut notes = Vec::new();
+    for (index, source) in spec.sources.iter().enumerate() {
+        let mut layers = Layers::load(context, source).await?;
+        layers.skips_base = staged == Some(Staged::Base(index));
+        let keep_new = |name: &[u8]| {
+            if updated.contains(&name_in_container(&source.target, name)) {
+                Choice::CopyWithTime(mtime)
+            } else {
+                Choice::Copy
+            }
+        };
+        let hidden =
+            Box::pin(layers.inject(context, to, if updated.is_empty() { None } else { Some(&keep_new) })).await?;
+        let hidden = hidden.map(|name| Path::new(&source.target).join(name));
+        notes.extend(
+            hidden.map(|path| format!("{} is left out, with all else that a cache there hides", path.display())),
+        );
+    }
+    Ok(notes)
+}
+
+/// Reads a manifest or a survey, and tries as often as for a tar.
+async fn read<E: Engine>(context: &Context<E>, blob: Blob) -> Result<Vec<u8>, String> {
+    let call = || async { context.blobs.read(blob.clone()).await.map_err(|reason| EngineError::Input { reason }) };
+    Box::pin(context.retrying("inject", call)).await.map_err(|error| error.to_string())
+}
+
+fn unprepared(reason: String) -> End {
+    End::infra(InfraStage::Prepare, reason)
+}

@@ -1,0 +1,178 @@
+//! Staged snapshots: an image or a cached snapshot with sources already in it (P36).
+//!
+//! A worker stages the update of a parent that has several children, and the base of a large source that has deltas. That only
+//! saves work. If it fails or does not apply, the step gets the same files written into its own container.
+
+use std::collections::BTreeSet;
+
+use longshore_engine::{ContainerName, ContainerSpec, Engine, Entrypoint};
+use longshore_protocol::features::Shape;
+use longshore_protocol::job::{Job, Network, Source, StepSpec};
+use longshore_protocol::process::ordered_id;
+use longshore_protocol::sources::{Kind, Name, targets_overlap};
+use longshore_protocol::{ExecutionId, Fence, InfraStage, SnapshotId};
+
+use super::inject::{Destination, Layers};
+use super::{Staged, unprepared, update};
+use crate::files::filter::Choice;
+use crate::policy::Cause;
+use crate::state::context::Context;
+use crate::state::host_disk::InUse;
+use crate::step::command;
+use crate::step::task::{End, Task, unless_stopped};
+use crate::workspace::{commit, container};
+
+/// A smaller base is unpacked in less time than a container takes to start.
+const BASE_BYTES_MIN: u64 = 4 << 20;
+
+/// The Engine mounts something at or below these, and no commit has what is written there.
+const MOUNTED: [&str; 4] = ["/dev", "/etc", "/proc", "/sys"];
+
+/// A staged snapshot that the Engine has. It is not evicted while this exists.
+pub(crate) struct StagedSnapshot {
+    pub(crate) id: SnapshotId,
+    pub(crate) has: Staged,
+    /// Whether this attempt has made it.
+    pub(crate) is_new: bool,
+    _in_use: InUse,
+}
+
+/// Finds or makes the staged snapshot for a step that would otherwise start from the image or cached snapshot `from`.
+pub(crate) async fn find_or_make<E: Engine>(context: &Context<E>, task: &Task, from: &str) -> Option<StagedSnapshot> {
+    let has = worth_staging(&task.job.spec).filter(|_| task.workspace.is_supervised())?;
+    Box::pin(stage(context, task, from, has)).await
+}
+
+fn worth_staging(spec: &StepSpec) -> Option<Staged> {
+    match spec.features.tracked_sources.as_deref() {
+        _ if spec.features.fresh => return None,
+        Some(tracked) if tracked.update.is_some() => return tracked.has_siblings.then_some(Staged::Update),
+        Some(tracked) if !tracked.overwritten.is_empty() => return None,
+        Some(_) | None => {}
+    }
+    let (index, source) = spec.sources.iter().enumerate().max_by_key(|(_, source)| source.bytes)?;
+    // The base is written first, and without the step's mounts.
+    let earlier = spec.sources[..index].iter().map(|earlier| &earlier.target);
+    let mut others = earlier.chain(spec.features.shape.mount_points()).map(String::as_str).chain(MOUNTED);
+    let stands_alone = !others.any(|other| targets_overlap(other, &source.target));
+    (stands_alone && source.bytes >= BASE_BYTES_MIN && !source.deltas.is_empty()).then_some(Staged::Base(index))
+}
+
+async fn stage<E: Engine>(context: &Context<E>, task: &Task, from: &str, has: Staged) -> Option<StagedSnapshot> {
+    let mut stop = task.attempt.stop.clone();
+    let content = Content::of(context, &task.job.spec, has);
+    let content = unless_stopped(&mut stop, InfraStage::Prepare, content).await.ok()?.ok()?;
+    let image = context.find_image(from).await.ok()??.id.0;
+    let id = SnapshotId::staged(&content.describe(&task.job, &image), task.image?);
+    let in_use = context.host_disk.hold(vec![id.clone()]);
+    let _turn = unless_stopped(&mut stop, InfraStage::Prepare, context.staging.lock(&id)).await.ok()?;
+    let is_new = !context.engine.snapshot_exists(&id).await.ok()?;
+    if is_new {
+        if content.has_new_deletions() || context.staging.has_failed(&id) {
+            return None;
+        }
+        // Not the attempt's own container: a restarted worker must not adopt this one.
+        let fence = Fence { execution: ExecutionId(ordered_id()), ..task.fence.clone() };
+        let made = make(context, task, &scratch_container(&task.job, &fence, image), &content, &id).await;
+        container::remove(context, &ContainerName::of(&fence)).await;
+        if let Err(end) = made {
+            tracing::info!(snapshot = %id, outcome = %end.outcome, "cannot stage sources");
+            if stop.reason().is_none() {
+                context.staging.note_failure(id);
+            }
+            return None;
+        }
+    }
+    context.host_disk.note_use(&id);
+    Some(StagedSnapshot { id, has, is_new, _in_use: in_use })
+}
+
+/// What a staged snapshot adds.
+enum Content {
+    /// The update that the job names.
+    Update,
+    Base {
+        /// Without its deltas.
+        source: Source,
+        /// The entries that the deltas delete. They are left out, because a step cannot take them back.
+        deleted: BTreeSet<Name>,
+        /// Whether the newest delta deletes some.
+        has_new_deletions: bool,
+    },
+}
+
+impl Content {
+    async fn of<E: Engine>(context: &Context<E>, spec: &StepSpec, has: Staged) -> Result<Self, End> {
+        let Staged::Base(index) = has else { return Ok(Self::Update) };
+        let source = &spec.sources[index];
+        let mut changes = Layers::load(context, source).await?.changes;
+        changes.retain(|_, change| change.kind == Kind::Removed);
+        Ok(Self::Base {
+            source: Source::whole((source.blob.clone(), source.bytes), &source.target),
+            has_new_deletions: changes.values().any(|change| change.layer == source.deltas.len()),
+            deleted: changes.into_keys().collect(),
+        })
+    }
+
+    /// If every edit deletes something, each snapshot would be used only once.
+    fn has_new_deletions(&self) -> bool {
+        matches!(self, Self::Base { has_new_deletions: true, .. })
+    }
+
+    /// Everything that determines the snapshot's files.
+    fn describe(&self, job: &Job, image: &str) -> Vec<u8> {
+        let described = match self {
+            Self::Update => {
+                let update = job.spec.features.tracked_sources.as_ref().map(|it| (&it.update, &it.inherited));
+                serde_json::to_vec(&(&job.tenant, image, update))
+            }
+            Self::Base { source, deleted, .. } => {
+                serde_json::to_vec(&(&job.tenant, image, &job.spec.user, source, deleted))
+            }
+        };
+        described.expect("texts and numbers are JSON")
+    }
+}
+
+/// No command runs in it, so it has nothing of the step but its limits.
+fn scratch_container(job: &Job, fence: &Fence, image: String) -> ContainerSpec {
+    let mut command = command::of(fence, &job.spec, &Entrypoint::default(), Vec::new());
+    command.workdir = None;
+    command.user = None;
+    ContainerSpec {
+        name: ContainerName::of(fence),
+        image,
+        command,
+        resources: job.spec.resources,
+        network: Network::None,
+        tenant: job.tenant.clone(),
+        shape: Shape::default(),
+        hosts: Vec::new(),
+    }
+}
+
+/// The caller removes the container.
+async fn make<E: Engine>(
+    context: &Context<E>,
+    task: &Task,
+    scratch: &ContainerSpec,
+    content: &Content,
+    id: &SnapshotId,
+) -> Result<(), End> {
+    let spec = &task.job.spec;
+    let volumes = container::create(context, scratch).await.map_err(End::unprepared)?.volumes;
+    let to = Destination { container: &scratch.name, user: spec.user.as_deref(), caches: &[] };
+    let write = async {
+        let Content::Base { source, deleted, .. } = content else {
+            return update::apply(context, to, &spec.features.tracked_sources.clone().unwrap_or_default()).await;
+        };
+        // Any of them: a link in the image may lead from the target into one.
+        if !volumes.is_empty() {
+            return Err(unprepared("the image declares VOLUMEs, which no snapshot has".to_owned()));
+        }
+        let choose = |name: &[u8]| if deleted.contains(name) { Choice::Skip } else { Choice::Copy };
+        Layers::load(context, source).await?.inject(context, to, Some(&choose)).await.map(drop)
+    };
+    unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, Box::pin(write)).await??;
+    commit::commit(context, &scratch.name, id, Cause::Sources).await.map(drop).map_err(End::unprepared)
+}

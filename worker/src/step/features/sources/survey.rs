@@ -1,0 +1,65 @@
+//! Records what a cached step has done to its sources (P36). Without that record, a run with other sources only misses the
+//! cache, so nothing here changes an outcome.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use longshore_engine::clock::now_ms;
+use longshore_engine::scratch::CHUNK_BYTES;
+use longshore_engine::{Engine, Extract, Extracted};
+use longshore_protocol::Blob;
+use longshore_protocol::job::Source;
+use longshore_protocol::sources::{Layout, Surveyor};
+use tokio::io::{BufReader, duplex};
+
+use super::read;
+use crate::files::survey;
+use crate::state::context::Context;
+use crate::step::features::summary::put;
+use crate::step::task::{End, Task, in_time};
+
+/// Adds the survey to [`Task::outputs`] if the job asks for one. Call before the container is cleaned.
+pub(crate) async fn upload<E: Engine>(context: &Context<E>, task: &mut Task, end: &End) {
+    let spec = &task.job.spec;
+    let Some(tracked) = spec.features.tracked_sources.as_ref().filter(|tracked| tracked.survey) else { return };
+    if !end.outcome.is_passed() || end.may_still_run {
+        return;
+    }
+    let sources = [&tracked.inherited[..], &spec.sources[..]].concat();
+    match in_time(&mut task.attempt.stop.clone(), Box::pin(store(context, task, &sources))).await {
+        Ok(Ok(Some(survey))) => task.outputs.get_or_insert_default().survey = Some(survey),
+        Ok(Err(reason)) => task.note(&format!("runs with other sources cannot use this result: {reason}")).await,
+        Ok(Ok(None)) | Err(_) => {}
+    }
+}
+
+/// `None` if the step has removed its sources, or its supervisor is too old.
+async fn store<E: Engine>(context: &Context<E>, task: &Task, sources: &[Source]) -> Result<Option<Blob>, String> {
+    let layout = Layout::load(sources, |blob| read(context, blob)).await?;
+    let mut surveyor = Surveyor::new(&layout, now_ms() / 1000);
+    let request =
+        Extract { patterns: patterns_of(sources), bytes_max: u64::MAX, with_metadata: true, ..Extract::default() };
+    let (mut writer, reader) = duplex(CHUNK_BYTES);
+    let extracted = async move { context.engine.extract(task.workspace.container(), &request, &mut writer).await };
+    let surveyed = survey::read(BufReader::with_capacity(CHUNK_BYTES, reader), &mut surveyor);
+    let (extracted, has_times) = tokio::join!(extracted, surveyed);
+    // The reason would name a file of the command's, which may contain a secret.
+    if !matches!(extracted.map_err(|error| error.to_string())?, Extracted::Packed { .. }) {
+        return Err("a file among its sources cannot be read".to_owned());
+    }
+    if !has_times.map_err(|error| error.to_string())? {
+        return Ok(None);
+    }
+    let survey = surveyor.finish().encode();
+    let bytes = survey.len() as u64;
+    Ok(Some((put(context, task, survey).await?, bytes)))
+}
+
+/// One pattern for each outermost target, in which no character is a wildcard.
+fn patterns_of(sources: &[Source]) -> Vec<String> {
+    let targets: BTreeSet<&Path> = sources.iter().map(|source| Path::new(&source.target)).collect();
+    let outermost = targets.iter().filter(|target| !target.ancestors().skip(1).any(|above| targets.contains(above)));
+    outermost
+        .map(|target| target.to_string_lossy().replace('[', "[[]").replace('*', "[*]").replace('?', "[?]"))
+        .collect()
+}
