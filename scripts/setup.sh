@@ -82,6 +82,8 @@ END
     if [[ $1 =~ ^(test|bench|web|security|forge|charts)$ ]]; then echo 'have openssl        | openssl'; fi
     if [[ $1 =~ ^(test|chaos|bench|web|security|sandboxes|forge)$ ]]; then echo 'have git            | git'; fi
     if [[ $1 =~ ^(charts|dashboards|compose)$ ]]; then echo 'have prometheus     | prometheus'; fi
+    if [ "$1" = forge ]; then echo 'have git-lfs        | git-lfs'; fi
+    if [[ $1 =~ ^(forge|compose)$ ]]; then echo 'have ssh            | openssh-client'; fi
     if [ "$1" = packages ]; then echo 'have systemd-analyze| systemd'; fi
     if [ "$1" = web ]; then printf '%s\n' 'have mvn | maven' 'have javac | default-jdk-headless'; fi
     if [ "$1" = kernel ]; then printf '%s\n' 'have qemu-system-x86_64 | qemu-system-x86' 'have mke2fs | e2fsprogs'; fi

@@ -25,6 +25,7 @@ HTTP_PORT = {port}
 ROOT_URL = http://127.0.0.1:{port}/
 OFFLINE_MODE = true
 DISABLE_SSH = true
+LFS_START_SERVER = true
 [database]
 DB_TYPE = sqlite3
 SQLITE_JOURNAL_MODE = WAL
@@ -121,7 +122,7 @@ class Clone:
 
     def git(self, *args):
         own = {f"GIT_{who}_{key}": value for who in ("AUTHOR", "COMMITTER") for key, value in self.identity()}
-        env = os.environ | own | {"GIT_CONFIG_GLOBAL": "/dev/null"}
+        env = os.environ | own | {"GIT_CONFIG_GLOBAL": "/dev/null", "GIT_CONFIG_NOSYSTEM": "1"}
         done = subprocess.run(["git", *args], cwd=self.folder, env=env, capture_output=True, text=True, check=False)
         if done.returncode:
             raise ChildProcessError(done.stderr)

@@ -165,7 +165,7 @@ def test_sources_are_as_git_has_them_with_submodules_and_history(gitea, fleet, a
     look = "./tool; cat link; echo; cat kept; stat -c %a kept; ls -A | xargs; cat vendor/lib/* || true"
     files = {
         ".gitmodules": '[submodule "lib"]\npath = vendor/lib\nurl = ../library.git\n',
-        ".gitattributes": "kept export-ignore ident eol=crlf\n",
+        ".gitattributes": "kept export-ignore\n",
         "kept": "$Id$\n",
         CI: pipeline("push", look),
         ".longshore/git.yaml": pipeline(

@@ -1,5 +1,7 @@
 //! Where a repository is.
 
+use std::path::PathBuf;
+
 use longshore_pipeline::label_value;
 use reqwest::Url;
 
@@ -17,6 +19,19 @@ pub(crate) struct Address {
     path: String,
     /// With its port. Empty on this machine.
     host: String,
+}
+
+/// How a repository is reached.
+pub(super) enum Transport {
+    Web,
+    /// `login` is the destination as `ssh` takes it.
+    Ssh {
+        login: String,
+        path: String,
+    },
+    /// By `git://`.
+    Daemon,
+    Local(PathBuf),
 }
 
 impl Address {
@@ -60,6 +75,17 @@ impl Address {
         self.is_web().then(|| (forge.trim_end_matches('/').to_owned(), format!("{owner}/{name}")))
     }
 
+    pub(super) fn transport(&self) -> Transport {
+        let login = self.root.trim_end_matches(['/', ':']).to_owned();
+        match self.root.split_once("://") {
+            Some(("ssh", _)) => Transport::Ssh { login, path: format!("/{}", self.path) },
+            Some(("git", _)) => Transport::Daemon,
+            Some(_) => Transport::Web,
+            None if self.host.is_empty() => Transport::Local(self.url().into()),
+            None => Transport::Ssh { login, path: self.path.clone() },
+        }
+    }
+
     fn is_web(&self) -> bool {
         self.root.starts_with("http://") || self.root.starts_with("https://")
     }
@@ -77,13 +103,20 @@ impl Address {
             }
             parts.join("/")
         } else {
-            let other = Self::parse(written).ok()?;
+            let other = Self::parse(&without_user(written)).ok()?;
             let machine = |address: &Self| address.host.split(':').next().map(str::to_owned);
-            let is_by_ssh = self.is_web() && !other.is_web() && machine(&other) == machine(self);
-            (other.root == self.root || is_by_ssh).then_some(other.path)?
+            let is_other_transport = !(self.is_web() && other.is_web()) && !self.host.is_empty();
+            (other.root == self.root || (is_other_transport && machine(&other) == machine(self)))
+                .then_some(other.path)?
         };
         Self::parse(&format!("{}{path}", self.root)).ok().filter(|found| found.root.starts_with(&self.root))
     }
+}
+
+/// People copy addresses with their own user's name into `.gitmodules`.
+fn without_user(written: &str) -> String {
+    let url = Url::parse(written).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+    url.and_then(|mut url| url.set_username("").ok().map(|()| url.into())).unwrap_or_else(|| written.to_owned())
 }
 
 fn of_url(text: &str) -> Result<(String, String, String), String> {

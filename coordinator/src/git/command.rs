@@ -2,24 +2,28 @@
 
 use std::ffi::OsStr;
 use std::io;
-use std::path::Path;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::process::ExitStatusExt as _;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
 use longshore_protocol::http::is_loopback;
+use longshore_protocol::process::blocking;
 use longshore_protocol::secret::SecretValue;
 use reqwest::Url;
 use rustix::process::{Pid, Signal, kill_process_group};
-use tokio::io::{AsyncRead, AsyncReadExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::Command;
 
 use super::address::Address;
+use super::{certificates, damage};
 
 /// Far more than a checkout of the largest commit takes.
 const LOCAL_MAX: Duration = Duration::from_mins(5);
 
 /// The first fetch of the largest repository, at a megabyte a second.
-const REMOTE_MAX: Duration = Duration::from_mins(90);
+pub(super) const REMOTE_MAX: Duration = Duration::from_mins(90);
 
 /// The list of the largest commit's files.
 const OUTPUT_BYTES_MAX: u64 = 128 << 20;
@@ -27,11 +31,21 @@ const OUTPUT_BYTES_MAX: u64 = 128 << 20;
 /// Of its complaints. The first lines say it.
 const STDERR_BYTES_MAX: u64 = 1_000;
 
+/// Starts git within the limits that its variables name. The modes of files must not depend on how the coordinator was
+/// started.
+const START_GIT: &str = r#"umask 022; ulimit -c 0
+[ -z "$MEMORY_KIB" ] || ulimit -d "$MEMORY_KIB"
+[ -z "$FILE_BLOCKS" ] || ulimit -f "$FILE_BLOCKS"
+exec git "$@""#;
+
+/// Starts ssh as git would. Only a failure of ssh itself keeps its exit code, [`SSH_FAILED`].
+const START_SSH: &str = r#"eval "$GIT_SSH_COMMAND" '"$@"' || exit $(($? == 255 ? 255 : 1))"#;
+const SSH_FAILED: i32 = 255;
+
 /// What git may know of our environment: how to find programs, and how to reach a remote.
-const PASSED_ON: [&str; 10] = [
+const PASSED_ON: [&str; 9] = [
     "PATH",
     "SSH_AUTH_SOCK",
-    "GIT_SSL_CAINFO",
     "http_proxy",
     "https_proxy",
     "HTTPS_PROXY",
@@ -88,8 +102,22 @@ impl From<io::Error> for GitError {
 /// One call.
 pub(super) struct Git {
     command: Command,
-    is_remote: bool,
+    peer: Peer,
     bytes_max: u64,
+    input: Vec<u8>,
+    /// The mirror that is checked for damage if the call fails.
+    mirror: Option<PathBuf>,
+}
+
+/// Whom a call talks to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Peer {
+    Nobody,
+    Remote {
+        has_tls: bool,
+    },
+    /// A program other than git, on the remote's host.
+    SshCommand,
 }
 
 /// Git has children, which a signal to it alone would leave behind.
@@ -97,11 +125,19 @@ struct Group(Option<Pid>);
 
 impl Git {
     pub(super) fn new() -> Self {
+        // A commit graph would be one more file that can be damaged.
+        let settings = ["gc.autoDetach=false", "core.commitGraph=false", "gc.writeCommitGraph=false"];
+        Self::script(START_GIT).args(settings.into_iter().flat_map(|setting| ["-c", setting]))
+    }
+
+    /// Runs git's ssh instead of git.
+    pub(super) fn ssh() -> Self {
+        Self { peer: Peer::SshCommand, ..Self::script(START_SSH) }
+    }
+
+    fn script(script: &str) -> Self {
         let mut command = Command::new("/bin/sh");
-        // The modes of files must not depend on how the coordinator was started.
-        let script = "umask 022; [ -z \"$MEMORY_KIB\" ] || ulimit -d \"$MEMORY_KIB\"; exec git \"$@\"";
-        command.args(["-c", script, "git", "-c", "gc.autoDetach=false"]);
-        command.env_clear().envs(std::env::var_os("SSL_CERT_FILE").map(|file| ("GIT_SSL_CAINFO", file)));
+        command.args(["-c", script, "git"]).env_clear();
         command.envs(PASSED_ON.iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
         let ssh = "ssh -o BatchMode=yes -o ConnectTimeout=20 -o ServerAliveInterval=40";
         command.env("GIT_SSH_COMMAND", std::env::var_os("GIT_SSH_COMMAND").unwrap_or_else(|| ssh.into()));
@@ -116,7 +152,7 @@ impl Git {
             ("GIT_HTTP_LOW_SPEED_TIME", "120"),
         ]);
         command.current_dir("/").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
-        Self { command, is_remote: false, bytes_max: OUTPUT_BYTES_MAX }
+        Self { command, peer: Peer::Nobody, bytes_max: OUTPUT_BYTES_MAX, input: Vec::new(), mirror: None }
     }
 
     /// For the repository in this directory.
@@ -131,6 +167,22 @@ impl Git {
 
     pub(super) fn env(mut self, name: &str, value: impl AsRef<OsStr>) -> Self {
         self.command.env(name, value);
+        self
+    }
+
+    /// Marks the call as one that reads this mirror. If it fails because the mirror is damaged, the mirror is removed,
+    /// and the error is [`GitError::Unavailable`]: the commit is not to blame.
+    pub(super) fn reading(self, mirror: &Path) -> Self {
+        Self { mirror: Some(mirror.to_owned()), ..self }
+    }
+
+    /// Sends records to the standard input, each followed by `terminator`.
+    pub(super) fn input(mut self, records: &[impl AsRef<OsStr>], terminator: u8) -> Self {
+        self.command.stdin(Stdio::piped());
+        for record in records {
+            self.input.extend_from_slice(record.as_ref().as_bytes());
+            self.input.push(terminator);
+        }
         self
     }
 
@@ -149,12 +201,26 @@ impl Git {
         for (n, (key, value)) in settings.into_iter().enumerate() {
             self.command.env(format!("GIT_CONFIG_KEY_{n}"), key).env(format!("GIT_CONFIG_VALUE_{n}"), value);
         }
-        Self { is_remote: true, ..self }
+        let may_redirect = authorization.is_none();
+        Self {
+            peer: Peer::Remote { has_tls: url.starts_with("https://") || (url.starts_with("http://") && may_redirect) },
+            ..self
+        }
     }
 
     /// For a call that gathers all before it prints. Beyond a gigabyte it fails.
     pub(super) fn in_bounded_memory(self) -> Self {
-        self.env("MEMORY_KIB", "1048576")
+        self.with_extra_memory(0)
+    }
+
+    /// The call fails beyond a gigabyte and these bytes.
+    pub(super) fn with_extra_memory(self, bytes: u64) -> Self {
+        self.env("MEMORY_KIB", ((1 << 20) + bytes / 1024).to_string())
+    }
+
+    /// Writing a larger file is [`GitError::TooLarge`].
+    pub(super) fn with_files_of_at_most(self, bytes: u64) -> Self {
+        self.env("FILE_BLOCKS", bytes.div_ceil(512).to_string())
     }
 
     /// More output than this is [`GitError::TooLarge`].
@@ -167,37 +233,79 @@ impl Git {
     }
 
     /// `None` if it has failed for good, as git does for "no".
-    pub(super) async fn answer(self) -> Result<Option<String>, GitError> {
+    pub(super) async fn answer(mut self) -> Result<Option<String>, GitError> {
+        let mirror = self.mirror.take();
         match self.text().await {
+            // A plain "no" is frequent, and has neither of these words.
+            Err(GitError::Failed(said)) if said.contains("error:") || said.contains("corrupt") => {
+                check_for_damage(mirror).await.map(|()| None)
+            }
             Err(GitError::Failed(_)) => Ok(None),
             done => done.map(Some),
         }
     }
 
-    pub(super) async fn output(self) -> Result<Vec<u8>, GitError> {
-        let limit = if self.is_remote { REMOTE_MAX } else { LOCAL_MAX };
-        let failed = if self.is_remote { GitError::Unavailable } else { GitError::TooLarge };
+    pub(super) async fn output(mut self) -> Result<Vec<u8>, GitError> {
+        let mirror = self.mirror.take();
+        let done = self.run_in_time().await;
+        if matches!(done, Err(GitError::Failed(_))) {
+            check_for_damage(mirror).await?;
+        }
+        done
+    }
+
+    /// Like [`Git::output`], but never checks a mirror.
+    pub(super) async fn run_in_time(self) -> Result<Vec<u8>, GitError> {
+        let limit = if matches!(self.peer, Peer::Remote { .. }) { REMOTE_MAX } else { LOCAL_MAX };
+        let failed = if self.peer == Peer::Nobody { GitError::TooLarge } else { GitError::Unavailable };
         let done = tokio::time::timeout(limit, Box::pin(self.run())).await;
         done.map_err(|_| failed(format!("git has not ended within {} minutes", limit.as_secs() / 60)))?
     }
 
     async fn run(mut self) -> Result<Vec<u8>, GitError> {
         let missing = || GitError::Unavailable("the coordinator cannot start `git`; it needs 2.31 or newer".to_owned());
+        let has_tls = self.peer == Peer::Remote { has_tls: true };
+        let bundle = if has_tls { Some(blocking(certificates::bundle).await?) } else { None };
+        self.command.envs(bundle.as_ref().map(|file| ("GIT_SSL_CAINFO", file.path())));
         let mut child = self.command.spawn().map_err(|_| missing())?;
         let mut group = Group(child.id().and_then(|id| Pid::from_raw(id.cast_signed())));
         let (stdout, stderr) = (child.stdout.take().ok_or_else(missing)?, child.stderr.take().ok_or_else(missing)?);
-        let (output, said) = tokio::try_join!(at_most(stdout, self.bytes_max), beginning(stderr))?;
+        let stdin = child.stdin.take();
+        let send = async {
+            if let Some(mut stdin) = stdin {
+                // If git stops reading, its exit status says why.
+                stdin.write_all(&self.input).await.ok();
+            }
+            Ok(())
+        };
+        let (output, said, ()) = tokio::try_join!(at_most(stdout, self.bytes_max), beginning(stderr), send)?;
         let status = child.wait().await?;
         group.0 = None;
-        let is_passing =
-            self.is_remote || status.code().is_none() || DISK_FAULTS.iter().any(|words| said.contains(words));
+        let is_remote = match self.peer {
+            Peer::Nobody => false,
+            Peer::Remote { .. } => true,
+            Peer::SshCommand => status.code() == Some(SSH_FAILED),
+        };
+        let is_passing = is_remote || status.code().is_none() || DISK_FAULTS.iter().any(|words| said.contains(words));
         match status.code() {
             Some(0) => Ok(output),
             Some(127) => Err(missing()),
-            _ if self.is_remote && REFUSALS.iter().any(|words| said.contains(words)) => Err(GitError::Denied(said)),
+            None if status.signal() == Some(Signal::XFSZ.as_raw()) => {
+                Err(GitError::TooLarge("a file of the commit is too large (--repository-bytes)".to_owned()))
+            }
+            _ if is_remote && REFUSALS.iter().any(|words| said.contains(words)) => Err(GitError::Denied(said)),
             _ if is_passing => Err(GitError::Unavailable(said)),
             _ => Err(GitError::Failed(said)),
         }
+    }
+}
+
+async fn check_for_damage(mirror: Option<PathBuf>) -> Result<(), GitError> {
+    match mirror {
+        Some(dir) if Box::pin(damage::remove_if_damaged(&dir)).await? => Err(GitError::Unavailable(
+            "the coordinator's copy of the repository was damaged, and is fetched again".to_owned(),
+        )),
+        _ => Ok(()),
     }
 }
 

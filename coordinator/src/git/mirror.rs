@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use longshore_pipeline::FILE_BYTES_MAX;
 use longshore_protocol::encoding::{SAVE_AS_UTF8, decode};
 use longshore_protocol::process::blocking;
-use walkdir::WalkDir;
 
 use super::command::{Git, GitError, Remote};
+use super::damage::{remove_if_damaged, remove_leftovers};
 use crate::format;
 
 /// Each is a document in the store.
@@ -22,11 +22,11 @@ const CHANGED_MAX: usize = 3_000;
 /// How often a fetch is asked how much it has written.
 const SIZE_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Files come as git has them: no attribute of the repository converts them.
-const ATTRIBUTES: &str = "* -text -eol -ident -filter -working-tree-encoding\n";
-
 /// The commit that was fetched last by its id.
 const LAST_FETCHED: &str = "refs/fetched/last";
+
+/// What git says if the remote hides a commit, and if the id is one of another object format.
+const NO_SUCH_COMMIT: [&str; 2] = ["unadvertised object", "couldn't find remote ref"];
 
 const BRANCHES_AND_TAGS: [&str; 2] = ["+refs/heads/*:refs/heads/*", "+refs/tags/*:refs/tags/*"];
 
@@ -49,13 +49,34 @@ pub(crate) struct Commit {
     pub(crate) message: String,
 }
 
+/// The hash function that names a repository's objects.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ObjectFormat {
+    Sha1,
+    Sha256,
+}
+
+impl ObjectFormat {
+    pub(super) fn of(id: &str) -> Self {
+        if id.len() == 64 { Self::Sha256 } else { Self::Sha1 }
+    }
+
+    /// For `git init`.
+    pub(super) fn flag(self) -> &'static str {
+        match self {
+            Self::Sha1 => "--object-format=sha1",
+            Self::Sha256 => "--object-format=sha256",
+        }
+    }
+}
+
 impl Mirror {
     pub(crate) fn new(dir: PathBuf, bytes_max: u64) -> Self {
         Self { dir, bytes_max }
     }
 
     pub(super) fn git(&self, args: &[&str]) -> Git {
-        Git::of(&self.dir).args(args)
+        Git::of(&self.dir).reading(&self.dir).args(args)
     }
 
     /// Makes its branches and tags those of the remote.
@@ -73,13 +94,37 @@ impl Mirror {
         // Under a name, or the next fetch would not say that we have it.
         match self.fetch_refs(remote, &[&format!("+{id}:{LAST_FETCHED}")]).await {
             Err(GitError::Denied(_)) => Ok(false),
-            Err(GitError::Unavailable(said)) if said.contains("unadvertised object") => Ok(false),
+            Err(GitError::Unavailable(said)) if NO_SUCH_COMMIT.iter().any(|words| said.contains(words)) => Ok(false),
             fetched => fetched.map(|()| true),
         }
     }
 
+    /// Starts again with an empty mirror if this one is damaged, or has another object format than the remote.
     async fn fetch_refs(&self, remote: &Remote, specs: &[&str]) -> Result<(), GitError> {
-        self.create().await?;
+        if !self.dir.join("HEAD").exists() {
+            self.create(ObjectFormat::Sha1).await?;
+        }
+        let error = match self.fetch_within_limit(remote, specs).await {
+            Err(error @ GitError::Unavailable(_)) => error,
+            done => return done,
+        };
+        // Only if the remote answers can the fault be the mirror's.
+        let Ok(refs) = advertised(remote).await else { return Err(error) };
+        let own = self.git(&["rev-parse", "--show-object-format"]).run_in_time().await.unwrap_or_default();
+        let own = if own.starts_with(b"sha256") { ObjectFormat::Sha256 } else { ObjectFormat::Sha1 };
+        let format = refs.values().next().map_or(own, |id| ObjectFormat::of(id));
+        if format == own && !remove_if_damaged(&self.dir).await? {
+            return Err(error);
+        }
+        self.create(format).await?;
+        if specs != BRANCHES_AND_TAGS {
+            // A mirror without its branches would make them look deleted.
+            self.fetch_within_limit(remote, &BRANCHES_AND_TAGS).await?;
+        }
+        self.fetch_within_limit(remote, specs).await
+    }
+
+    async fn fetch_within_limit(&self, remote: &Remote, specs: &[&str]) -> Result<(), GitError> {
         let before = self.packs().await;
         // Always as a pack, so that one look at a directory says how much has come.
         let fetch = self.git(&["-c", "fetch.unpackLimit=1", "fetch", "--quiet", "--prune", "--no-tags"]);
@@ -118,17 +163,11 @@ impl Mirror {
         }
     }
 
-    /// The attributes come last, so a mirror that has them is whole.
-    async fn create(&self) -> Result<(), GitError> {
-        let attributes = self.dir.join("info/attributes");
-        if fs::read_to_string(&attributes).is_ok_and(|text| text == ATTRIBUTES) {
-            return Ok(());
-        }
+    /// Replaces whatever is in its directory by an empty repository.
+    async fn create(&self, format: ObjectFormat) -> Result<(), GitError> {
         tokio::fs::remove_dir_all(&self.dir).await.ok();
-        let made = Git::new().args(["init", "--quiet", "--bare", "--template="]).args([&self.dir]).output().await;
-        made.map_err(|error| GitError::Unavailable(error.to_string()))?;
-        tokio::fs::create_dir_all(self.dir.join("info")).await?;
-        Ok(tokio::fs::write(attributes, ATTRIBUTES).await?)
+        let init = Git::new().args(["init", "--quiet", "--bare", "--template=", format.flag()]).args([&self.dir]);
+        init.output().await.map(drop).map_err(|error| GitError::Unavailable(error.to_string()))
     }
 
     /// The files that have its objects, with their sizes.
@@ -234,15 +273,4 @@ fn refs_in(list: &str) -> Result<Refs, GitError> {
     }
     let pairs = list.lines().filter_map(|line| line.split_once('\t'));
     Ok(pairs.map(|(id, name)| (name.to_owned(), id.to_owned())).collect())
-}
-
-/// A git that was killed leaves locks, which would fail every later fetch, and a half pack.
-fn remove_leftovers(dir: &Path) {
-    for entry in WalkDir::new(dir).into_iter().flatten() {
-        let name = entry.file_name().to_string_lossy();
-        let is_half = name.starts_with("tmp_") && entry.path().starts_with(dir.join("objects"));
-        if is_half || entry.path().extension().is_some_and(|end| end == "lock") {
-            fs::remove_file(entry.path()).ok();
-        }
-    }
 }

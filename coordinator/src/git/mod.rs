@@ -1,23 +1,33 @@
 //! Copies of repositories on the coordinator's disk, kept by the program `git` (`docs/internals/decisions/repositories.md`).
 //!
 //! * an [`address`] says where a repository is, and which others are on the same forge;
-//! * a [`mirror`] has its commits, and answers questions about them;
-//! * a [`tree`] has the [`files`] of one commit, with its [`submodules`];
-//! * [`command`] runs `git`, without anybody's settings and within limits.
+//! * a [`mirror`] has its commits, and answers questions about them. After [`damage`] it is fetched again;
+//! * a [`tree`] is the checkout of one commit. It takes the [`listing`] of the commit and of its [`submodules`], finds the
+//!   [`files`] whose blob or [`attributes`] differ, writes them through an [`index`], and adds [`lfs`] and [`history`];
+//! * [`command`] runs `git`, without anybody's settings, within limits, and with our [`certificates`].
 
 mod address;
+mod attributes;
+mod certificates;
 mod command;
+mod damage;
 mod files;
+mod history;
+mod index;
+mod lfs;
+mod listing;
 mod mirror;
 mod submodules;
 mod tree;
 
 pub(crate) use self::address::Address;
 pub(crate) use self::command::{GitError, Remote};
+pub(crate) use self::history::History;
+pub(crate) use self::lfs::Unfetched;
 pub(crate) use self::mirror::{Commit, Mirror, Refs, advertised, default_branch};
-pub(crate) use self::tree::{Tree, Wanted};
+pub(crate) use self::tree::{CheckedOut, Tree, Wanted};
 
-/// Whether a text is the whole id of an object.
+/// Whether a text is the whole id of an object, in SHA-1 or SHA-256.
 pub(crate) fn is_object_id(text: &str) -> bool {
-    text.len() == 40 && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+    matches!(text.len(), 40 | 64) && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }

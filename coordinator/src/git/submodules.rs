@@ -1,66 +1,99 @@
-//! Fills the directories of submodules, and of theirs.
+//! Finds and fetches the submodules of a commit, and theirs, as `git clone --recursive` does.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use super::command::{GitError, Remote};
-use super::files::{Link, Size, write_files};
+use super::listing::{Listing, Size};
 use super::mirror::Mirror;
 
 /// With those of submodules. Each is a fetch, and they may name each other.
 const SUBMODULES_MAX: usize = 100;
 
+/// One repository of a checkout: the main one, or a submodule.
+pub(super) struct Module {
+    /// Its directory within the checkout. Empty for the main repository.
+    pub(super) path: PathBuf,
+    pub(super) remote: Remote,
+    pub(super) mirror: Mirror,
+    pub(super) commit: String,
+    pub(super) listing: Listing,
+}
+
 pub(super) struct Submodules<'a> {
     /// The directory of the repository, where the mirrors of its submodules stay.
     pub(super) home: &'a Path,
-    /// For what goes with this checkout.
+    /// For mirrors that are removed with this checkout.
     pub(super) scratch: &'a Path,
-    /// The checkout, without links in its path.
-    pub(super) root: &'a Path,
+    /// Submodules are fetched with the authorization of this remote.
+    pub(super) access: &'a Remote,
+}
+
+/// The settings of `.gitmodules` that decide which files a clone has. `branch`, `shallow`, `ignore` and
+/// `fetchRecurseSubmodules` do not: a clone always has the commit that its parent names.
+#[derive(Clone, Copy, Default)]
+struct Settings<'a> {
+    path: Option<&'a str>,
+    url: Option<&'a str>,
+    update: Option<&'a str>,
 }
 
 impl Submodules<'_> {
-    pub(super) async fn check_out(
-        &self,
-        (mirror, remote): (&Mirror, &Remote),
-        commit: &str,
-        links: Vec<Link>,
-        size: &mut Size,
-    ) -> Result<(), GitError> {
-        tokio::fs::create_dir_all(self.scratch).await?;
-        let mut parents = vec![(mirror.clone(), remote.clone(), commit.to_owned(), PathBuf::new(), links)];
-        let mut count = 0;
-        while let Some((mirror, remote, commit, base, links)) = parents.pop() {
-            let addresses = if links.is_empty() { BTreeMap::new() } else { addresses(&mirror, &commit).await? };
-            // As for git, one that `.gitmodules` does not name stays empty.
-            for (path, id, written) in links.iter().filter_map(|(path, id)| Some((path, id, addresses.get(path)?))) {
-                let (path, files) = (base.join(path), self.root.join(&base).join(path));
-                let wrong = |why: &str| {
-                    let hint = "`checkout: {submodules: false}` leaves submodules out";
-                    GitError::Failed(format!("the submodule `{}` {why}; {hint}", path.display()))
-                };
-                count += 1;
-                if count > SUBMODULES_MAX {
-                    return Err(wrong(&format!("is one of more than {SUBMODULES_MAX}")));
-                }
-                let address = remote.address.submodule(written).ok_or_else(|| wrong("is on another forge"))?;
-                let remote = Remote { address, ..remote.clone() };
-                let own = self.mirror_of(&remote, mirror.bytes_max);
-                match fetch(&own, &remote, id).await {
-                    Ok(true) => {}
-                    Ok(false) => return Err(wrong(&format!("has no commit {id}"))),
-                    Err(GitError::Denied(_)) if remote.authorization.is_none() => {
-                        return Err(wrong("cannot be read without a token, and forks get none"));
-                    }
-                    Err(GitError::Denied(said)) => return Err(wrong(&format!("cannot be read: {said}"))),
-                    Err(error) => return Err(error),
-                }
-                size.bytes += own.bytes().await;
-                let links = write_files(&own, id, (&files, &self.scratch.join(count.to_string())), size).await?;
-                parents.push((own, remote, id.clone(), path, links));
+    /// Appends the submodules of `modules`, each after its parent. Adds their entries and their mirrors to `size`.
+    pub(super) async fn add_to(&self, modules: &mut Vec<Module>, size: &mut Size) -> Result<(), GitError> {
+        let mut next = 0;
+        while let Some(parent) = modules.get(next) {
+            next += 1;
+            if parent.listing.gitlinks.is_empty() {
+                continue;
             }
+            let config = parent.listing.config(&parent.mirror, ".gitmodules").await?;
+            let by_path = settings_by_path(&config);
+            let mut children = Vec::new();
+            for (path, commit) in &parent.listing.gitlinks {
+                // As in a clone, a submodule that `.gitmodules` does not name stays empty.
+                let Some(settings) = by_path.get(&*path.to_string_lossy()) else { continue };
+                let path = parent.path.join(path);
+                match settings.update {
+                    Some("none") => continue,
+                    None | Some("checkout" | "merge" | "rebase") => {}
+                    Some(_) => return Err(failure(&path, "has an `update` that git does not allow in .gitmodules")),
+                }
+                if modules.len() + children.len() > SUBMODULES_MAX {
+                    return Err(failure(&path, &format!("is one of more than {SUBMODULES_MAX}")));
+                }
+                let url = settings.url.ok_or_else(|| failure(&path, "has no `url` in .gitmodules"))?;
+                children.push(self.load(parent, path, url, commit, size).await?);
+            }
+            modules.extend(children);
         }
         Ok(())
+    }
+
+    async fn load(
+        &self,
+        parent: &Module,
+        path: PathBuf,
+        url: &str,
+        commit: &str,
+        size: &mut Size,
+    ) -> Result<Module, GitError> {
+        let address = parent.remote.address.submodule(url).ok_or_else(|| failure(&path, "is on another forge"))?;
+        let remote = Remote { address, ..self.access.clone() };
+        let mirror = self.mirror_of(&remote, parent.mirror.bytes_max);
+        match fetch(&mirror, &remote, commit).await {
+            Ok(true) => {}
+            Ok(false) => return Err(failure(&path, &format!("has no commit {commit}"))),
+            Err(GitError::Denied(_)) if remote.authorization.is_none() => {
+                return Err(failure(&path, "cannot be read without a token, and forks get none"));
+            }
+            Err(GitError::Denied(said)) => return Err(failure(&path, &format!("cannot be read: {said}"))),
+            Err(error) => return Err(error),
+        }
+        size.bytes += mirror.bytes().await;
+        size.check_room(0, mirror.bytes_max)?;
+        let listing = Listing::of(&mirror, commit, size).await?;
+        Ok(Module { path, remote, mirror, commit: commit.to_owned(), listing })
     }
 
     /// Without a token nothing is kept: a stranger neither finds what a token has fetched, nor fills the disk.
@@ -68,6 +101,11 @@ impl Submodules<'_> {
         let name = format!("submodule-{}", &blake3::hash(remote.address.name().as_bytes()).to_hex()[..32]);
         Mirror::new(if remote.authorization.is_some() { self.home } else { self.scratch }.join(name), bytes_max)
     }
+}
+
+fn failure(path: &Path, why: &str) -> GitError {
+    let hint = "`checkout: {submodules: false}` leaves submodules out";
+    GitError::Failed(format!("the submodule `{}` {why}; {hint}", path.display()))
 }
 
 /// Whether the mirror has the commit afterwards.
@@ -80,14 +118,28 @@ async fn fetch(mirror: &Mirror, remote: &Remote, id: &str) -> Result<bool, GitEr
     Ok(mirror.commit(id).await?.is_some() || mirror.fetch_commit(remote, id).await?)
 }
 
-/// What `.gitmodules` says, by path.
-async fn addresses(mirror: &Mirror, commit: &str) -> Result<BTreeMap<PathBuf, String>, GitError> {
-    let read = mirror.git(&["config", "--no-includes", "--list", "-z", "--blob", &format!("{commit}:.gitmodules")]);
-    let text = read.at_most(1 << 20).answer().await?.unwrap_or_default();
-    let values: BTreeMap<&str, &str> = text.split('\0').filter_map(|entry| entry.split_once('\n')).collect();
-    let of_path = |(key, path): (&&str, &&str)| {
-        let url = values.get(&*format!("{}.url", key.strip_suffix(".path")?))?;
-        Some((PathBuf::from(path), (*url).to_owned()))
-    };
-    Ok(values.iter().filter_map(of_path).collect())
+/// As for git, the last value of a key wins, and so does the last submodule that claims a path.
+fn settings_by_path(config: &[(String, String)]) -> BTreeMap<&str, Settings<'_>> {
+    let mut by_name = BTreeMap::<&str, Settings<'_>>::new();
+    let mut names = BTreeMap::new();
+    for (key, value) in config {
+        let Some((name, key)) = key.strip_prefix("submodule.").and_then(|rest| rest.rsplit_once('.')) else { continue };
+        // Git ignores a name that would lead out of `.git/modules`.
+        if name.is_empty() || name.split(['/', '\\']).any(|part| part == "..") {
+            continue;
+        }
+        let settings = by_name.entry(name).or_default();
+        match key {
+            "path" if !value.starts_with('-') => {
+                if let Some(earlier) = settings.path.replace(value) {
+                    names.remove(earlier);
+                }
+                names.insert(value.as_str(), name);
+            }
+            "url" if !value.starts_with('-') => settings.url = Some(value),
+            "update" => settings.update = Some(value),
+            _ => {}
+        }
+    }
+    names.into_iter().map(|(path, name)| (path, by_name[name])).collect()
 }

@@ -74,7 +74,13 @@ impl Archive {
     /// The checkout of a commit with so many entries and bytes, in the same bounds.
     pub(crate) fn of_checkout(root: &Path, scratch: &Path, (entries, bytes): (u64, u64)) -> io::Result<Self> {
         let work = (READS_MAX * (bytes + entries * ENTRY_COST)).max(READ_BYTES_MIN);
-        Ok(Self { directory: Directory::within(root, Path::new(""), scratch, work)?.of_commit(), _files: None })
+        Ok(Self { directory: Directory::within(root, Path::new(""), scratch, work)?, _files: None })
+    }
+
+    /// Refuses to pack these files, which are only pointers of Git LFS.
+    pub(crate) fn refusing(mut self, unfetched: crate::git::Unfetched) -> Self {
+        self.directory.unfetched = unfetched;
+        self
     }
 
     /// As [`Sources::pack`].

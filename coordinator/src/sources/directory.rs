@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use longshore_protocol::encoding::decode;
 
+use crate::git::Unfetched;
+
 /// What a look at one entry costs, counted as bytes: about as long as reading these.
 pub(super) const ENTRY_COST: u64 = 16 * 1024;
 
@@ -15,7 +17,7 @@ const PATTERN_BYTE_COST: u64 = 4096;
 const PATTERN_COST: u64 = 64 * 1024;
 
 /// What a pointer of Git LFS begins with.
-pub(super) const LFS_POINTER: &[u8] = b"version https://git-lfs.github.com/spec/";
+pub(super) const LFS_POINTER: &[u8] = b"version http";
 
 /// The directory to which the paths of a pipeline are relative.
 #[derive(Debug)]
@@ -25,8 +27,8 @@ pub struct Directory {
     scratch: PathBuf,
     /// `None` on the submitter's own machine.
     bounds: Option<Bounds>,
-    /// Whether it has files as git stores them: those of Git LFS are only pointers.
-    is_commit: bool,
+    /// In a checkout: the files whose content could not be fetched from Git LFS.
+    pub(super) unfetched: Unfetched,
 }
 
 #[derive(Debug)]
@@ -40,7 +42,7 @@ struct Bounds {
 impl Directory {
     /// One of the user who runs this process: paths lead anywhere. The empty path is the working directory.
     pub fn own(base: PathBuf) -> Self {
-        Self { base, scratch: std::env::temp_dir(), bounds: None, is_commit: false }
+        Self { base, scratch: std::env::temp_dir(), bounds: None, unfetched: Unfetched::new() }
     }
 
     /// One in somebody else's tree. At most `bytes_max` are read, and only below `root`.
@@ -48,22 +50,17 @@ impl Directory {
         let root = root.canonicalize()?;
         let base = root.join(base);
         let bounds = Some(Bounds { root, bytes_left: bytes_max.into() });
-        Ok(Self { base, scratch: scratch.to_owned(), bounds, is_commit: false })
-    }
-
-    pub(super) fn of_commit(self) -> Self {
-        Self { is_commit: true, ..self }
+        Ok(Self { base, scratch: scratch.to_owned(), bounds, unfetched: Unfetched::new() })
     }
 
     /// Refuses a file that begins like this, if it stands for one in Git LFS. A step would take it for the real one.
     pub(super) fn refuse_pointer(&self, path: &Path, beginning: &[u8]) -> io::Result<()> {
-        let uses_lfs = |dir: &Path| {
-            self.read(&dir.join(".gitattributes"))
-                .is_ok_and(|text| memchr::memmem::find(&text, b"filter=lfs").is_some())
-        };
-        if self.is_commit && beginning.starts_with(LFS_POINTER) && path.ancestors().skip(1).any(uses_lfs) {
-            let hint = "fetch it in a step, or leave it out with .longshoreignore";
-            return Err(io::Error::other(format!("it is in Git LFS, which Longshore does not fetch; {hint}")));
+        if !self.unfetched.is_empty()
+            && beginning.trim_ascii_start().starts_with(LFS_POINTER)
+            && let Some(reason) = self.unfetched.get(&self.follow(path)?)
+        {
+            let hint = "if no step needs it, leave it out with .longshoreignore";
+            return Err(io::Error::other(format!("it is in Git LFS, and {reason}; {hint}")));
         }
         Ok(())
     }

@@ -54,6 +54,7 @@ impl Repository {
     }
 
     /// The commit, its branch, what is staged, and what `git describe` also looks at: tags, and where the history is cut.
+    /// For a pull request, also its base.
     pub(super) fn hash(&self) -> blake3::Hash {
         self.checked_out().unwrap_or_else(|| self.whole.finalize())
     }
@@ -64,7 +65,10 @@ impl Repository {
         let mut hasher = staged(&self.index, commit.len() / 2)?;
         hasher.update(commit.as_bytes());
         for (name, target) in &self.refs {
-            if matches!(&**name, "HEAD" | "shallow") || name.starts_with("refs/tags/") {
+            if matches!(&**name, "HEAD" | "shallow")
+                || name.starts_with("refs/tags/")
+                || name.starts_with("refs/pull-base/")
+            {
                 hasher.update(format!("\0{name}\0{target}").as_bytes());
             }
         }

@@ -16,7 +16,7 @@ use super::watcher::Watcher;
 use crate::api::ApiError;
 use crate::api::auth::Caller;
 use crate::api::submit::Ticket;
-use crate::git::{GitError, Wanted};
+use crate::git::{CheckedOut, GitError, History, Unfetched, Wanted};
 use crate::repositories::scope::{check_unscoped, scope_caches, scoped};
 use crate::repositories::{SecretRule, Trigger};
 use crate::sources::{Archive, Uploaded};
@@ -30,6 +30,7 @@ struct Checkout {
     has: (bool, bool),
     root: PathBuf,
     size: (u64, u64),
+    unfetched: Unfetched,
 }
 
 impl Watcher<'_> {
@@ -66,11 +67,13 @@ impl Watcher<'_> {
         (file, on): (&File, &Triggers),
         checkout: &mut Option<Checkout>,
     ) -> Result<FileResult, Problem> {
-        let Checkout { root, size, .. } = match checkout.take().filter(|it| it.has == (on.submodules, on.history)) {
-            Some(same) => checkout.insert(same),
-            None => checkout.insert(self.check_out(trigger, on).await?),
-        };
+        let Checkout { root, size, unfetched, .. } =
+            match checkout.take().filter(|it| it.has == (on.submodules, on.history)) {
+                Some(same) => checkout.insert(same),
+                None => checkout.insert(self.check_out(trigger, on).await?),
+            };
         let archive = Archive::of_checkout(root, &self.api.blobs.scratch(), *size).map_err(GitError::from)?;
+        let archive = archive.refusing(unfetched.clone());
         let [branch, tag] = [trigger.branch(), trigger.tag()].map(|name| name.unwrap_or_default().to_owned());
         let git = Some(Git { commit: trigger.commit.clone(), branch, tag });
         let uploaded = Arc::new(Uploaded { archive: Some(archive), git });
@@ -120,12 +123,19 @@ impl Watcher<'_> {
     }
 
     async fn check_out(&mut self, trigger: &Trigger, on: &Triggers) -> Result<Checkout, Problem> {
+        let remote = self.connection.remote().await?;
         // A fork could name as its submodule any repository that our token can read.
-        let remote = if trigger.is_fork() { self.connection.anonymous() } else { self.connection.remote().await? };
-        let branch = trigger.branch().filter(|_| !trigger.is_fork()).unwrap_or_default();
-        let wanted = Wanted { submodules: on.submodules.then_some(&remote), history: on.history.then_some(branch) };
-        let (root, size) = self.tree.check_out(&self.mirror, &trigger.commit, wanted).await?;
-        Ok(Checkout { has: (on.submodules, on.history), root, size: (size.entries, size.bytes) })
+        let for_submodules = if trigger.is_fork() { self.connection.anonymous() } else { remote.clone() };
+        let branch = trigger.branch().filter(|_| !trigger.is_fork());
+        let base = trigger.pull.as_ref().map(|pull| pull.base.as_str());
+        let wanted = Wanted {
+            remote: &remote,
+            submodules: on.submodules.then_some(&for_submodules),
+            history: on.history.then_some(History { branch, base }),
+        };
+        let CheckedOut { root, size, unfetched } =
+            Box::pin(self.tree.check_out(&self.mirror, &trigger.commit, wanted)).await?;
+        Ok(Checkout { has: (on.submodules, on.history), root, size: (size.entries, size.bytes), unfetched })
     }
 
     /// Two repositories with the same file do not cancel each other's runs, and a fork holds up only itself.

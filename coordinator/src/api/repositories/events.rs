@@ -115,7 +115,7 @@ impl ApiState {
     pub(crate) async fn approve(&self, by: &Caller, id: &str, commit: &str) -> Result<Vec<Trigger>, ApiError> {
         let repository = self.repository(by, id).await?.repository;
         if !is_object_id(commit) {
-            return Err(ApiError::BadRequest("an approval names all 40 digits of its commit".to_owned()));
+            return Err(ApiError::BadRequest("an approval names all 40 digits of its commit, or all 64".to_owned()));
         }
         let (prefix, mut changes) = (Trigger::waiting_prefix(id, commit), DocumentChanges::new());
         let mut events: Vec<Trigger> = self.store.read_all(range(Kind::WaitingTrigger, &prefix, u32::MAX)).await?;

@@ -1,0 +1,65 @@
+//! Finds out how `.gitattributes` and `.lfsconfig` convert the files of a commit.
+
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt as _;
+
+use super::command::GitError;
+use super::index::Index;
+use super::lfs::Selection;
+use super::listing::{Blob, Listing};
+use super::submodules::Module;
+
+/// The attributes that decide which bytes a checkout writes. `filter` must be the first.
+const CONVERTING: [&str; 6] = ["filter", "text", "crlf", "eol", "ident", "working-tree-encoding"];
+
+/// Git repeats a path for each attribute, and the output of one call is limited.
+const PATHS_PER_CALL: usize = 4_000;
+
+/// Equal blobs with equal conversions give equal files. The default converts nothing.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(super) struct Conversion {
+    /// A hash of the values of [`CONVERTING`], if any is specified.
+    values: Option<blake3::Hash>,
+    /// Whether a pointer in this file is replaced by its content from Git LFS.
+    pub(super) is_lfs: bool,
+}
+
+/// The files that decide how other files are converted.
+pub(super) fn rule_files(listing: &Listing) -> impl Iterator<Item = (&OsString, &Blob)> {
+    let is_rule = |path: &OsStr| {
+        path == ".lfsconfig" || path == ".gitattributes" || path.as_bytes().ends_with(b"/.gitattributes")
+    };
+    listing.blobs.iter().filter(move |(path, _)| is_rule(path))
+}
+
+/// One conversion for each path. The index must have the module's [`rule_files`].
+pub(super) async fn conversions(
+    module: &Module,
+    index: &Index,
+    paths: &[&OsString],
+) -> Result<Vec<Conversion>, GitError> {
+    if rule_files(&module.listing).next().is_none() {
+        return Ok(vec![Conversion::default(); paths.len()]);
+    }
+    let mut all = Vec::with_capacity(paths.len());
+    for batch in paths.chunks(PATHS_PER_CALL) {
+        let check = index.git(&["check-attr", "--cached", "--stdin", "-z"]).args(CONVERTING);
+        let output = check.in_bounded_memory().input(batch, 0).output().await?;
+        // Each answer has three fields: path, attribute and value.
+        let values: Vec<&[u8]> = output.split(|byte| *byte == 0).skip(2).step_by(3).collect();
+        all.extend(values.chunks_exact(CONVERTING.len()).map(|values| Conversion {
+            values: values.iter().any(|value| *value != b"unspecified").then(|| blake3::hash(&values.join(&0))),
+            is_lfs: values[0] == b"lfs",
+        }));
+    }
+    if all.len() != paths.len() {
+        return Err(GitError::Failed("git has not listed the attributes of every file".to_owned()));
+    }
+    if all.iter().any(|conversion| conversion.is_lfs) {
+        let selection = Selection::of(&module.listing.config(&module.mirror, ".lfsconfig").await?)?;
+        for (conversion, path) in all.iter_mut().zip(paths) {
+            conversion.is_lfs = conversion.is_lfs && selection.includes(path.as_ref());
+        }
+    }
+    Ok(all)
+}

@@ -1,0 +1,52 @@
+//! A temporary git index with some files of a commit, from which git writes them.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+use super::command::{Git, GitError};
+use super::listing::Blob;
+use super::mirror::Mirror;
+
+pub(super) struct Index {
+    mirror: Mirror,
+    /// Holds the index file, and serves as the work tree. It has no `.gitattributes`, so git reads those from the index,
+    /// as it does for a clone.
+    dir: PathBuf,
+}
+
+impl Index {
+    /// `dir` must not exist yet.
+    pub(super) async fn create(mirror: &Mirror, dir: PathBuf, blobs: &[(&OsString, &Blob)]) -> Result<Self, GitError> {
+        tokio::fs::create_dir_all(&dir).await?;
+        // Older releases turned all conversions off with this file.
+        tokio::fs::remove_file(mirror.dir.join("info/attributes")).await.ok();
+        let index = Self { mirror: mirror.clone(), dir };
+        let mut entries = Vec::new();
+        for (path, Blob { mode, id }) in blobs {
+            let mut entry = OsString::from(format!("{mode:o} {id}\t"));
+            entry.push(path);
+            entries.push(entry);
+        }
+        if !entries.is_empty() {
+            index.git(&["update-index", "--add", "-z", "--index-info"]).input(&entries, 0).output().await?;
+        }
+        Ok(index)
+    }
+
+    pub(super) fn git(&self, args: &[&str]) -> Git {
+        self.mirror.git(args).env("GIT_WORK_TREE", &self.dir).env("GIT_INDEX_FILE", self.dir.join("index"))
+    }
+
+    /// Writes files that do not exist yet below `target`. `blob_bytes` is their size before any conversion.
+    pub(super) async fn write(&self, paths: &[OsString], blob_bytes: u64, target: &Path) -> Result<(), GitError> {
+        // The prefix must end with a slash.
+        let write = self.git(&["checkout-index", "-z", "--stdin", "--prefix"]).args([target.join("")]);
+        // Git may hold a blob, the base of its delta, and the converted file at once.
+        let write = write.with_extra_memory(blob_bytes.saturating_mul(3)).with_files_of_at_most(self.mirror.bytes_max);
+        match write.input(paths, 0).output().await {
+            // The commit's author reads this message.
+            Err(GitError::Failed(said)) => Err(GitError::Failed(said.replace(&*target.join("").to_string_lossy(), ""))),
+            written => written.map(drop),
+        }
+    }
+}
