@@ -152,5 +152,6 @@ fn read(submission: &Submission, texts: &mut Texts, diagnostics: &mut Diagnostic
         // Templates may have made texts too long.
         diagnostics.add(Diagnostic::new(message).at(root.place("steps"), "in these steps"));
     }
-    Some(Planned { warnings: warnings::of(&raw, &pipeline), pipeline, paths })
+    let warnings = [triggers::unmatchable::warnings(&root), warnings::of(&raw, &pipeline)].concat();
+    Some(Planned { pipeline, warnings, paths })
 }

@@ -33,6 +33,13 @@ impl SecretRule {
         if !(1..=PATTERNS_MAX).contains(&(self.branches.len() + self.tags.len())) {
             return Err(format!("a secret is limited to 1 to {PATTERNS_MAX} patterns of branches and tags"));
         }
+        if let Some(pattern) =
+            self.branches.iter().chain(&self.tags).find(|it| it.contains("]+.") || it.ends_with("]+"))
+        {
+            return Err(format!(
+                "in a secret's pattern `+` repeats nothing: for `{pattern}` write `*` instead, or `\\+` for a plus"
+            ));
+        }
         compiled(&self.branches).and(compiled(&self.tags)).map(drop)
     }
 
@@ -57,5 +64,5 @@ impl std::fmt::Display for SecretRule {
 }
 
 fn compiled(patterns: &[String]) -> Result<Patterns, String> {
-    Patterns::of_names(&patterns.iter().map(String::as_str).collect::<Vec<_>>()).map_err(|(_, reason)| reason)
+    Patterns::of_globs(&patterns.iter().map(String::as_str).collect::<Vec<_>>()).map_err(|(_, reason)| reason)
 }

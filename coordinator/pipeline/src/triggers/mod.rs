@@ -1,17 +1,20 @@
 //! `on`: the events of a repository that start a pipeline.
 //!
 //! * [`keys`] are what a file says, and [`read`] checks them;
-//! * an [`event`] is what has happened; [`patterns`] choose its branches, tags and paths;
+//! * an [`event`] is what has happened; [`patterns`] choose its branches, tags and paths, also in
+//!   [`actions_syntax`]; some are [`unmatchable`];
 //! * [`paths`] skips the steps that have passed with the same files;
 //! * a [`schedule`] says when it is due;
 //! * [`untrusted`] keeps the texts of an event out of shell code.
 
+mod actions_syntax;
 mod event;
 pub(crate) mod keys;
 mod paths;
 mod patterns;
 pub(crate) mod read;
 mod schedule;
+pub(crate) mod unmatchable;
 pub(crate) mod untrusted;
 
 use schemars::JsonSchema;

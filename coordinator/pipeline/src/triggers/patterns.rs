@@ -1,56 +1,98 @@
 //! A list of patterns for branches, tags or paths.
 
 use globset::{GlobBuilder, GlobSet};
+use regex_automata::meta::Regex;
+
+use super::actions_syntax;
 
 /// Longer than any branch's name.
 const PATTERN_BYTES_MAX: usize = 256;
 
 /// `*` stands for any text without a `/`, `**` for any parts of a path. A pattern that begins with `!` takes out again what
 /// it matches: the last one that matches decides.
+///
+/// The pattern of a filter matches what it matches as a glob, and also what it matches in GitHub Actions.
 #[derive(Debug)]
 pub struct Patterns {
     globs: GlobSet,
-    /// For each glob.
+    /// The index of the pattern of each glob.
+    glob_patterns: Vec<usize>,
+    /// The patterns that Actions reads differently, last first: the first regular expression that matches is reported.
+    regexes: Option<Regex>,
+    /// The index of the pattern of each regular expression.
+    regex_patterns: Vec<usize>,
+    /// For each pattern.
     includes: Vec<bool>,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Globs,
+    Names,
+    Paths,
+}
+
 impl Patterns {
-    /// For branches or tags.
+    /// For the branches or tags that get a secret. These are only globs: a second reading would widen stored rules.
     ///
     /// # Errors
     /// The index of a wrong pattern, and what is wrong with it.
-    pub fn of_names(patterns: &[&str]) -> Result<Self, (usize, String)> {
-        Self::new(patterns, &[""])
+    pub fn of_globs(patterns: &[&str]) -> Result<Self, (usize, String)> {
+        Self::new(patterns, Kind::Globs)
+    }
+
+    /// For a filter of branches or tags.
+    pub(crate) fn of_names(patterns: &[&str]) -> Result<Self, (usize, String)> {
+        Self::new(patterns, Kind::Names)
     }
 
     /// One that matches a directory matches all in it.
     pub(crate) fn of_paths(patterns: &[&str]) -> Result<Self, (usize, String)> {
-        Self::new(patterns, &["", "/**"])
+        Self::new(patterns, Kind::Paths)
     }
 
-    fn new(patterns: &[&str], endings: &[&str]) -> Result<Self, (usize, String)> {
-        let (mut globs, mut includes) = (Vec::new(), Vec::new());
+    fn new(patterns: &[&str], kind: Kind) -> Result<Self, (usize, String)> {
+        let mut globs = Vec::new();
+        let mut regexes = Vec::new();
         for (at, written) in patterns.iter().enumerate() {
-            let negated = written.strip_prefix('!');
-            let pattern = negated.unwrap_or(written).trim_start_matches("./").trim_matches('/');
+            let pattern = trimmed(written);
+            let pattern = if kind == Kind::Paths && pattern == "." { "**" } else { pattern };
             if !(1..=PATTERN_BYTES_MAX).contains(&pattern.len()) {
                 return Err((at, format!("a pattern has 1 to {PATTERN_BYTES_MAX} bytes")));
             }
             // To the library, the `**.md` of other systems would be `*.md`.
-            let pattern = pattern.replace("**.", "**/*.");
-            for ending in endings {
-                let glob = GlobBuilder::new(&format!("{pattern}{ending}")).literal_separator(true).build();
-                globs.push(glob.map_err(|error| (at, format!("`{written}` is no pattern: {}", error.kind())))?);
-                includes.push(negated.is_none());
+            let glob = pattern.replace("**.", "**/*.");
+            for ending in if kind == Kind::Paths { &["", "/**"][..] } else { &[""] } {
+                let glob = GlobBuilder::new(&format!("{glob}{ending}")).literal_separator(true).build();
+                globs.push((at, glob.map_err(|error| (at, format!("`{written}` is no pattern: {}", error.kind())))?));
+            }
+            if let Some(regex) = actions_syntax::regex(pattern).filter(|_| kind != Kind::Globs) {
+                let below = if kind == Kind::Paths { "(?:/.*)?" } else { "" };
+                regexes.push((at, format!("(?s)^{regex}{below}$")));
             }
         }
-        let globs = GlobSet::new(globs).map_err(|_| (0, "these patterns are too complex".to_owned()))?;
-        Ok(Self { globs, includes })
+        let too_complex = || (0, "these patterns are too complex".to_owned());
+        let (glob_patterns, globs): (Vec<_>, Vec<_>) = globs.into_iter().unzip();
+        let (regex_patterns, regexes): (Vec<_>, Vec<_>) = regexes.into_iter().rev().unzip();
+        Ok(Self {
+            globs: GlobSet::new(globs).map_err(|_| too_complex())?,
+            glob_patterns,
+            regexes: (!regexes.is_empty()).then(|| Regex::new_many(&regexes).map_err(|_| too_complex())).transpose()?,
+            regex_patterns,
+            includes: patterns.iter().map(|written| !written.starts_with('!')).collect(),
+        })
     }
 
     /// A list that begins with a `!` begins with everything.
     pub fn matches(&self, text: &str) -> bool {
-        let last = self.globs.matches(text).into_iter().max();
-        last.map_or(self.includes.first() == Some(&false), |last| self.includes[last])
+        let last_glob = self.globs.matches(text).into_iter().max().map(|glob| self.glob_patterns[glob]);
+        let found = self.regexes.as_ref().and_then(|regexes| regexes.find(text));
+        let last_regex = found.map(|found| self.regex_patterns[found.pattern().as_usize()]);
+        last_glob.max(last_regex).map_or(self.includes.first() == Some(&false), |last| self.includes[last])
     }
+}
+
+/// A pattern without its `!`, and without the ways to write the root or a directory.
+pub(super) fn trimmed(written: &str) -> &str {
+    written.strip_prefix('!').unwrap_or(written).trim_start_matches("./").trim_matches('/')
 }

@@ -1,7 +1,7 @@
 //! Checks the keys of triggers, and the `paths` of steps.
 
 use super::keys::{RawEvents, RawOn, RawSchedule, RawStatuses};
-use super::{Filter, Parameter, PathFilters, Patterns, Schedule, Triggers};
+use super::{Filter, Parameter, PathFilters, Patterns, Schedule, Triggers, unmatchable};
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::file::keys::RawPipeline;
 use crate::file::nested_keys::ParameterKind;
@@ -33,6 +33,7 @@ pub(crate) fn triggers(raw: &RawPipeline, root: &Node, diagnostics: &mut Diagnos
         RawOn::List(words) => reader.words(raw, words.iter().zip(node.items())),
         RawOn::Events(events) => reader.events(raw, events, node),
     };
+    reader.check_startable(&triggers, node);
     Some(Triggers {
         history: raw.checkout.history.unwrap_or(false),
         submodules: raw.checkout.submodules.unwrap_or(true),
@@ -92,6 +93,18 @@ impl Reader<'_> {
                 .map(|node| self.filter(node)),
             manual: Switch::is_on(events.manual.as_ref()).then(|| form(raw)),
             ..Triggers::default()
+        }
+    }
+
+    fn check_startable(&mut self, triggers: &Triggers, on: &Node) {
+        let events = [("push", &triggers.push), ("pull_request", &triggers.pull_request)];
+        let filters: Vec<_> =
+            events.iter().filter(|(_, filter)| filter.is_some()).map(|(key, _)| on.get(key)).collect();
+        let is_blocked = filters.iter().all(|filter| filter.is_some_and(unmatchable::blocks));
+        if is_blocked && triggers.manual.is_none() && triggers.schedules.is_empty() {
+            for (message, pattern) in filters.into_iter().flatten().flat_map(unmatchable::problems) {
+                self.invalid(message, pattern);
+            }
         }
     }
 

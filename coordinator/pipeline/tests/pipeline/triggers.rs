@@ -112,3 +112,55 @@ fn our_own_pipeline_has_the_suites_and_the_environment_of_ci_run() {
     }
     assert_eq!(made, expected);
 }
+
+/// `tests/forge/test_filters.py` compares more patterns with Gitea's Actions.
+#[test]
+fn a_filter_matches_as_in_actions_and_as_a_glob() {
+    for (pattern, matched, others) in [
+        ("v[0-9]+.[0-9]+", "v1.0 v10.23", "v1 v1x0 v.1 v1.0-rc"),
+        ("v?[12].{x,[0-9]+}", "1.x v2.10", "v3.1"),
+        ("**.jsx?", "a.js a/b.jsx", "a.j"),
+        ("**-post.md", "my-post.md a/my-post.md", "post.md"),
+        ("v1.?", "v1.5", "v1.55"),
+        ("c++/**", "c++/a", "c/a cc/a"),
+        ("routes/+page", "routes/+page", "routes/page"),
+        ("v*+build", "v1+build", "v1build"),
+        (r"a\+", "a+", "a aa"),
+    ] {
+        for (names, expected) in [(matched, true), (others, false)] {
+            for name in names.split(' ') {
+                let event = push(&format!("heads/{name}"), Some(&[name]));
+                for key in ["branches", "paths"] {
+                    assert_eq!(
+                        wants(&format!("{{push: {{{key}: ['{pattern}']}}}}"), &event),
+                        expected,
+                        "{pattern} {name}"
+                    );
+                    assert_ne!(
+                        wants(&format!("{{push: {{{key}: ['!{pattern}']}}}}"), &event),
+                        expected,
+                        "!{pattern} {name}"
+                    );
+                }
+            }
+        }
+    }
+    assert!(wants("{push: {paths: [.]}}", &push("heads/main", Some(&["a/b"]))));
+}
+
+#[test]
+fn the_patterns_of_a_secret_stay_globs() {
+    let globs = longshore_pipeline::Patterns::of_globs(&["main?", "release**"]).unwrap();
+    assert_eq!(["main2", "release1", "mai", "release/1"].map(|name| globs.matches(name)), [true, true, false, false]);
+}
+
+#[test]
+fn a_pattern_that_never_matches_is_named() {
+    for pattern in ["refs/heads/main", "/^v.*$/", r"v\d+", "main next", "(a|b)", "../a"] {
+        let error = triggers_of("f", &format!("on: {{push: {{branches: ['{pattern}']}}}}\n{STEPS}")).unwrap_err();
+        assert!(format!("{error:#}").contains("never matches"), "{pattern}");
+        let text = format!("on: {{push: {{branches: ['[^a]*'], tags: ['{pattern}']}}}}\n{STEPS}");
+        let warnings = parse_for(&Submission::default(), "f", &text).unwrap().warnings;
+        assert!(matches!(&warnings[..], [only] if only.contains("in `tags` never matches")), "{warnings:?}");
+    }
+}
