@@ -51,6 +51,7 @@ fn pack(packer: &mut Packer<impl Write>, pattern: &Pattern, base: &Path) -> Resu
                 mode: metadata.mode(),
                 size: metadata.len(),
                 mtime: metadata.mtime().try_into().unwrap_or(0),
+                mtime_nanos: metadata.mtime_nsec().try_into().unwrap_or(0),
                 uid: metadata.uid().into(),
                 gid: metadata.gid().into(),
             };

@@ -16,6 +16,7 @@ pub mod event;
 pub mod excerpt;
 pub mod open_logs;
 mod overwritten;
+mod panics;
 pub mod parts;
 pub mod plain;
 pub mod reader;

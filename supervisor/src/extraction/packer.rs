@@ -36,6 +36,8 @@ pub struct FileInfo {
     pub size: u64,
     /// In seconds since the Unix epoch.
     pub mtime: u64,
+    /// The fraction of that second. A tar's header has no field for it, so it takes the place of the access time.
+    pub mtime_nanos: u64,
     /// The owner.
     pub uid: u64,
     /// The group.
@@ -113,6 +115,9 @@ impl<W: Write> Packer<W> {
         header.set_size(size);
         let metadata = if self.with_metadata { info } else { FileInfo::default() };
         header.set_mtime(metadata.mtime);
+        if let Some(gnu) = header.as_gnu_mut().filter(|_| self.with_metadata) {
+            gnu.set_atime(metadata.mtime_nanos);
+        }
         header.set_uid(metadata.uid);
         header.set_gid(metadata.gid);
         match link {

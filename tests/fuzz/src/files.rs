@@ -46,7 +46,8 @@ pub(crate) fn report(bytes: &[u8]) {
     let (mut tar, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
     header.set_size(bytes.len() as u64);
     tar.append_data(&mut header, "junit.xml", bytes).unwrap();
-    let read = longshore_worker::reports::read(&tar.into_inner().unwrap()[..], &mut str::to_owned).unwrap();
+    let inherited = longshore_worker::reports::Inherited::default();
+    let read = longshore_worker::reports::read(&tar.into_inner().unwrap()[..], &inherited, &mut str::to_owned).unwrap();
     let (lines, counts) = read.into_list().unwrap_or_default();
     let cases = lines.lines().map(|line| serde_json::from_str::<TestCase>(&line.unwrap()).unwrap());
     assert_eq!(cases.count() as u64, counts.failed + counts.flaky + counts.passed + counts.skipped);

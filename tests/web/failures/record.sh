@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Lets each tool fail, and keeps what it prints in NAME.log here. It needs gcc, make, cargo, go, npm, mvn and pytest.
+# Lets each tool fail, and keeps what it prints in NAME.log here. It needs gcc, g++ with GoogleTest, make, cmake,
+# cargo, go, npm, mvn and pytest.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd) work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -65,4 +66,49 @@ def test_a_refusal():
 def test_the_port():
     port = "80"
     assert port == 80
+END
+rust_tests() {
+    cat <<'END'
+--- lib.rs
+#[test] #[should_panic] fn a_refuses() { panic!("expected") }
+#[test] fn b_catches() { std::thread::spawn(|| panic!("caught")).join().unwrap_err(); }
+#[test] fn c_parses() { assert_eq!(80, 81); }
+END
+}
+export RUST_BACKTRACE=0
+rust_tests | record rust-test 'rustc --test lib.rs && ./lib --test-threads 1'
+rust_tests | record rust-nocapture 'rustc --test lib.rs && ./lib --test-threads 1 --nocapture'
+rust_tests | record rust-show-output 'rustc --test lib.rs && ./lib --test-threads 2 --show-output'
+rust_tests | record rust-parallel 'rustc --test lib.rs && ./lib --test-threads 3 --nocapture'
+rust_tests | record rust-passed 'rustc --test lib.rs && ./lib --nocapture --skip c_ && mkae'
+record rust-result 'rustc --test lib.rs && ./lib --test-threads 1 --show-output' <<'END'
+--- lib.rs
+#[test] #[should_panic] fn a_refuses() { panic!("expected") }
+#[test] fn b_parses() -> Result<(), &'static str> { Err("no port") }
+END
+record assert 'make a && ./a' <<'END'
+--- a.c
+#include <assert.h>
+int main(void) { assert(80 == 81); }
+END
+record python-assert 'python3 a.py' <<'END'
+--- a.py
+assert 80 == 81
+END
+record googletest 'g++ a.cc -lgtest -lgtest_main && ./a.out' <<'END'
+--- a.cc
+#include <gtest/gtest.h>
+TEST(Port, Parses) { EXPECT_EQ(80, 81); }
+END
+record ctest 'cmake -B build && ctest --test-dir build' <<'END'
+--- CMakeLists.txt
+cmake_minimum_required(VERSION 3.21)
+project(port NONE)
+enable_testing()
+add_test(parses false)
+END
+record pytest-quiet 'pytest --no-header --tb=no' <<'END'
+--- test_app.py
+def test_the_port():
+    assert 80 == 81
 END

@@ -47,7 +47,7 @@ pub trait Commands {
 
     /// Writes files of a container to `tar`, in constant memory, after a command has ended and before the container is
     /// cleaned. Without a `workdir`, relative patterns begin in the image's. Only with [`Extracted::Packed`] is the tar
-    /// whole. It may be called again, also after adoption.
+    /// whole. It may be called again, also after adoption, and before a command has started.
     fn extract(
         &self,
         container: &ContainerName,

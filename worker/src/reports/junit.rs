@@ -1,4 +1,5 @@
-//! Reads JUnit's XML. It has no standard, so this takes each `testcase` wherever it stands, and trusts no count.
+//! Reads JUnit's XML. It has no standard, so this takes each `testcase` wherever it stands. A count only says that a
+//! suite without any test has failed.
 
 use longshore_protocol::encoding::decode;
 use longshore_protocol::features::{TestCase, TestState};
@@ -6,17 +7,37 @@ use quick_xml::Reader;
 use quick_xml::escape::unescape;
 use quick_xml::events::{BytesStart, Event};
 
+use super::repeats::Identity;
+
 /// Runners nest a few levels. Each that is open takes memory.
 const DEPTH_MAX: usize = 100;
 
+/// The name of a failure that belongs to no test.
+const OUTSIDE: &str = "(outside a test)";
+
+/// The names of reports whose runners allow two tests with one title, and write a repeated test once.
+const WITH_EQUAL_TITLES: [&str; 3] = ["jest tests", "vitest tests", "Mocha Tests"];
+
+/// `CTest` writes a test that it could not start as skipped, and counts it as failed.
+const NOT_STARTED: [&str; 3] = ["Unable to find executable", "Required Files Missing", "Fixture dependency failed"];
+
 /// An element that is open.
 enum Open {
-    Suite(String),
+    Suite(Suite),
     Case,
+    /// A failure directly in a suite, which becomes a case of its own.
+    SuiteFailure,
     /// One whose text belongs to the case's details.
     Failure,
     Output,
     Other,
+}
+
+struct Suite {
+    name: String,
+    /// How many cases the report has before this suite.
+    cases_before: usize,
+    declares_failures: bool,
 }
 
 #[derive(Default)]
@@ -25,11 +46,21 @@ struct Parser {
     case: Option<TestCase>,
     /// What the case printed. Some runners put the failure's text nowhere else.
     output: String,
-    has_root: bool,
+    /// That of `case`.
+    identity: Option<Identity>,
+    /// Whether `case` may fail without counting as failed, as a `todo` of Node does.
+    is_todo: bool,
+    /// How many cases have begun.
+    cases: usize,
+    /// The `name` of the outermost element.
+    root: Option<String>,
 }
 
 /// Passes each test to `found`. An error says what is wrong with "it", the file.
-pub(super) fn read(bytes: Vec<u8>, mut found: impl FnMut(TestCase) -> Result<(), String>) -> Result<(), String> {
+pub(super) fn read(
+    bytes: Vec<u8>,
+    mut found: impl FnMut(TestCase, Option<Identity>) -> Result<(), String>,
+) -> Result<(), String> {
     let text = text_of(bytes)?;
     let (mut reader, mut parser) = (Reader::from_str(&text), Parser::default());
     reader.config_mut().expand_empty_elements = true;
@@ -42,7 +73,7 @@ pub(super) fn read(bytes: Vec<u8>, mut found: impl FnMut(TestCase) -> Result<(),
         })?;
         match event {
             Event::Start(element) => parser.start(&element)?,
-            Event::End(_) => parser.end().map_or(Ok(()), &mut found)?,
+            Event::End(_) => parser.end().map_or(Ok(()), |case| found(case, parser.identity.take()))?,
             Event::Text(text) => parser.text(&String::from_utf8_lossy(&text)),
             Event::CData(text) => parser.text(&String::from_utf8_lossy(&text)),
             Event::GeneralRef(name) => parser.text(&unescaped(&[b"&", &*name, b";"].concat())),
@@ -50,7 +81,7 @@ pub(super) fn read(bytes: Vec<u8>, mut found: impl FnMut(TestCase) -> Result<(),
                 return Err("it declares entities, which are never expanded".to_owned());
             }
             Event::Eof if !parser.open.is_empty() => return Err("it breaks off before its end".to_owned()),
-            Event::Eof if !parser.has_root => return Err("it is empty, or no XML".to_owned()),
+            Event::Eof if parser.root.is_none() => return Err("it is empty, or no XML".to_owned()),
             Event::Eof => return Ok(()),
             Event::Empty(_) | Event::Comment(_) | Event::Decl(_) | Event::PI(_) | Event::DocType(_) => {}
         }
@@ -77,37 +108,81 @@ impl Parser {
         if self.open.is_empty() && !matches!(name.as_ref(), b"testsuites" | b"testsuite") {
             return Err("it is no JUnit report, which begins with `testsuites` or `testsuite`".to_owned());
         }
-        self.has_root = true;
+        self.root.get_or_insert_with(|| attribute(element, "name"));
         let open = match (name.as_ref(), &mut self.case) {
-            (b"testsuite", None) => Open::Suite(attribute(element, "name")),
+            (b"testsuite", None) => {
+                self.output.clear();
+                let is_positive = |count| attribute(element, count).parse::<u64>().is_ok_and(|count| count > 0);
+                let declares_failures = is_positive("errors") || is_positive("failures");
+                Open::Suite(Suite { name: attribute(element, "name"), cases_before: self.cases, declares_failures })
+            }
             (b"testcase", None) => {
-                self.case = Some(self.case_of(element));
+                let case = self.case_of(element);
+                self.identity = self.identity_of(&case, element);
+                self.begin(case);
                 Open::Case
             }
+            (b"failure" | b"error", None) => {
+                let suite = self.suite().map(|suite| suite.name.clone()).unwrap_or_default();
+                self.begin(TestCase { message: attribute(element, "message"), ..failure_of(suite) });
+                Open::SuiteFailure
+            }
+            (b"failure", Some(_)) if self.is_todo => Open::Other,
             (b"failure" | b"error", Some(case)) => ended(case, TestState::Failed, element),
             (b"flakyFailure" | b"flakyError", Some(case)) => ended(case, TestState::Flaky, element),
-            (b"skipped", Some(case)) => ended(case, TestState::Skipped, element),
+            (b"skipped", Some(case)) => {
+                self.is_todo = attribute(element, "type") == "todo";
+                let has_failed =
+                    case.state == TestState::Skipped && NOT_STARTED.contains(&&*attribute(element, "message"));
+                ended(case, if has_failed { TestState::Failed } else { TestState::Skipped }, element)
+            }
             (b"stackTrace", _) if matches!(self.open.last(), Some(Open::Failure)) => Open::Failure,
-            (b"system-out" | b"system-err", _) if matches!(self.open.last(), Some(Open::Case)) => Open::Output,
+            (b"system-out" | b"system-err", _) if matches!(self.open.last(), Some(Open::Case | Open::Suite(_))) => {
+                Open::Output
+            }
             _ => Open::Other,
         };
         self.open.push(open);
         Ok(())
     }
 
+    fn begin(&mut self, case: TestCase) {
+        self.case = Some(case);
+        self.cases += 1;
+        self.is_todo = false;
+        self.output.clear();
+    }
+
+    /// The innermost one.
+    fn suite(&self) -> Option<&Suite> {
+        self.open.iter().rev().find_map(|open| if let Open::Suite(suite) = open { Some(suite) } else { None })
+    }
+
+    /// `None` where different tests can have equal names: also in Node, whose class is always `test`, and in Gradle, which
+    /// names the cases of each parameterised method `[1] …`.
+    fn identity_of(&self, case: &TestCase, element: &BytesStart<'_>) -> Option<Identity> {
+        let suite = self.suite()?;
+        let hides_failures = suite.name == "pytest" || self.root.as_deref() == Some("pytest tests");
+        let is_ambiguous = WITH_EQUAL_TITLES.contains(&self.root.as_deref()?)
+            || (case.suite == "test" && !hides_failures)
+            || case.name.is_empty()
+            || case.name.starts_with('[');
+        let [file, line] = ["file", "line"].map(|name| attribute(element, name));
+        let text = format!("{}\0{}\0{}\0{file}\0{line}", suite.cases_before, case.suite, case.name);
+        (!is_ambiguous).then(|| Identity { hash: blake3::hash(text.as_bytes()), hides_failures })
+    }
+
     fn case_of(&self, element: &BytesStart<'_>) -> TestCase {
-        let of_suite = || {
-            self.open.iter().rev().find_map(|open| if let Open::Suite(name) = open { Some(name.clone()) } else { None })
-        };
+        let of_suite = || self.suite().map(|suite| suite.name.clone());
         let (name, ms) = (attribute(element, "name"), milliseconds(&attribute(element, "time")));
         // jest-junit repeats the name as the class.
         let suite = Some(attribute(element, "classname")).filter(|it| !it.is_empty() && *it != name).or_else(of_suite);
-        TestCase { suite: suite.unwrap_or_default(), name, ms, ..TestCase::default() }
+        TestCase { suite: suite.unwrap_or_default(), name, ms, state: declared_state(element), ..TestCase::default() }
     }
 
     fn text(&mut self, text: &str) {
         match (self.open.last(), &mut self.case) {
-            (Some(Open::Failure), Some(case)) => case.details.push_str(text),
+            (Some(Open::Failure | Open::SuiteFailure), Some(case)) => case.details.push_str(text),
             (Some(Open::Output), _) => self.output.push_str(text),
             _ => {}
         }
@@ -115,7 +190,14 @@ impl Parser {
 
     /// Returns the case that ends here.
     fn end(&mut self) -> Option<TestCase> {
-        let Open::Case = self.open.pop()? else { return None };
+        match self.open.pop()? {
+            Open::Case | Open::SuiteFailure => {}
+            Open::Suite(suite) if suite.declares_failures && suite.cases_before == self.cases => {
+                self.case = Some(failure_of(suite.name));
+                self.cases += 1;
+            }
+            Open::Suite(_) | Open::Failure | Open::Output | Open::Other => return None,
+        }
         let (mut case, output) = (self.case.take()?, std::mem::take(&mut self.output));
         let has_failed = matches!(case.state, TestState::Failed | TestState::Flaky);
         let details = if has_failed && case.details.trim().is_empty() { &output } else { &case.details };
@@ -124,8 +206,27 @@ impl Parser {
             better.clone_into(&mut case.message);
         }
         case.details = if has_failed { details } else { String::new() };
+        if has_failed && case.name.is_empty() {
+            OUTSIDE.clone_into(&mut case.name);
+        }
         Some(case)
     }
+}
+
+fn failure_of(suite: String) -> TestCase {
+    TestCase { suite, state: TestState::Failed, ..TestCase::default() }
+}
+
+/// `GoogleTest` and `CTest` mark a disabled test only by an attribute.
+fn declared_state(element: &BytesStart<'_>) -> TestState {
+    let state_in = |name| match &*attribute(element, name).to_ascii_lowercase() {
+        "notrun" | "disabled" | "suppressed" | "skipped" | "ignored" | "pending" | "untested" => {
+            Some(TestState::Skipped)
+        }
+        "fail" | "failed" | "error" => Some(TestState::Failed),
+        _ => None,
+    };
+    state_in("status").or_else(|| state_in("result")).unwrap_or(TestState::Passed)
 }
 
 /// go-junit-report's messages only repeat the state, jest-junit has none, and nextest's only say where a test panicked.
@@ -140,7 +241,8 @@ fn message_in<'a>(details: &'a str, message: &str) -> Option<&'a str> {
 
 /// Of several ends the worst counts. Further failures add their texts.
 fn ended(case: &mut TestCase, state: TestState, element: &BytesStart<'_>) -> Open {
-    if case.state == TestState::Passed || state < case.state {
+    let adds_texts = state == case.state && case.message.is_empty() && case.details.is_empty();
+    if case.state == TestState::Passed || state < case.state || adds_texts {
         (case.state, case.message, case.details) = (state, attribute(element, "message"), String::new());
     } else if (state, case.state) == (TestState::Failed, TestState::Failed) {
         case.details.push_str("\n\n");

@@ -1,8 +1,11 @@
-//! Turns a step's test reports into one list: `junit` reads a file, and [`read`] all that a tar has.
+//! Turns a step's test reports into one list: `junit` reads a file, `repeats` joins the attempts of a test, and
+//! [`read`] takes all files of a tar.
 
 mod junit;
+mod repeats;
 
 use std::cmp::Reverse;
+use std::collections::HashSet;
 use std::io::{self, Read};
 
 use longshore_protocol::features::{TestCase, TestCounts, TestState};
@@ -18,6 +21,18 @@ const NAME_BYTES_MAX: usize = 1024;
 const MESSAGE_BYTES_MAX: usize = 2 * 1024;
 const DETAILS_BYTES_MAX: usize = 8 * 1024;
 
+/// The reports that a container had before its step got any files: a hash of the name, the time and the content of each.
+/// Comparing these needs no clock, and a report that is written again with the same content still differs.
+#[derive(Clone, Debug, Default)]
+pub struct Inherited(HashSet<blake3::Hash>);
+
+impl Inherited {
+    pub(crate) fn of(tar: impl Read) -> io::Result<Self> {
+        let mut stamps = HashSet::new();
+        for_each_file(tar, |_, _, stamp| stamps.extend([stamp])).map(|()| Self(stamps))
+    }
+}
+
 /// What was read.
 #[derive(Debug, Default)]
 pub struct Reports {
@@ -32,39 +47,63 @@ pub struct Reports {
 ///
 /// # Errors
 /// The tar cannot be read.
-pub fn read(tar: impl Read, mask: &mut dyn FnMut(&str) -> String) -> io::Result<Reports> {
+pub fn read(tar: impl Read, inherited: &Inherited, mask: &mut dyn FnMut(&str) -> String) -> io::Result<Reports> {
     let mut reports = Reports::default();
-    for entry in tar::Archive::new(tar).entries()? {
-        let mut entry = entry?;
-        if entry.header().entry_type().is_file() {
-            let (name, mut bytes) = (entry.path()?.display().to_string(), Vec::new());
-            entry.read_to_end(&mut bytes)?;
-            let before = reports.cases.len();
-            if let Err(problem) = junit::read(bytes, |case| reports.add(&case, mask)) {
-                reports.cases.truncate(before);
-                reports.problems.push((name, problem));
-            }
+    for_each_file(tar, |name, bytes, stamp| {
+        let mut tests = repeats::Tests::default();
+        let read = if inherited.0.contains(&stamp) {
+            Err("an earlier step has left it, and this step has not written it again".to_owned())
+        } else {
+            junit::read(bytes, |case, identity| {
+                reports.admit(&case, tests.cases.len(), mask).map(|case| tests.add(case, identity))
+            })
+        };
+        match read {
+            Ok(()) => reports.cases.append(&mut tests.cases),
+            Err(problem) => reports.problems.push((name, problem)),
         }
-    }
+    })?;
     Ok(reports)
 }
 
+/// Passes on the name and the content of each file, and its hash for [`Inherited`].
+fn for_each_file(tar: impl Read, mut found: impl FnMut(String, Vec<u8>, blake3::Hash)) -> io::Result<()> {
+    for entry in tar::Archive::new(tar).entries()? {
+        let mut entry = entry?;
+        if entry.header().entry_type().is_file() {
+            let mut bytes = Vec::new();
+            entry.read_to_end(&mut bytes)?;
+            let mut stamp = blake3::Hasher::new();
+            let nanos = entry.header().as_gnu().map(|header| header.atime).unwrap_or_default(); // see `FileInfo`
+            stamp.update(&nanos);
+            stamp.update(&entry.header().as_old().mtime).update(&entry.path_bytes()).update(&[0]).update(&bytes);
+            found(entry.path()?.display().to_string(), bytes, stamp.finalize());
+        }
+    }
+    Ok(())
+}
+
 impl Reports {
-    fn add(&mut self, case: &TestCase, mask: &mut dyn FnMut(&str) -> String) -> Result<(), String> {
+    /// Checks the limits, and returns the case as it is stored. Its own file has `pending` cases so far.
+    fn admit(
+        &mut self,
+        case: &TestCase,
+        pending: usize,
+        mask: &mut dyn FnMut(&str) -> String,
+    ) -> Result<TestCase, String> {
         self.text_bytes += case.suite.len() + case.name.len() + case.message.len() + case.details.len();
-        if self.cases.len() == CASES_MAX || self.text_bytes > TEXT_BYTES_MAX {
+        if self.cases.len() + pending == CASES_MAX || self.text_bytes > TEXT_BYTES_MAX {
             return Err(format!("with it the step has more than {CASES_MAX} tests, or 128 MiB of their texts"));
         }
         // Masked first: a part of a secret would not be found.
         let mut text = |text: &str, bytes_max| shortened(mask(text), bytes_max);
-        self.cases.push(TestCase {
+        Ok(TestCase {
             suite: text(&case.suite, NAME_BYTES_MAX),
             name: text(&case.name, NAME_BYTES_MAX),
             message: text(&case.message, MESSAGE_BYTES_MAX),
             details: text(&case.details, DETAILS_BYTES_MAX),
             ..*case
-        });
-        Ok(())
+        })
     }
 
     /// The content of a [`TestReport`](longshore_protocol::features::TestReport). `None` without a test.

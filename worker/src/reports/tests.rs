@@ -9,7 +9,9 @@ fn of_files(files: &[&[u8]]) -> (Vec<TestCase>, Vec<String>) {
         header.set_size(file.len() as u64);
         tar.append_data(&mut header, format!("{n}.xml"), *file).unwrap();
     }
-    let reports = read(&tar.into_inner().unwrap()[..], &mut |text| text.replace("a<secret", "***")).unwrap();
+    let reports =
+        read(&tar.into_inner().unwrap()[..], &Inherited::default(), &mut |text| text.replace("a<secret", "***"))
+            .unwrap();
     let problems = reports.problems.iter().map(|(file, why)| format!("{file}: {why}")).collect();
     let (lines, _) = reports.into_list().unwrap_or_default();
     (serde_json::Deserializer::from_slice(&lines).into_iter().map(Result::unwrap).collect(), problems)
@@ -76,4 +78,39 @@ fn any_line_ends_give_the_same_message() {
         let case = of_files(&[file.as_bytes()]).0.remove(0);
         assert_eq!((&*case.message, &*case.details), ("first", "first\nsecond"));
     }
+}
+
+/// `tests/web/reports/record.sh` has made these. The states are those that each runner printed.
+#[test]
+fn disabled_and_repeated_tests_count_as_their_runners_say() {
+    for (runner, expected) in [
+        ("googletest", "DISABLED_Off Skipped, Passes Passed, Reads Passed, Waits Skipped"),
+        ("ctest", "fails Failed, off Skipped, passes Passed, unbuilt Failed, waits Skipped"),
+        ("go-repeated", "TestFails Failed, TestPasses Passed, TestWavers Flaky, [build failed] Failed"),
+        ("node", "db Failed, later Skipped, works Failed, works Passed"),
+        (
+            "pytest-reruns",
+            "test_broken Failed, test_fails Failed, test_fails_twice Failed, test_passes Passed, test_wavers Flaky",
+        ),
+    ] {
+        let report =
+            std::fs::read(format!("{}/../tests/web/reports/{runner}.xml", env!("CARGO_MANIFEST_DIR"))).unwrap();
+        let (cases, _) = of_files(&[&report]);
+        let mut states: Vec<_> = cases.iter().map(|it| format!("{} {:?}", it.name, it.state)).collect();
+        states.sort();
+        assert_eq!(states.join(", "), expected, "{runner}");
+        assert!(cases.iter().all(|it| it.state != TestState::Failed || !it.message.is_empty()), "{cases:?}");
+    }
+}
+
+#[test]
+fn a_failure_outside_a_test_case_is_a_failed_test() {
+    let report = br#"<testsuites>
+        <testsuite name="a" errors="1"><error message="no db">trace</error><testcase name="t"/></testsuite>
+        <testsuite name="b" errors="1"><system-err>crashed</system-err></testsuite>
+        <testsuite name="c" errors="0"/>
+    </testsuites>"#;
+    let lines: Vec<_> =
+        of_files(&[report]).0.iter().map(|it| format!("{} {:?} {}", it.suite, it.state, it.message)).collect();
+    assert_eq!(lines, ["a Failed no db", "b Failed crashed", "a Passed "]);
 }

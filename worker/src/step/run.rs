@@ -72,6 +72,7 @@ async fn run<E: Engine>(
                 room,
                 started: matches!(state, FoundState::Result(_)),
                 secrets: Vec::new(),
+                inherited_reports: crate::reports::Inherited::default(),
                 wrote_summary: false,
                 entrypoint: Entrypoint::default(),
                 failed_service: None,

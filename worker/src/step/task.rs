@@ -45,6 +45,8 @@ pub(crate) struct Task {
     pub(crate) started: bool,
     /// Its secrets, once they have come (P29).
     pub(crate) secrets: Vec<Secret>,
+    /// The test reports that its parent has left. Empty if another incarnation has started its command.
+    pub(crate) inherited_reports: crate::reports::Inherited,
     /// Whether its supervisor has seen a summary.
     pub(crate) wrote_summary: bool,
     /// What its command is passed to. Empty unless the step asks for its image's.

@@ -123,7 +123,7 @@ impl Source {
 fn info_of(entry: &tar::Entry<'_, impl Read>) -> io::Result<FileInfo> {
     let header = entry.header();
     let [mtime, uid, gid] = [header.mtime(), header.uid(), header.gid()].map(Result::unwrap_or_default);
-    Ok(FileInfo { mode: header.mode()?, size: entry.size(), mtime, uid, gid })
+    Ok(FileInfo { mode: header.mode()?, size: entry.size(), mtime, mtime_nanos: 0, uid, gid })
 }
 
 struct Incoming<'a> {

@@ -24,7 +24,7 @@ mod values;
 
 use longshore_engine::{CommandSpec, Engine, Provided, StepFile};
 use longshore_protocol::InfraStage;
-use longshore_protocol::job::Job;
+use longshore_protocol::job::{Base, Job};
 
 use super::command::{self, Paths};
 use super::snapshot::record_result;
@@ -80,6 +80,13 @@ pub(super) fn command_of(task: &Task) -> CommandSpec {
         ..command::of(&task.fence, spec, &task.entrypoint, command::environment(*run, step, *attempt, spec, paths))
     };
     rows::give(network::give(sandboxes::give(command, spec), spec), spec, is_supervised)
+}
+
+/// The container is there, without the step's own sources and inputs.
+pub(super) async fn before_files<E: Engine>(context: &Context<E>, task: &mut Task) {
+    if !task.job.spec.features.junit.is_empty() && matches!(task.job.base, Base::Parent { .. }) {
+        Box::pin(reports::note_inherited(context, task)).await;
+    }
 }
 
 /// The container is there, and has its files.

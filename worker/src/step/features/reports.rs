@@ -8,12 +8,32 @@ use longshore_protocol::features::TestReport;
 use longshore_protocol::process::blocking;
 
 use super::{outputs, secrets, summary};
-use crate::reports::{self, REPORTS_BYTES_MAX};
+use crate::reports::{self, Inherited, REPORTS_BYTES_MAX};
 use crate::state::context::Context;
 use crate::step::task::{End, Task, in_time};
 
 /// Files whose problems the log names. A wrong pattern may match thousands.
 const NAMED_MAX: usize = 10;
+
+/// Notes the reports that the step's parent has left. If they cannot be read now, [`upload`] says why later.
+pub(super) async fn note_inherited<E: Engine>(context: &Context<E>, task: &mut Task) {
+    let request = request_of(task);
+    let extracted = context.retrying("extract", || outputs::extract(context, task, &[], &request)).await;
+    if let Ok((Extracted::Packed { files: 1.., .. }, archive)) = extracted {
+        let tar = archive.tar().clone();
+        task.inherited_reports = blocking(move || Inherited::of(BufReader::new(tar))).await.unwrap_or_default();
+    }
+}
+
+fn request_of(task: &Task) -> Extract {
+    let spec = &task.job.spec;
+    Extract {
+        workdir: spec.workdir.clone(),
+        patterns: spec.features.junit.clone(),
+        bytes_max: REPORTS_BYTES_MAX,
+        with_metadata: true,
+    }
+}
 
 /// Adds the tests to [`Task::outputs`], and says in the log what was left out. Call before the container is cleaned.
 pub(super) async fn upload<E: Engine>(context: &Context<E>, task: &mut Task, end: &End) {
@@ -37,8 +57,7 @@ async fn store<E: Engine>(
     task: &Task,
     notes: &mut Vec<String>,
 ) -> Result<Option<TestReport>, String> {
-    let (workdir, patterns) = (task.job.spec.workdir.clone(), task.job.spec.features.junit.clone());
-    let request = Extract { workdir, patterns, bytes_max: REPORTS_BYTES_MAX, ..Extract::default() };
+    let request = request_of(task);
     let extracted = context.retrying("extract", || outputs::extract(context, task, &[], &request)).await;
     let (extracted, archive) = extracted.map_err(|error| error.to_string())?;
     match extracted {
@@ -51,12 +70,13 @@ async fn store<E: Engine>(
         Extracted::Unreadable(reason) => return Err(reason),
     }
     let (tar, mut masker) = (archive.tar().clone(), (!task.secrets.is_empty()).then(|| task.masker()));
+    let inherited = task.inherited_reports.clone();
     let read = blocking(move || {
         let mut mask = |text: &str| match &mut masker {
             Some(masker) => String::from_utf8_lossy(&[masker.push(text.as_bytes()), masker.finish()].concat()).into(),
             None => text.to_owned(),
         };
-        let mut read = reports::read(BufReader::new(tar), &mut mask)?;
+        let mut read = reports::read(BufReader::new(tar), &inherited, &mut mask)?;
         Ok::<_, std::io::Error>((std::mem::take(&mut read.problems), read.into_list()))
     });
     let (problems, list) = read.await.map_err(|error| format!("the worker's disk: {error}"))?;
