@@ -50,6 +50,21 @@ def test_the_files_of_a_step_are_a_template(fleet, create):
         create(f"run:{run}/other")
 
 
+def test_the_files_of_a_step_need_the_scope_debug(fleet, monkeypatch):
+    ended = fleet.run({"image": BASE, "run": "echo private >note", "snapshot": "always"}, token=ADMIN)
+    attempt = ended.steps["s"]["attempts"][-1]
+    snapshot = f"longshore/{attempt['worker'].lower()}:{ended.steps['s']['execution'].replace('-', '')}-1"
+    agent = fleet.token("agent", "--tenant", "default", "--scopes", "sandbox,read")
+    person = fleet.token("person", "--tenant", "default", "--scopes", "sandbox,debug")
+    for name in [f"run:{ended.id}/s", snapshot]:
+        assert "debug" in fleet.refused("sandbox", "create", name, token=agent)
+        fleet.ok("sandbox", "rm", fleet.ok("sandbox", "create", name, token=person).strip(), token=person)
+    fleet.use(monkeypatch, agent)
+    with pytest.raises(BuildException, match="debug"):
+        build(Template().from_image(snapshot))
+    build(Template().from_image(BASE))
+
+
 def test_a_template_that_is_too_large_is_refused(fleet):
     with pytest.raises(BuildException, match="at most 32768 bytes"):
         build(Template().from_image(BASE).set_envs({"A": "x" * 500_000}))

@@ -8,7 +8,7 @@ use longshore_core::journal::Millis;
 use longshore_core::lineage::kept_files;
 use longshore_protocol::features::KeptFiles;
 use longshore_protocol::process::blocking;
-use longshore_protocol::{RunId, StepName};
+use longshore_protocol::{RunId, SnapshotId, StepName};
 use longshore_supervisor::calls::Settings;
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +16,7 @@ use super::record::{Container, Service};
 use super::snapshots::unwanted;
 use super::table::{id_part, read_pages};
 use super::{Recipe, SandboxError, Sandboxes};
+use crate::accounts::Scope;
 use crate::api::ApiError;
 use crate::api::auth::Caller;
 use crate::api::steps::step_of;
@@ -133,6 +134,7 @@ impl Sandboxes {
         if let Some(found) = self.stored_template(&tenant, name).await? {
             return Ok(found);
         }
+        check_access(by, name)?;
         let (image, files) = match name.strip_prefix(OF_RUN).and_then(|rest| rest.split_once('/')) {
             Some((run, step)) => {
                 let run =
@@ -265,6 +267,13 @@ impl Sandboxes {
         let Some(collector) = self.api.live.as_ref().and_then(|live| live.collector.as_ref()) else { return Ok(()) };
         Ok(collector.pin(run, pinned).await.map(drop).map_err(ApiError::from)?)
     }
+}
+
+/// A command among the files of a step needs the scope `debug`, whether it names the step or its snapshot. Those files may
+/// have private sources and secrets.
+pub(super) fn check_access(by: &Caller, name: &str) -> Result<(), ApiError> {
+    let is_step = name.starts_with(OF_RUN) && name.contains('/');
+    if is_step || SnapshotId::is_named_by(name) { by.require(Scope::Debug) } else { Ok(()) }
 }
 
 pub(super) fn is_base(name: &str) -> bool {
