@@ -2,10 +2,9 @@
 #
 #   docker build --tag longshore:local .
 #   docker build --tag longshore:local --build-context binary=target/dist .    with a binary that is built already
-#   docker build --tag longshore:local --build-arg BASE=buildpack-deps:trixie-scm .    with git, for repositories
 
-# glibc, libgcc and root certificates. Its Debian must not be older than the one that built the binary.
-ARG BASE=gcr.io/distroless/cc-debian13
+# Its Debian must not be older than the one that built the binary.
+ARG BASE=debian:trixie-slim
 
 # --build-context replaces this stage by its name.
 FROM rust:1.95-slim-trixie AS binary
@@ -17,6 +16,14 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
 
 FROM $BASE
 ARG BASE
+# Repositories need git, and ssh for remotes without HTTP. Longshore speaks Git LFS itself.
+RUN if ! (command -v git && command -v ssh); then \
+        apt-get update && \
+        apt-get install --yes --no-install-recommends ca-certificates git openssh-client && \
+        rm -rf /var/lib/apt/lists/*; \
+    fi
+# ssh refuses to run for a user without a name.
+RUN echo 'longshore:x:10001:10001::/var/lib/longshore:/bin/sh' >>/etc/passwd && echo 'longshore:x:10001:' >>/etc/group
 LABEL org.opencontainers.image.title="Longshore" \
       org.opencontainers.image.description="Runs steps in containers on a fleet of Docker hosts" \
       org.opencontainers.image.version="0.3.0" \

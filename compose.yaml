@@ -67,6 +67,8 @@ services:
       LONGSHORE_SECRETS_KEY: /etc/longshore/secrets.key
       # Its workers come from the same image.
       LONGSHORE_STRICT_WORKERS: "true"
+      # Without a value: only if .env has it.
+      LONGSHORE_PUBLIC_URL:
       LONGSHORE_KEEP: 30d
       LONGSHORE_KEEP_BYTES: 10GiB
     ports: ["127.0.0.1:7420:7420"]

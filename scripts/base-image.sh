@@ -14,7 +14,7 @@
 #   base-image.sh tools TAG         this machine's pip, npm, cargo, apt, git, curl and sudo
 #   base-image.sh sandbox TAG       this machine's programs, as examples/sandboxes/Dockerfile has them
 #   base-image.sh no-grafana TAG    a placeholder that passes Grafana's health check
-#   base-image.sh distroless TAG    this machine's glibc, without a shell
+#   base-image.sh git TAG           this machine's glibc, git and ssh
 #   base-image.sh rust TAG          debian-cc with this machine's Rust and our crates
 #   base-image.sh test              the images of the tests: longshore-test/*
 set -euo pipefail
@@ -162,10 +162,7 @@ case ${1:-} in
     registry) host_image registry "${2:?a tag}" 'ENTRYPOINT ["entrypoint"]' ;;
     prometheus) host_image prometheus "${2:?a tag}" 'USER nobody' 'ENTRYPOINT ["entrypoint"]' ;;
     no-grafana) host_image no_grafana "${2:?a tag}" 'USER 472' 'ENTRYPOINT ["entrypoint"]' ;;
-    distroless)
-        distroless_files "$work/root"
-        tar -C "$work/root" --numeric-owner -cf - . | import - "${2:?a tag}" 'ENV PATH=/usr/local/bin:/usr/bin'
-        ;;
+    git) host_image git "${2:?a tag}" ;;
     rust)
         debian_files
         rust_files "$work/root"

@@ -32,7 +32,7 @@ image_fits_the_chart() {
         prints "^longshore $version\+[0-9a-f]{7}\$" \
             docker run --rm --user $user --read-only --cap-drop ALL --entrypoint longshore longshore:local --version
     done
-    fails docker run --rm --entrypoint sh longshore:local -c true
+    docker run --rm --read-only --cap-drop ALL --entrypoint sh longshore:local -ec 'git --version; ssh -G localhost'
 }
 
 unready_is_unhealthy() {
@@ -162,7 +162,7 @@ export LONGSHORE_COORDINATOR=http://127.0.0.1:7420 "$(grep TOKEN .env)"
 if [ "$mode" = source ]; then
     check "a plain docker build works too" run_section docs/guides/install.md 'Container image'
 fi
-check "the image fits the chart, and has no shell" image_fits_the_chart
+check "the image fits the chart, and runs git and ssh" image_fits_the_chart
 check "a coordinator without a broker is unhealthy" unready_is_unhealthy
 check "eight services are healthy, and ports are on loopback" healthy_and_only_on_loopback
 check "page: Run a pipeline" page 'Run a pipeline'

@@ -51,7 +51,7 @@ group=$!
 set +m
 await 180 "the Engine" engine_is_up
 say "making the base images"
-base_image distroless gcr.io/distroless/
+base_image git debian:
 base_image busybox busybox:
 base_image postgres postgres:
 base_image registry registry:
@@ -62,5 +62,6 @@ touch "$dir/images-are-made"
 wait "$group"
 
 [ "$mode" = source ] || echo "NOT RUN: the Dockerfile's build from source (test-compose.sh source)"
+echo "NOT RUN: the Dockerfile's apt-get, since the stand-in for its base has git and ssh"
 echo "NOT RUN: Grafana itself, and the public images"
 summary

@@ -74,6 +74,9 @@ coordinator:
   replicas: 1
   # The port of the API, the page and the metrics.
   port: 8080
+  # The address at which forges and browsers reach the coordinator, for webhooks and links (`--public-url`). Empty:
+  # repositories are polled.
+  publicUrl: ""
   # Deletes runs after this time, such as `30d`. Empty: never.
   keep: ""
   # Deletes the oldest runs beyond this size, such as `15GiB`. Empty: never.

@@ -120,18 +120,15 @@ no_grafana_rootfs() {
     script "$1" entrypoint <<<'trap exit TERM; httpd -f -p 3000 -h /www & wait'
 }
 
-# distroless_files ROOT: no busybox, so that nothing can rely on a shell.
-distroless_files() {
+# The Dockerfile's base with the packages that it would install, since the build may have no network.
+git_rootfs() {
     local to=$1 library
-    mkdir -p "$to"/{etc,tmp,var/lib}
-    chmod 1777 "$to/tmp"
-    echo root:x:0:0:root:/root:/sbin/nologin >"$to/etc/passwd"
-    copy "$to" /etc/ssl/certs/ca-certificates.crt
+    mkdir -p "$to/var/lib"
+    copy "$to" /etc/ssl/certs/ca-certificates.crt /usr/bin/{git,ssh} /usr/lib/git-core
     for library in libgcc_s.so.1 libm.so.6; do
         library=$(ldconfig -p | awk -v name=$library '$1 == name && !found++ { print $NF }')
         install -D "$library" "$to$(realpath "${library%/*}")/${library##*/}"
     done
-    copy_libraries "$to"
 }
 
 # rust_files ROOT: this machine's toolchain, and the crates of Cargo.lock, since the build may have no network.

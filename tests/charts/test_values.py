@@ -36,6 +36,13 @@ def test_monitoring_adds_a_monitor_rules_and_dashboards():
     assert rendering.one("PrometheusRule")["spec"] == yaml.safe_load((CHART / "files/alerts.yaml").read_text())
 
 
+def test_the_public_url_reaches_the_coordinator():
+    rendering = render(MINIMAL, {"coordinator": {"publicUrl": "https://ci.example.org"}})
+    assert "--public-url=https://ci.example.org" in container_of(rendering.one("StatefulSet"))["args"]
+    with pytest.raises(Refused, match="publicUrl"):
+        render(MINIMAL, {"coordinator": {"publicUrl": "ci.example.org"}})
+
+
 def test_each_dashboard_is_in_the_config_map():
     files = {f"longshore-{path.name}": json.loads(path.read_text()) for path in CHART.glob("files/dashboards/*.json")}
     data = rendered("monitoring").one("ConfigMap")["data"]

@@ -91,6 +91,9 @@ spec:
             - --tls-cert=/etc/longshore-tls/tls.crt
             - --tls-key=/etc/longshore-tls/tls.key
             {{- end }}
+            {{- with .Values.coordinator.publicUrl }}
+            - {{ print "--public-url=" . | quote }}
+            {{- end }}
             {{- if .Values.auth.strictWorkers }}
             - --strict-workers
             {{- end }}
