@@ -3,14 +3,19 @@
 import hashlib
 import os
 import random
+import re
 import select
 import shutil
 import socket
+import subprocess
+import tempfile
+from pathlib import Path
 
+import gitea as gitea_module
 import pytest
 from clones import CI, LFS, LISTING, home_of, push_and_compare, seen, started, use_lfs
 from fleet import pipeline
-from gitea import Repository
+from gitea import Gitea, Repository
 
 
 def link(repository, path, commit):
@@ -86,6 +91,24 @@ def test_files_of_git_lfs_have_their_content(gitea, fleet, tmp_path):
     fleet.ok("repo", "remove", app.name)
 
 
+def test_a_pull_request_has_the_lfs_files_of_its_fork(gitea, fleet, app, tmp_path, request):
+    fleet.ok("policy", "set", "-", stdin="pools: {default: {forks: true}}")
+    request.addfinalizer(lambda: fleet.ok("policy", "set", "-", stdin="pools: {}"))
+    fork = Repository(gitea, tmp_path, gitea.user("stranger"), fork_of=app)
+    use_lfs(fork)
+    commit = fork.push({CI: pipeline("pull_request", "cat a.bin"), "a.bin": "of the fork"}, to="fix")
+    fork.open_pull(app, "fix")
+    fleet.event(app.view, commit, "waiting")
+    fleet.ok("repo", "approve", app.name, commit)
+    assert seen(fleet, app.view, commit) == ["of the fork"]
+
+
+def test_new_attributes_count_as_a_change_under_paths(fleet, app):
+    file = pipeline("push", {"run": "wc -c <src/a", "paths": ["src"]})
+    assert seen(fleet, app.view, app.push({CI: file, "src/a": "a\n"})) == ["2"]
+    assert seen(fleet, app.view, app.push({".gitattributes": "src/a eol=crlf"})) == ["3"]
+
+
 def test_a_commit_cannot_send_requests_elsewhere(fleet, app):
     with socket.create_server(("127.0.0.1", 0)) as elsewhere:
         url = f"http://127.0.0.1:{elsewhere.getsockname()[1]}/a/b.git"
@@ -132,7 +155,29 @@ def test_submodules_follow_their_settings(gitea, fleet, app, tmp_path):
     assert "`off` has no `url`" in started(fleet, app.view, commit)["messages"]
 
 
-def test_a_repository_with_sha_256(gitea, fleet, tmp_path):
+@pytest.fixture
+def gitea_with_new_git(monkeypatch):
+    """Gitea offers SHA-256 only with git 2.42 or newer. conda-forge installs one beside it."""
+    beside = Path(shutil.which("gitea")).resolve().parent
+    git = shutil.which("git", path=f"{beside}:{os.environ['PATH']}")
+    with tempfile.TemporaryDirectory(dir="/tmp") as folder:
+        Path(folder).chmod(0o755)
+        libraries = re.findall(r"=> (\S+/\.\./lib/\S+)", subprocess.check_output(["ldd", git], text=True))
+        subprocess.run(["install", "-D", "-t", f"{folder}/lib", git, *libraries], check=True)
+        # Otherwise it would start the helpers of the machine's older git.
+        for helper in ["git-upload-pack", "git-receive-pack"]:
+            Path(folder, "lib", helper).symlink_to("git")
+        wrapper = Path(folder, "git")
+        wrapper.write_text(f'#!/bin/sh\nGIT_TEMPLATE_DIR= GIT_EXEC_PATH={folder}/lib exec {folder}/lib/git "$@"\n')
+        wrapper.chmod(0o755)
+        monkeypatch.setattr(gitea_module, "SETTINGS", f"{gitea_module.SETTINGS}[git]\nPATH = {wrapper}\n")
+        server = Gitea()
+        yield server
+        server.remove()
+
+
+def test_a_repository_with_sha_256(gitea_with_new_git, fleet, tmp_path):
+    gitea = gitea_with_new_git
     app = Repository(gitea, tmp_path, gitea.user("owner"))
     app.api("DELETE", "")
     gitea.api(app.owner, "POST", "/user/repos", {"name": "app", "object_format_name": "sha256"})

@@ -56,11 +56,12 @@ def test_the_files_of_a_step_need_the_scope_debug(fleet, monkeypatch):
     snapshot = f"longshore/{attempt['worker'].lower()}:{ended.steps['s']['execution'].replace('-', '')}-1"
     agent = fleet.token("agent", "--tenant", "default", "--scopes", "sandbox,read")
     person = fleet.token("person", "--tenant", "default", "--scopes", "sandbox,debug")
-    for name in [f"run:{ended.id}/s", snapshot]:
-        assert "debug" in fleet.refused("sandbox", "create", name, token=agent)
-        fleet.ok("sandbox", "rm", fleet.ok("sandbox", "create", name, token=person).strip(), token=person)
+    step = f"run:{ended.id}/s"
+    assert "debug" in fleet.refused("sandbox", "create", step, token=agent)
+    assert "reserved" in fleet.refused("sandbox", "create", snapshot, token=agent)
+    fleet.ok("sandbox", "rm", fleet.ok("sandbox", "create", step, token=person).strip(), token=person)
     fleet.use(monkeypatch, agent)
-    with pytest.raises(BuildException, match="debug"):
+    with pytest.raises(BuildException, match="reserved"):
         build(Template().from_image(snapshot))
     build(Template().from_image(BASE))
 

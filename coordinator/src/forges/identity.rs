@@ -149,7 +149,7 @@ impl Location {
     }
 
     /// The address under another `OWNER/NAME`. It stays on the same forge, whatever that forge answers.
-    fn renamed(&self, full_name: &str) -> Result<Address, ForgeError> {
+    pub(super) fn renamed(&self, full_name: &str) -> Result<Address, ForgeError> {
         let (root, name) = self.address.on_forge().unwrap_or_default();
         if name.eq_ignore_ascii_case(full_name) {
             return Ok(self.address.clone());

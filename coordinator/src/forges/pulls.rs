@@ -3,6 +3,7 @@
 use serde::Deserialize;
 
 use super::{Forge, ForgeError};
+use crate::git::Address;
 
 #[derive(Clone, Deserialize)]
 pub(crate) struct PullRequest {
@@ -35,9 +36,10 @@ pub(crate) struct End {
     repo: Option<Repository>,
 }
 
-#[derive(Clone, Deserialize, PartialEq)]
+#[derive(Clone, Deserialize)]
 struct Repository {
     id: u64,
+    full_name: Option<String>,
 }
 
 impl PullRequest {
@@ -51,7 +53,7 @@ impl PullRequest {
 
     /// That is not enough for trust: on Gitea, whoever may read can open one without a fork.
     pub(crate) fn is_within_repository(&self) -> bool {
-        self.head.repo.is_some() && self.head.repo == self.base.repo
+        self.head.repo.as_ref().zip(self.base.repo.as_ref()).is_some_and(|(head, base)| head.id == base.id)
     }
 }
 
@@ -72,6 +74,12 @@ impl Forge {
             self.confirm(&address).await?;
         }
         Ok(pull)
+    }
+
+    /// The address of the fork that a pull request comes from, if that still exists.
+    pub(crate) async fn fork_of(&self, number: u64) -> Result<Option<Address>, ForgeError> {
+        let pull = self.pull(number).await?.filter(|pull| !pull.is_within_repository());
+        Ok(pull.and_then(|pull| self.location().renamed(&pull.head.repo?.full_name?).ok()))
     }
 
     /// Whether the author may push to the repository. `false` for Dependabot, and if the forge does not reveal it.

@@ -222,8 +222,8 @@ impl Mirror {
         Ok(self.git(&["merge-base", one, other]).answer().await?.map(|id| id.trim().to_owned()))
     }
 
-    /// The paths that differ in a range: `A..B`, or `A...B` since the two have parted. `None` if git cannot say, or if
-    /// they are too many.
+    /// The paths that differ in a range: `A..B`, or `A...B` since the two have parted. `None` if git cannot say, if
+    /// they are too many, or if one of them can change what other paths have in a checkout.
     pub(crate) async fn changed(&self, range: &str) -> Result<Option<Vec<String>>, GitError> {
         let diff = self.git(&["diff", "--name-only", "--no-renames", "--ignore-submodules=none", "-z", range, "--"]);
         let text = match diff.in_bounded_memory().at_most(CHANGED_MAX as u64 * 128).answer().await {
@@ -231,7 +231,9 @@ impl Mirror {
             listed => listed?,
         };
         let paths = text.map(|text| text.split_terminator('\0').map(str::to_owned).collect::<Vec<_>>());
-        Ok(paths.filter(|paths| paths.len() <= CHANGED_MAX))
+        let affects_others =
+            |path: &String| matches!(path.rsplit('/').next(), Some(".gitattributes" | ".gitmodules" | ".lfsconfig"));
+        Ok(paths.filter(|paths| paths.len() <= CHANGED_MAX && !paths.iter().any(affects_others)))
     }
 
     /// The names of the files directly in a directory of a commit, each with its id. A link has none.

@@ -34,6 +34,8 @@ pub(crate) struct Tree {
 pub(crate) struct Wanted<'a> {
     /// The remote of the commit, which has its objects of Git LFS.
     pub(crate) remote: &'a Remote,
+    /// The fork that is asked for those objects instead.
+    pub(crate) lfs_fork: Option<&'a Remote>,
     /// If submodules are wanted: the remote with whose authorization they are fetched.
     pub(crate) submodules: Option<&'a Remote>,
     /// Set if a `.git` is wanted.
@@ -95,9 +97,12 @@ impl Tree {
         for module in &modules {
             let dir = disk.root.join(&module.path);
             let files = disk.modules.entry(key_of(module)).or_default();
-            unfetched.extend(self.lfs.replace_pointers(module, files, &dir, &scratch, &mut size).await?);
+            let is_main = module.path.as_os_str().is_empty();
+            let remote = wanted.lfs_fork.filter(|_| is_main).unwrap_or(&module.remote);
+            unfetched
+                .extend(self.lfs.replace_pointers(&module.mirror, remote, files, &dir, &scratch, &mut size).await?);
             if let Some(history) = wanted.history {
-                let history = if module.path.as_os_str().is_empty() { history } else { History::default() };
+                let history = if is_main { history } else { History::default() };
                 disk.temporary.push(dir.join(".git"));
                 history.write(module, &dir).await?;
             }

@@ -13,7 +13,7 @@ use super::launch::pipeline;
 use super::recipe::{LAST_STEP, value_name};
 use super::record::{Container, Service};
 use super::table::{id_part, read_pages};
-use super::templates::{Source, check_access, is_base, not_found};
+use super::templates::{Source, is_base, not_found};
 use super::{Recipe, SandboxError, Sandboxes, Template, TemplateName};
 use crate::api::ApiError;
 use crate::api::auth::Caller;
@@ -143,7 +143,6 @@ impl Sandboxes {
         if self.api.store.summary(run).await?.is_some() {
             return Err(SandboxError::Invalid(format!("build {run} was started before")));
         }
-        check_access(by, &recipe.image)?;
         recipe.check().map_err(SandboxError::Invalid)?;
         let (mut steps, settings) = self.steps_of(&recipe, self.api.policy().await?.of(&self.config.pool));
         if let Some(wrong) = settings.workdir.iter().find(|path| path.contains('$')) {

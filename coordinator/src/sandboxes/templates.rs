@@ -8,7 +8,7 @@ use longshore_core::journal::Millis;
 use longshore_core::lineage::kept_files;
 use longshore_protocol::features::KeptFiles;
 use longshore_protocol::process::blocking;
-use longshore_protocol::{RunId, SnapshotId, StepName};
+use longshore_protocol::{RunId, StepName};
 use longshore_supervisor::calls::Settings;
 use serde::{Deserialize, Serialize};
 
@@ -134,9 +134,10 @@ impl Sandboxes {
         if let Some(found) = self.stored_template(&tenant, name).await? {
             return Ok(found);
         }
-        check_access(by, name)?;
         let (image, files) = match name.strip_prefix(OF_RUN).and_then(|rest| rest.split_once('/')) {
             Some((run, step)) => {
+                // The files of a step may have private sources and secrets, as in a debug session.
+                by.require(Scope::Debug)?;
                 let run =
                     run.parse().map_err(|_| SandboxError::Invalid(format!("`{run}` is not the whole id of a run")))?;
                 self.files_of_step(by, run, step.into()).await.map(|(image, files)| (image, Some(files)))?
@@ -267,13 +268,6 @@ impl Sandboxes {
         let Some(collector) = self.api.live.as_ref().and_then(|live| live.collector.as_ref()) else { return Ok(()) };
         Ok(collector.pin(run, pinned).await.map(drop).map_err(ApiError::from)?)
     }
-}
-
-/// A command among the files of a step needs the scope `debug`, whether it names the step or its snapshot. Those files may
-/// have private sources and secrets.
-pub(super) fn check_access(by: &Caller, name: &str) -> Result<(), ApiError> {
-    let is_step = name.starts_with(OF_RUN) && name.contains('/');
-    if is_step || SnapshotId::is_named_by(name) { by.require(Scope::Debug) } else { Ok(()) }
 }
 
 pub(super) fn is_base(name: &str) -> bool {

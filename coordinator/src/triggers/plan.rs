@@ -16,7 +16,7 @@ use super::watcher::Watcher;
 use crate::api::ApiError;
 use crate::api::auth::Caller;
 use crate::api::submit::Ticket;
-use crate::git::{CheckedOut, GitError, History, Unfetched, Wanted};
+use crate::git::{CheckedOut, GitError, History, Remote, Unfetched, Wanted};
 use crate::repositories::scope::{check_unscoped, scope_caches, scoped};
 use crate::repositories::{SecretRule, Trigger};
 use crate::sources::{Archive, Uploaded};
@@ -130,11 +130,21 @@ impl Watcher<'_> {
         let base = trigger.pull.as_ref().map(|pull| pull.base.as_str());
         let wanted = Wanted {
             remote: &remote,
+            lfs_fork: None,
             submodules: on.submodules.then_some(&for_submodules),
             history: on.history.then_some(History { branch, base }),
         };
-        let CheckedOut { root, size, unfetched } =
-            Box::pin(self.tree.check_out(&self.mirror, &trigger.commit, wanted)).await?;
+        let mut checked_out = Box::pin(self.tree.check_out(&self.mirror, &trigger.commit, wanted)).await?;
+        // Gitea keeps the new LFS objects of a pull request in its fork until the merge.
+        if !checked_out.unfetched.is_empty()
+            && let Some((forge, pull)) = self.connection.forge.as_ref().zip(trigger.pull.as_ref())
+            && let Some(address) = forge.fork_of(pull.number).await?
+        {
+            let fork = Remote { address, ..remote.clone() };
+            let wanted = Wanted { lfs_fork: Some(&fork), ..wanted };
+            checked_out = Box::pin(self.tree.check_out(&self.mirror, &trigger.commit, wanted)).await?;
+        }
+        let CheckedOut { root, size, unfetched } = checked_out;
         Ok(Checkout { has: (on.submodules, on.history), root, size: (size.entries, size.bytes), unfetched })
     }
 

@@ -1,4 +1,4 @@
-//! Git LFS: replaces each [`pointer`] of a checkout that the [`selection`] includes. The content comes from the
+//! Git LFS: replaces each [`Pointer`] of a checkout that the [`selection`] includes. The content comes from the
 //! repository's own [`server`], through a [`store`].
 //!
 //! An object that cannot be fetched does not fail the checkout, because a pipeline may not need that file. The packer
@@ -22,7 +22,7 @@ use self::store::Store;
 use super::command::{GitError, Remote};
 use super::files::Files;
 use super::listing::Size;
-use super::submodules::Module;
+use super::mirror::Mirror;
 
 /// How long a commit waits for a server that is away. A firewall may hide the server for good, and the later commits of a
 /// branch wait behind this one.
@@ -45,7 +45,8 @@ impl Lfs {
     /// still describes the disk.
     pub(super) async fn replace_pointers(
         &mut self,
-        module: &Module,
+        mirror: &Mirror,
+        remote: &Remote,
         files: &mut Files,
         dir: &Path,
         scratch: &Path,
@@ -56,10 +57,10 @@ impl Lfs {
         if pointers.is_empty() {
             return Ok(unfetched);
         }
-        let store = Store::of(&module.mirror);
+        let store = Store::of(mirror);
         let bytes = pointers.iter().map(|pointer| pointer.size).fold(0, u64::saturating_add);
-        let failures = match size.check_room(bytes, module.mirror.bytes_max) {
-            Ok(()) => self.fetch(&module.remote, &store, pointers.into_iter().collect()).await?,
+        let failures = match size.check_room(bytes, mirror.bytes_max) {
+            Ok(()) => self.fetch(remote, &store, pointers.into_iter().collect()).await?,
             Err(error) => all_failed(pointers, &error.to_string()),
         };
         for (path, file) in &mut files.written {
