@@ -109,6 +109,14 @@ def test_new_attributes_count_as_a_change_under_paths(fleet, app):
     assert seen(fleet, app.view, app.push({".gitattributes": "src/a eol=crlf"})) == ["3"]
 
 
+def test_a_new_commit_of_a_submodule_counts_as_a_change_under_paths(gitea, fleet, app, tmp_path):
+    library = Repository(gitea, tmp_path, app.owner, "library")
+    files = {CI: pipeline("push", {"run": "cat lib/a.c", "paths": ["lib/*.c"]})}
+    for text in ["old", "new"]:
+        link(app, "lib", library.push({"a.c": text}))
+        assert seen(fleet, app.view, app.push(files | {".gitmodules": module("lib", "../library")})) == [text]
+
+
 def test_a_commit_cannot_send_requests_elsewhere(fleet, app):
     with socket.create_server(("127.0.0.1", 0)) as elsewhere:
         url = f"http://127.0.0.1:{elsewhere.getsockname()[1]}/a/b.git"

@@ -223,14 +223,15 @@ impl Mirror {
     }
 
     /// The paths that differ in a range: `A..B`, or `A...B` since the two have parted. `None` if git cannot say, if
-    /// they are too many, or if one of them can change what other paths have in a checkout.
+    /// they are too many, or if one of them can change what other paths have in a checkout. A submodule is
+    /// listed twice: as its path, and with a final `/` for the files in it.
     pub(crate) async fn changed(&self, range: &str) -> Result<Option<Vec<String>>, GitError> {
-        let diff = self.git(&["diff", "--name-only", "--no-renames", "--ignore-submodules=none", "-z", range, "--"]);
-        let text = match diff.in_bounded_memory().at_most(CHANGED_MAX as u64 * 128).answer().await {
+        let diff = self.git(&["diff", "--raw", "--no-renames", "--ignore-submodules=none", "-z", range, "--"]);
+        let text = match diff.in_bounded_memory().at_most(CHANGED_MAX as u64 * 256).answer().await {
             Err(GitError::TooLarge(_)) => None,
             listed => listed?,
         };
-        let paths = text.map(|text| text.split_terminator('\0').map(str::to_owned).collect::<Vec<_>>());
+        let paths = text.as_deref().map(paths_in);
         let affects_others =
             |path: &String| matches!(path.rsplit('/').next(), Some(".gitattributes" | ".gitmodules" | ".lfsconfig"));
         Ok(paths.filter(|paths| paths.len() <= CHANGED_MAX && !paths.iter().any(affects_others)))
@@ -267,6 +268,19 @@ pub(crate) async fn default_branch(remote: &Remote) -> Result<String, GitError> 
     let list = Git::new().args(["ls-remote", "--symref"]).remote(remote).args(["HEAD"]).text().await?;
     let branch = list.lines().find_map(|line| line.strip_prefix("ref: refs/heads/")?.strip_suffix("\tHEAD"));
     Ok(branch.unwrap_or_default().to_owned())
+}
+
+/// Each change of a raw diff has two fields: `:OLD_MODE NEW_MODE …`, and the path.
+fn paths_in(diff: &str) -> Vec<String> {
+    let mut paths = Vec::new();
+    let mut fields = diff.split_terminator('\0');
+    while let Some((change, path)) = fields.next().zip(fields.next()) {
+        paths.push(path.to_owned());
+        if change.split(' ').take(2).any(|mode| mode.ends_with("160000")) {
+            paths.push(format!("{path}/"));
+        }
+    }
+    paths
 }
 
 fn refs_in(list: &str) -> Result<Refs, GitError> {

@@ -21,8 +21,7 @@ pub struct Patterns {
     regexes: Option<Regex>,
     /// The index of the pattern of each regular expression.
     regex_patterns: Vec<usize>,
-    /// For each pattern.
-    includes: Vec<bool>,
+    written: Vec<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -79,17 +78,31 @@ impl Patterns {
             glob_patterns,
             regexes: (!regexes.is_empty()).then(|| Regex::new_many(&regexes).map_err(|_| too_complex())).transpose()?,
             regex_patterns,
-            includes: patterns.iter().map(|written| !written.starts_with('!')).collect(),
+            written: patterns.iter().copied().map(str::to_owned).collect(),
         })
     }
 
-    /// A list that begins with a `!` begins with everything.
+    /// A list that begins with a `!` begins with everything. A text that ends with `/` stands for unknown files in that
+    /// directory, as those of a submodule.
     pub fn matches(&self, text: &str) -> bool {
         let last_glob = self.globs.matches(text).into_iter().max().map(|glob| self.glob_patterns[glob]);
         let found = self.regexes.as_ref().and_then(|regexes| regexes.find(text));
         let last_regex = found.map(|found| self.regex_patterns[found.pattern().as_usize()]);
-        last_glob.max(last_regex).map_or(self.includes.first() == Some(&false), |last| self.includes[last])
+        let last_within = text.ends_with('/').then(|| self.written.iter().rposition(|it| may_include_within(it, text)));
+        match last_glob.max(last_regex).max(last_within.flatten()) {
+            Some(last) => !self.written[last].starts_with('!'),
+            None => self.written.first().is_some_and(|first| first.starts_with('!')),
+        }
     }
+}
+
+/// Whether a pattern may include a file in a directory, judged by the names before its first special character.
+fn may_include_within(written: &str, directory: &str) -> bool {
+    let pattern = trimmed(written);
+    let plain = pattern.split(['*', '?', '+', '[', '{', '\\']).next().unwrap_or_default();
+    let (names, rest) = pattern.split_at(plain.rfind('/').map_or(0, |slash| slash + 1));
+    let descends = rest.contains('/') || rest.contains("**");
+    !written.starts_with('!') && (names.starts_with(directory) || (descends && directory.starts_with(names)))
 }
 
 /// A pattern without its `!`, and without the ways to write the root or a directory.

@@ -149,6 +149,19 @@ fn a_filter_matches_as_in_actions_and_as_a_glob() {
 }
 
 #[test]
+fn a_new_commit_of_a_submodule_may_change_any_file_in_it() {
+    let event = push("heads/main", Some(&["vendor/lib", "vendor/lib/"]));
+    for (lists, expected) in [
+        (["vendor/lib", "vendor/lib/**", "vendor/lib/src/a.c", "'**.c'", "'*/lib/a.c'"], true),
+        (["vendor/library/**", "src/**", "'*.c'", "'**.c', '!vendor/lib'", "'!vendor'"], false),
+    ] {
+        for list in lists {
+            assert_eq!(wants(&format!("{{push: {{paths: [{list}]}}}}"), &event), expected, "{list}");
+        }
+    }
+}
+
+#[test]
 fn the_patterns_of_a_secret_stay_globs() {
     let globs = longshore_pipeline::Patterns::of_globs(&["main?", "release**"]).unwrap();
     assert_eq!(["main2", "release1", "mai", "release/1"].map(|name| globs.matches(name)), [true, true, false, false]);
