@@ -48,7 +48,7 @@ fn pack(files: &Files, packer: &mut Packer<impl Write>, pattern: &Pattern, base:
             Node::Link(to) => (Kind::Symlink(to.into()), 0o777, &[][..]),
         };
         // Its files have no times. 0 would stand for a supervisor that cannot report them.
-        let info = FileInfo { mode, size: content.len() as u64, mtime: 1, uid: 0, gid: 0 };
+        let info = FileInfo { mode, size: content.len() as u64, mtime: 1, ..FileInfo::default() };
         packer.add(&pattern.base().join(below), &kind, info, content)?;
     }
     Ok(())
