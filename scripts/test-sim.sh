@@ -2,6 +2,7 @@
 # Runs a hundred thousand random schedules of faults in the simulator, then breaks each rule on purpose.
 #
 #   test-sim.sh SEED      only that schedule, with every event
+#   test-sim.sh histories only the 10,000 histories of a repository
 #   test-sim.sh short     1,500 schedules, with the unoptimised build of `make test`
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
@@ -35,9 +36,15 @@ done
 (cd "$tree" && CARGO_TARGET_DIR=$target cargo build --quiet --profile sim --locked -p longshore-sim)
 sim="$target/sim/longshore-sim"
 
-if [ $# -gt 0 ]; then
+# FIRST_HISTORY in tests/sim/src/plan/history.rs.
+histories=(schedules 1000000000 10000)
+if [ "${1:-}" = histories ]; then
+    "$sim" "${histories[@]}"
+    exit
+elif [ $# -gt 0 ]; then
     "$sim" seed "$1"
     exit
 fi
 "$sim" schedules 100000
+"$sim" "${histories[@]}"
 "$sim" breaches

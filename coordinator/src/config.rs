@@ -21,6 +21,7 @@ use crate::store::Store;
 use crate::store::postgres::{PostgresAddress, PostgresStore};
 use crate::store::sqlite::SqliteStore;
 use crate::tls::Certificate;
+use crate::upstream::Upstream;
 
 /// The largest packed source directory or layer. Larger ones belong into a registry.
 pub const BLOB_BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
@@ -69,6 +70,8 @@ pub struct Config {
     pub sandboxes: Option<SandboxConfig>,
     /// `None`: it serves no repositories.
     pub repositories: Option<RepositoryConfig>,
+    /// Replaces git and the forge for every repository. Only the simulator has one.
+    pub upstream: Option<Arc<dyn Upstream>>,
     /// Limits of the core.
     pub core: CoreConfig,
     /// How often the lease clock ticks (P8).
@@ -99,6 +102,7 @@ impl Config {
             secrets: SecretSource::None,
             sandboxes: None,
             repositories: None,
+            upstream: None,
             core: CoreConfig::default(),
             tick: TICK,
             metrics: None,

@@ -34,6 +34,7 @@ use crate::retention::{Collector, OwnRuns};
 use crate::sandboxes::Sandboxes;
 use crate::store::epoch::RENEW;
 use crate::tls::Certificate;
+use crate::upstream::Upstream;
 use crate::{e2b, page, triggers};
 
 /// How often a standby tries to take the epoch: six times while it lapses.
@@ -51,6 +52,7 @@ pub struct Coordinator {
     api: ApiState,
     collector: Option<Arc<Collector>>,
     sandboxes: Option<Arc<Sandboxes>>,
+    upstream: Option<Arc<dyn Upstream>>,
     commands: mpsc::Receiver<Request>,
     leading: watch::Sender<bool>,
     listener: Option<TcpListener>,
@@ -90,7 +92,7 @@ impl Coordinator {
         let connection = broker.clone();
         let lease = config.lease();
         let topology = Topology::new(config.prefix, lease);
-        let Config { core, tick, history, deliver_webhooks, strict_workers, tls, .. } = config;
+        let Config { core, tick, history, deliver_webhooks, strict_workers, tls, upstream, .. } = config;
         let secrets = Arc::new(config.secrets);
         let driver = Shared {
             broker,
@@ -134,7 +136,7 @@ impl Coordinator {
             .with_metrics(config.metrics);
         let holder = config.advertise.unwrap_or_else(|| format!("process {}", std::process::id()));
         let sandboxes = config.sandboxes.map(|settings| Arc::new(Sandboxes::new(settings, api.clone())));
-        Ok(Self { driver, api, collector, sandboxes, commands, leading, listener, tls, holder, closing })
+        Ok(Self { driver, api, collector, sandboxes, upstream, commands, leading, listener, tls, holder, closing })
     }
 
     /// The HTTP API and the page, which can also be called in process. Requests that change something wait until this
@@ -177,7 +179,8 @@ impl Coordinator {
         });
         let sandboxes =
             self.sandboxes.take().map(|it| process::spawn(self.closing.clone().run_until_cancelled_owned(it.run())));
-        let triggers = process::spawn(self.closing.clone().run_until_cancelled_owned(triggers::run(self.api.clone())));
+        let triggers = triggers::run(self.api.clone(), self.upstream.take());
+        let triggers = process::spawn(self.closing.clone().run_until_cancelled_owned(triggers));
         let ended = self.lead_or_stand_by(&shutdown).await;
         self.closing.cancel();
         if let Some(server) = server {

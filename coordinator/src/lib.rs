@@ -14,7 +14,7 @@
 //! [`coordinator`] is the process that runs the API, the [`page`] and the driver. [`accounts`] says who may do what,
 //! and [`webhooks`] tell others what has settled. [`results`] exports and adds up those of rows, [`reports`] those of
 //! tests, and [`output_files`] finds one file among outputs. [`sandboxes`] are runs that take calls, and [`e2b`] is the protocol of their clients.
-//! [`triggers`] starts runs for the events of [`repositories`], with [`git`] and their [`forges`].
+//! [`triggers`] starts runs for the events of [`repositories`], with an [`upstream`]: [`git`] and their [`forges`].
 //! [`replay`] checks the read tables against the journal.
 //!
 //! Modules form layers, from `coordinator` down to `store`: lower ones do not import higher ones. Time is a value
@@ -54,6 +54,7 @@ pub mod sources;
 pub mod store;
 mod tls;
 mod triggers;
+pub mod upstream;
 pub mod webhooks;
 
 pub use accounts::Tokens;

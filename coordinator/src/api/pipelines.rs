@@ -15,7 +15,7 @@ use longshore_protocol::process::blocking;
 use longshore_protocol::{BlobHash, RunId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
+use tokio_util::io::{StreamReader, SyncIoBridge};
 
 use super::auth::Caller;
 use super::error::ApiError;
@@ -24,7 +24,6 @@ use super::submit::{Ticket, answer, check_reserved, hash};
 use super::types::SubmittedRun;
 use super::warnings::Warnings;
 use crate::accounts::Usage;
-use crate::blobs::BlobKind;
 use crate::sources::{Archive, Sources, Uploaded};
 
 /// UTF-16 takes twice the bytes, and has a mark.
@@ -32,9 +31,6 @@ pub(super) const BODY_BYTES_MAX: usize = 2 * FILE_BYTES_MAX + 2;
 
 /// What messages call the file.
 const FILE_NAME: &str = "pipeline.yaml";
-
-/// One read of a pack.
-const PIECE_BYTES: usize = 256 * 1024;
 
 /// What `longshore submit` has as flags, or finds beside the file.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -152,8 +148,8 @@ impl ApiState {
         let at_lines = |breaches: &[_]| format!("{:#}", locate(file_name, text, breaches));
         self.check_policy(&ticket.tenant, &pipeline, at_lines).await?;
         for packed in sources.into_packs() {
-            let pieces = ReaderStream::with_capacity(tokio::fs::File::from_std(packed.file), PIECE_BYTES);
-            self.blobs.put(&packed.hash, BlobKind::Source, pieces).await?;
+            self.blobs.check_size(packed.bytes)?;
+            self.blobs.put_file(&packed.hash, packed.file).await?;
             self.give_blob(&ticket.tenant, &packed.hash).await?;
         }
         self.submit(ticket, pipeline, request_hash).await

@@ -39,25 +39,34 @@ const LIMITED_MAX: Duration = Duration::from_hours(1);
 
 /// Why a forge did not do what we asked.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ForgeError {
+pub enum ForgeError {
+    /// No answer has arrived.
     #[error("the forge does not answer: {0}")]
     Unavailable(String),
+    /// The forge reports an error of its own.
     #[error("the forge has failed: {0}")]
     Failed(String),
+    /// No request may be sent for this long.
     #[error("the forge's rate limit is used up")]
     Limited(Duration),
+    /// The credentials do not allow the request.
     #[error("the forge refuses the token ({0}); it may be revoked, or lack a right")]
     Denied(String),
+    /// The subject of the request is missing or hidden.
     #[error("the forge has no such repository, or hides it from the token")]
     NotFound,
+    /// The request has used an old name, and can be repeated.
     #[error("the repository has just been renamed")]
     Moved,
+    /// The name leads to a repository with another id.
     #[error(
         "another repository has taken its name, and is ignored; the connected one is deleted, or hidden from the token"
     )]
     Replaced,
+    /// The same request will be refused again.
     #[error("the forge refuses the request: {0}")]
     Rejected(String),
+    /// The answer is not what the API describes.
     #[error("the forge's answer cannot be read: {0}")]
     Unreadable(String),
 }

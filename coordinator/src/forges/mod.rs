@@ -27,13 +27,13 @@ mod sign_in;
 mod statuses;
 
 pub(crate) use self::budget::Budgets;
-pub(crate) use self::client::ForgeError;
+pub use self::client::ForgeError;
 pub(crate) use self::connection::Connection;
 pub(crate) use self::delivery::{DELIVERY_BYTES_MAX, Delivery, EVENT_HEADER, Hint, SIGNATURE_HEADER, is_signed};
 pub(crate) use self::forge::Forge;
 pub(crate) use self::github::{Rerun, RerunTarget};
 pub(crate) use self::identity::Expected;
-pub(crate) use self::pulls::PullRequest;
+pub use self::pulls::PullRequest;
 pub(crate) use self::sign_in::SignInApp;
 
 /// Shortens a text to `chars_max` characters, of which the last is then an ellipsis.

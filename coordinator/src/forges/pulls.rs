@@ -5,8 +5,9 @@ use serde::Deserialize;
 use super::{Forge, ForgeError};
 use crate::git::Address;
 
+/// A pull request, as the API of a forge describes it.
 #[derive(Clone, Deserialize)]
-pub(crate) struct PullRequest {
+pub struct PullRequest {
     pub(crate) number: u64,
     pub(crate) title: String,
     state: String,

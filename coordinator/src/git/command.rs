@@ -80,12 +80,14 @@ pub(crate) struct Remote {
 
 /// Why git has failed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum GitError {
+pub enum GitError {
     /// It may work later: the remote is away, the disk is full.
     #[error("{0}")]
     Unavailable(String),
+    /// The remote refuses our credentials.
     #[error("the remote refuses access; is the token revoked, or the repository renamed? {0}")]
     Denied(String),
+    /// The repository or the commit exceeds a limit.
     #[error("{0}")]
     TooLarge(String),
     /// It will fail again for this commit.

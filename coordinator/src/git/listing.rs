@@ -17,9 +17,11 @@ const SYMLINK_MODE: u32 = 0o120_000;
 
 /// The size of a checkout.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Size {
-    pub(crate) entries: u64,
-    pub(crate) bytes: u64,
+pub struct Size {
+    /// The number of files and directories.
+    pub entries: u64,
+    /// The sum of the sizes of the files.
+    pub bytes: u64,
 }
 
 /// A file or a symbolic link, as git stores it.

@@ -31,7 +31,7 @@ const NO_SUCH_COMMIT: [&str; 2] = ["unadvertised object", "couldn't find remote 
 const BRANCHES_AND_TAGS: [&str; 2] = ["+refs/heads/*:refs/heads/*", "+refs/tags/*:refs/tags/*"];
 
 /// The ids of objects by the whole names of branches and tags.
-pub(crate) type Refs = BTreeMap<String, String>;
+pub type Refs = BTreeMap<String, String>;
 
 /// One task uses it at a time.
 #[derive(Clone, Debug)]
@@ -43,10 +43,13 @@ pub(crate) struct Mirror {
 }
 
 /// What people know a commit by.
-pub(crate) struct Commit {
-    pub(crate) id: String,
-    pub(crate) author: String,
-    pub(crate) message: String,
+pub struct Commit {
+    /// The commit's whole id.
+    pub id: String,
+    /// The author's name.
+    pub author: String,
+    /// The whole message.
+    pub message: String,
 }
 
 /// The hash function that names a repository's objects.

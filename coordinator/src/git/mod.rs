@@ -21,11 +21,15 @@ mod submodules;
 mod tree;
 
 pub(crate) use self::address::Address;
-pub(crate) use self::command::{GitError, Remote};
+pub use self::command::GitError;
+pub(crate) use self::command::Remote;
 pub(crate) use self::history::History;
 pub(crate) use self::lfs::Unfetched;
-pub(crate) use self::mirror::{Commit, Mirror, Refs, advertised, default_branch};
-pub(crate) use self::tree::{CheckedOut, Tree, Wanted};
+pub use self::listing::Size;
+pub use self::mirror::{Commit, Refs};
+pub(crate) use self::mirror::{Mirror, advertised, default_branch};
+pub use self::tree::CheckedOut;
+pub(crate) use self::tree::{Tree, Wanted};
 
 /// Whether a text is the whole id of an object, in SHA-1 or SHA-256.
 pub(crate) fn is_object_id(text: &str) -> bool {

@@ -43,12 +43,13 @@ pub(crate) struct Wanted<'a> {
 }
 
 /// Valid until the next checkout.
-pub(crate) struct CheckedOut {
+pub struct CheckedOut {
     /// The directory that has the files.
-    pub(crate) root: PathBuf,
-    pub(crate) size: Size,
+    pub root: PathBuf,
+    /// How much the directory holds.
+    pub size: Size,
     /// No step may get these files.
-    pub(crate) unfetched: Unfetched,
+    pub unfetched: Unfetched,
 }
 
 /// INVARIANT: `root` has exactly what the other fields describe.

@@ -21,12 +21,13 @@ use std::path::PathBuf;
 
 pub(crate) use self::note::Refusals;
 pub use self::note::{Note, Topic};
-pub use self::record::{Access, ForgeKind, Identity, Overview, PipelineInfo, Repository, Timer};
+pub use self::record::{Access, ForgeKind, Identity, Overview, PipelineInfo, Repository, Timer, id_of};
 pub(crate) use self::record::{
-    Credentials, HookState, POLL_BESIDE_WEBHOOK_MS, POLL_MS, StoredRepository, forge_of, id_of, tenant_of_repository,
+    Credentials, HookState, POLL_BESIDE_WEBHOOK_MS, POLL_MS, StoredRepository, forge_of, tenant_of_repository,
 };
 pub use self::secret_rule::SecretRule;
-pub(crate) use self::status::{DueStatus, State, Status};
+pub(crate) use self::status::DueStatus;
+pub use self::status::{State, Status};
 pub(crate) use self::tip::Tip;
 pub use self::trigger::{Pull, Started, Trigger, TriggerState};
 use crate::store::documents::{DocumentRange, Kind};

@@ -158,7 +158,7 @@ pub(crate) fn forge_of(name: &str) -> &str {
 }
 
 /// The id of the repository with this [label](Repository::label).
-pub(crate) fn id_of(name: &str) -> String {
+pub fn id_of(name: &str) -> String {
     blake3::hash(name.to_lowercase().as_bytes()).to_hex()[..16].to_owned()
 }
 

@@ -19,26 +19,34 @@ const KEEP_MS: Millis = 90 * 24 * 60 * 60 * 1000;
 /// Each forge has its own words for these.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum State {
+pub enum State {
     /// For an approval.
     Waiting,
+    /// The run or the step is not settled.
     Running,
+    /// The run or the step has passed.
     Passed,
+    /// The commit's fault.
     Failed,
     /// The fleet's fault.
     Infra,
+    /// Nothing has tested the commit to the end.
     Cancelled,
+    /// Nothing needed to run. Forges count this as a pass.
     Skipped,
 }
 
+/// What a commit is to show for one file or step.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Status {
-    pub(crate) commit: String,
+pub struct Status {
+    /// The commit's whole id.
+    pub commit: String,
     /// A later status with the same name replaces it.
-    pub(crate) context: String,
-    pub(crate) state: State,
+    pub context: String,
+    /// How far the run is, or how it has ended.
+    pub state: State,
     /// One line.
-    pub(crate) description: String,
+    pub description: String,
     /// Plain text for a forge that shows more: the errors of a file.
     pub(crate) details: String,
     /// The path of its page.

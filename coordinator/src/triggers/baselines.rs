@@ -28,7 +28,7 @@ impl Watcher<'_> {
         let base = trigger.pull.as_ref().map_or(&self.overview.default_branch, |pull| &pull.base);
         if trigger.branch() != Some(base) {
             let tenant = Some(self.repository.tenant.clone());
-            let fork_point = self.mirror.merge_base(&format!("refs/heads/{base}"), &trigger.commit).await?;
+            let fork_point = self.upstream.merge_base(&format!("refs/heads/{base}"), &trigger.commit).await?;
             let pushed = [(EVENT, EventName::Push.word()), (BRANCH, base)];
             if let Some(commit) = &fork_point {
                 runs.extend(self.last_runs(file, tenant.clone(), &[(COMMIT, commit), pushed[0], pushed[1]]).await?);
@@ -78,7 +78,7 @@ impl Watcher<'_> {
     async fn baseline(&self, run: &RunSummary, new: &str, is_same_ref: bool) -> Result<Option<Baseline>, Problem> {
         // Before format 12, a step could pass with the sources of another commit.
         let Some(commit) = run.labels.get(COMMIT).filter(|_| labels::order_of(run) > 0) else { return Ok(None) };
-        let Some(changed) = self.mirror.changed(&format!("{commit}..{new}")).await? else { return Ok(None) };
+        let Some(changed) = self.upstream.changed(&format!("{commit}..{new}")).await? else { return Ok(None) };
         let Some(Entry::Submitted { pipeline, .. }) = self.api.store.first_entry(run.run).await? else {
             return Ok(None);
         };

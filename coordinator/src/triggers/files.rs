@@ -3,8 +3,8 @@
 use longshore_pipeline::{Event, Triggers, triggers_of};
 use longshore_protocol::process::blocking;
 
-use crate::git::{GitError, Mirror};
 use crate::repositories::PIPELINES_DIR;
+use crate::upstream::{Upstream, UpstreamError};
 
 /// Each may be a run and a status for every push.
 const FILES_MAX: usize = 50;
@@ -29,9 +29,9 @@ impl File {
     }
 
     /// By name. The first one beyond the limit stands for the rest.
-    pub(super) async fn all(mirror: &Mirror, commit: &str) -> Result<Vec<Self>, GitError> {
+    pub(super) async fn all(upstream: &dyn Upstream, commit: &str) -> Result<Vec<Self>, UpstreamError> {
         let mut files: Vec<Self> = Vec::new();
-        let listed = mirror.files_in(commit, PIPELINES_DIR).await?.into_iter();
+        let listed = upstream.files_in(commit, PIPELINES_DIR).await?.into_iter();
         for (name, id) in listed.filter(|(name, _)| stem(name).is_some()).take(FILES_MAX + 1) {
             let text = match id {
                 _ if files.len() == FILES_MAX => Err(format!("a commit has at most {FILES_MAX} pipeline files")),
@@ -39,7 +39,7 @@ impl File {
                 _ if files.iter().any(|other| stem(&other.name) == stem(&name)) => {
                     Err("another file has this name with another ending".to_owned())
                 }
-                Some(id) => mirror.text(&id).await?,
+                Some(id) => upstream.text(&id).await?,
                 None => Err("it is a link; a pipeline must be a file".to_owned()),
             };
             files.push(blocking(move || Self::read(name, text)).await);

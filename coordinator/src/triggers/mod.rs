@@ -14,7 +14,7 @@
 //! |---|---|
 //! | [`rules`] | decides, without I/O; the others gather its facts and save its results |
 //! | [`watcher`] | the task that does the following, in turns |
-//! | [`remote`], [`polling`] | fetch from the right repository, and decide when to look again |
+//! | [`polling`] | decides when to look again |
 //! | [`refs`], [`pulls`] | make a trigger of each branch, tag and pull request that has moved |
 //! | [`overview`] | reads the default branch's files, and makes a trigger of each schedule that is due |
 //! | [`start`], [`files`], [`plan`] | find a trigger's files, plan them, and submit their runs |
@@ -31,7 +31,6 @@ mod polling;
 mod problem;
 mod pulls;
 mod refs;
-mod remote;
 mod reporter;
 mod rules;
 mod start;
@@ -41,25 +40,26 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use longshore_protocol::process::blocking;
-use tokio::task::{AbortHandle, JoinSet};
+use longshore_protocol::process::{blocking, spawn};
 use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
 
 use self::reporter::Reporter;
 use self::watcher::Watcher;
 use crate::api::{ApiError, ApiState};
-use crate::repositories::{RepositoryConfig, StoredRepository, Topic};
+use crate::repositories::{ForgeKind, Repository, RepositoryConfig, StoredRepository, Topic};
 use crate::store::documents::{DocumentRange, Kind};
+use crate::upstream::{Connected, Upstream};
 
 /// After the store has failed, or a task has panicked.
 const LOOK_AGAIN: Duration = Duration::from_secs(10);
 
-/// Serves the repositories in each term of this coordinator.
-pub(crate) async fn run(api: ApiState) {
+/// Serves the repositories in each term of this coordinator. `upstream` replaces git and the forge, if it is given.
+pub(crate) async fn run(api: ApiState, upstream: Option<Arc<dyn Upstream>>) {
     let (Some(live), Some(config)) = (api.live.clone(), api.repositories.clone()) else { return };
     let mut leading = live.leading;
     while leading.wait_for(|leading| *leading).await.is_ok() {
-        let mut term = Term { api: &api, config: &config, tasks: JoinSet::new(), served: BTreeMap::new() };
+        let mut term = Term { api: &api, config: &config, upstream: upstream.clone(), served: BTreeMap::new() };
         let mut changed = live.feed.subscribe_documents(Kind::Repository, "");
         let serve = async {
             loop {
@@ -75,15 +75,20 @@ pub(crate) async fn run(api: ApiState) {
             _ = leading.changed() => {}
             () = serve => {}
         }
-        term.tasks.shutdown().await;
+        for (_, task) in term.served.values() {
+            task.abort();
+        }
+        for (_, task) in term.served.into_values() {
+            task.await.ok();
+        }
     }
 }
 
 struct Term<'a> {
     api: &'a ApiState,
     config: &'a Arc<RepositoryConfig>,
-    tasks: JoinSet<()>,
-    served: BTreeMap<String, (StoredRepository, AbortHandle)>,
+    upstream: Option<Arc<dyn Upstream>>,
+    served: BTreeMap<String, (StoredRepository, AbortOnDropHandle<()>)>,
 }
 
 impl Term<'_> {
@@ -92,13 +97,12 @@ impl Term<'_> {
         let all: Vec<StoredRepository> =
             self.api.store.read_all(DocumentRange::first(Kind::Repository, u32::MAX)).await?;
         let all: BTreeMap<_, _> = all.into_iter().map(|stored| (stored.repository.id.clone(), stored)).collect();
-        let is_over =
-            |id: &String, (stored, task): &mut (_, AbortHandle)| task.is_finished() || all.get(id) != Some(stored);
+        let is_over = |id: &String, (stored, task): &mut (_, AbortOnDropHandle<()>)| {
+            task.is_finished() || all.get(id) != Some(stored)
+        };
         for (id, (_, task)) in self.served.extract_if(.., is_over).collect::<Vec<_>>() {
             task.abort();
-            while !task.is_finished() {
-                self.tasks.join_next().await;
-            }
+            task.await.ok();
             if !all.contains_key(&id) {
                 let home = self.config.dir.join(id);
                 blocking(move || std::fs::remove_dir_all(home)).await.ok();
@@ -106,19 +110,28 @@ impl Term<'_> {
         }
         for (id, stored) in all {
             self.served.entry(id).or_insert_with(|| {
-                let task = self.tasks.spawn(serve(self.api.clone(), Arc::clone(self.config), stored.clone()));
-                (stored, task)
+                let task =
+                    spawn(serve(self.api.clone(), Arc::clone(self.config), stored.clone(), self.upstream.clone()));
+                (stored, AbortOnDropHandle::new(task))
             });
         }
         Ok(())
     }
 }
 
-async fn serve(api: ApiState, config: Arc<RepositoryConfig>, stored: StoredRepository) {
+async fn serve(
+    api: ApiState,
+    config: Arc<RepositoryConfig>,
+    stored: StoredRepository,
+    upstream: Option<Arc<dyn Upstream>>,
+) {
     let repository = &stored.repository;
     let served = async {
         // What an earlier task has asked the writer for may not be saved yet. After this it is.
         api.save([].into()).await?;
+        if let Some(upstream) = upstream {
+            return watch_and_report(&api, repository, &*upstream).await;
+        }
         let connection = match api.connection(&stored) {
             Ok(connection) => connection,
             Err(reason) => {
@@ -126,12 +139,7 @@ async fn serve(api: ApiState, config: Arc<RepositoryConfig>, stored: StoredRepos
                 return std::future::pending().await;
             }
         };
-        let watcher = Watcher::load(&api, &config, repository, &connection).await?;
-        let reporter = async {
-            if let Some(forge) = &connection.forge {
-                Reporter { api: &api, repository, forge }.run().await;
-            }
-        };
+        let upstream = Connected::new(&config, repository, &connection);
         // Once the record is saved, the term replaces this task with one that has the new record.
         let follow_renames = async {
             if let Some(forge) = &connection.forge {
@@ -140,9 +148,20 @@ async fn serve(api: ApiState, config: Arc<RepositoryConfig>, stored: StoredRepos
             }
             Ok::<_, ApiError>(())
         };
-        tokio::try_join!(follow_renames, async { Ok(tokio::join!(watcher.run(), reporter)) }).map(drop)
+        tokio::try_join!(follow_renames, watch_and_report(&api, repository, &upstream)).map(drop)
     };
     if let Err(error) = served.await {
         tracing::warn!(%error, repository = repository.name, "cannot serve a repository, and tries again");
     }
+}
+
+async fn watch_and_report(api: &ApiState, repository: &Repository, upstream: &dyn Upstream) -> Result<(), ApiError> {
+    let watcher = Watcher::load(api, repository, upstream).await?;
+    let reporter = async {
+        if repository.forge != ForgeKind::Git {
+            Reporter { api, repository, upstream }.run().await;
+        }
+    };
+    tokio::join!(Box::pin(watcher.run()), Box::pin(reporter));
+    Ok(())
 }

@@ -11,6 +11,7 @@ use super::rules::schedule;
 use super::watcher::Watcher;
 use crate::repositories::{Overview, PipelineInfo, Timer, Trigger};
 use crate::store::documents::DocumentChanges;
+use crate::upstream::{ForgeError, UpstreamError};
 
 impl Watcher<'_> {
     pub(super) async fn keep_overview(&mut self) -> Result<(), Problem> {
@@ -20,8 +21,8 @@ impl Watcher<'_> {
             return self.set_overview(Overview { commit: None, pipelines: Vec::new(), ..overview }, changes).await;
         };
         // The next fetch brings it, or the branch's next commit.
-        if overview.commit.as_ref() != Some(&commit) && self.mirror.commit(&commit).await?.is_some() {
-            let files = File::all(&self.mirror, &commit).await?;
+        if overview.commit.as_ref() != Some(&commit) && self.upstream.commit(&commit).await?.is_some() {
+            let files = File::all(self.upstream, &commit).await?;
             overview.pipelines = files.into_iter().map(|file| self.info(file, now)).collect();
             overview.commit = Some(commit.clone());
         }
@@ -36,6 +37,25 @@ impl Watcher<'_> {
             }
         }
         self.set_overview(overview, changes).await
+    }
+
+    /// Updates the default branch and the visibility.
+    pub(super) async fn ask_about(&mut self) -> Result<(), Problem> {
+        let mut overview = self.overview.clone();
+        // Strangers must lose sight of a public repository's runs as soon as it becomes private.
+        let asked = self.upstream.describe(self.repository.public).await;
+        match &asked {
+            Ok(described) => {
+                overview.default_branch.clone_from(&described.default_branch);
+                overview.is_private = described.is_private;
+            }
+            Err(UpstreamError::Forge(ForgeError::NotFound | ForgeError::Denied(_) | ForgeError::Replaced)) => {
+                overview.is_private = true;
+            }
+            Err(_) => {}
+        }
+        self.set_overview(overview, [].into()).await?;
+        Ok(asked.map(drop)?)
     }
 
     pub(super) fn next_schedule(&self) -> Option<Millis> {

@@ -2,7 +2,6 @@
 //! never from its file.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use longshore_pipeline::{Event, Git, Pipeline, Planned, Submission, Triggers, parse_for};
@@ -16,7 +15,7 @@ use super::watcher::Watcher;
 use crate::api::ApiError;
 use crate::api::auth::Caller;
 use crate::api::submit::Ticket;
-use crate::git::{CheckedOut, GitError, History, Remote, Unfetched, Wanted};
+use crate::git::{CheckedOut, GitError};
 use crate::repositories::scope::{check_unscoped, scope_caches, scoped};
 use crate::repositories::{SecretRule, Trigger};
 use crate::sources::{Archive, Uploaded};
@@ -25,18 +24,17 @@ use crate::store::documents::Kind;
 /// Each is a request to the forge, twice.
 const STEP_STATUSES_MAX: usize = 100;
 
-/// The directory of a checkout, with what it has and how large it is.
+/// The checkout that an event's last file has used. The next file uses it too if it wants the same.
 struct Checkout {
-    has: (bool, bool),
-    root: PathBuf,
-    size: (u64, u64),
-    unfetched: Unfetched,
+    submodules: bool,
+    history: bool,
+    files: CheckedOut,
 }
 
 impl Watcher<'_> {
     /// What has come of each file. After an error, a repeat submits only those that have no run yet.
     pub(super) async fn submit_all(
-        &mut self,
+        &self,
         trigger: &Trigger,
         event: &Event,
         files: Vec<File>,
@@ -61,19 +59,13 @@ impl Watcher<'_> {
     }
 
     async fn submit(
-        &mut self,
+        &self,
         ticket: Ticket,
         (trigger, event): (&Trigger, &Event),
         (file, on): (&File, &Triggers),
         checkout: &mut Option<Checkout>,
     ) -> Result<FileResult, Problem> {
-        let Checkout { root, size, unfetched, .. } =
-            match checkout.take().filter(|it| it.has == (on.submodules, on.history)) {
-                Some(same) => checkout.insert(same),
-                None => checkout.insert(self.check_out(trigger, on).await?),
-            };
-        let archive = Archive::of_checkout(root, &self.api.blobs.scratch(), *size).map_err(GitError::from)?;
-        let archive = archive.refusing(unfetched.clone());
+        let archive = self.archive(trigger, on, checkout).await?;
         let [branch, tag] = [trigger.branch(), trigger.tag()].map(|name| name.unwrap_or_default().to_owned());
         let git = Some(Git { commit: trigger.commit.clone(), branch, tag });
         let uploaded = Arc::new(Uploaded { archive: Some(archive), git });
@@ -122,30 +114,15 @@ impl Watcher<'_> {
         Ok(FileResult::Submitted { warnings: planned.warnings })
     }
 
-    async fn check_out(&mut self, trigger: &Trigger, on: &Triggers) -> Result<Checkout, Problem> {
-        let remote = self.connection.remote().await?;
-        // A fork could name as its submodule any repository that our token can read.
-        let for_submodules = if trigger.is_fork() { self.connection.anonymous() } else { remote.clone() };
-        let branch = trigger.branch().filter(|_| !trigger.is_fork());
-        let base = trigger.pull.as_ref().map(|pull| pull.base.as_str());
-        let wanted = Wanted {
-            remote: &remote,
-            lfs_fork: None,
-            submodules: on.submodules.then_some(&for_submodules),
-            history: on.history.then_some(History { branch, base }),
+    async fn archive(&self, trigger: &Trigger, on: &Triggers, last: &mut Option<Checkout>) -> Result<Archive, Problem> {
+        let files = match last.take().filter(|it| it.submodules == on.submodules && it.history == on.history) {
+            Some(same) => same.files,
+            None => self.upstream.check_out(trigger, on).await?,
         };
-        let mut checked_out = Box::pin(self.tree.check_out(&self.mirror, &trigger.commit, wanted)).await?;
-        // Gitea keeps the new LFS objects of a pull request in its fork until the merge.
-        if !checked_out.unfetched.is_empty()
-            && let Some((forge, pull)) = self.connection.forge.as_ref().zip(trigger.pull.as_ref())
-            && let Some(address) = forge.fork_of(pull.number).await?
-        {
-            let fork = Remote { address, ..remote.clone() };
-            let wanted = Wanted { lfs_fork: Some(&fork), ..wanted };
-            checked_out = Box::pin(self.tree.check_out(&self.mirror, &trigger.commit, wanted)).await?;
-        }
-        let CheckedOut { root, size, unfetched } = checked_out;
-        Ok(Checkout { has: (on.submodules, on.history), root, size: (size.entries, size.bytes), unfetched })
+        let CheckedOut { root, size, unfetched } =
+            &last.insert(Checkout { submodules: on.submodules, history: on.history, files }).files;
+        let archive = Archive::of_checkout(root, &self.api.blobs.scratch(), (size.entries, size.bytes));
+        Ok(archive.map_err(GitError::from)?.refusing(unfetched.clone()))
     }
 
     /// Two repositories with the same file do not cancel each other's runs, and a fork holds up only itself.

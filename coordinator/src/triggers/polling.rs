@@ -28,16 +28,18 @@ pub(super) struct Polling {
     /// When a fetch has first found a push that no delivery has followed yet.
     undelivered_since: Mutex<Option<Instant>>,
     noted_at: Option<Instant>,
+    last_fetched: Mutex<Option<Refs>>,
 }
 
 impl Polling {
     pub(super) async fn load(api: &ApiState, repository: &Repository) -> Result<Self, ApiError> {
         let hook = api.store.read(Kind::HookState, &repository.id).await?.unwrap_or(HookState::Working);
-        Ok(Self { hook, undelivered_since: Mutex::default(), noted_at: None })
+        Ok(Self { hook, undelivered_since: Mutex::default(), noted_at: None, last_fetched: Mutex::default() })
     }
 
     /// Only branches count: GitHub delivers nothing for a push of many tags.
-    pub(super) fn refs_changed(&self, before: &Refs, now: &Refs) {
+    pub(super) fn fetched(&self, now: &Refs) {
+        let Some(before) = self.last_fetched.lock().replace(now.clone()) else { return };
         if now.iter().any(|(name, object)| name.starts_with("refs/heads/") && before.get(name) != Some(object)) {
             self.undelivered_since.lock().get_or_insert_with(Instant::now);
         }
@@ -79,8 +81,7 @@ impl Watcher<'_> {
         let wanted = Duration::from_millis(poll_ms);
         // A poll lists the pull requests, and asks whether a public repository still is one.
         let requests = 1 + u32::from(self.repository.public);
-        Ok(Instant::now()
-            + self.connection.forge.as_ref().map_or(wanted, |forge| forge.poll_interval(wanted, requests)))
+        Ok(Instant::now() + self.upstream.poll_interval(wanted, requests))
     }
 
     async fn note_silence(&mut self, url: &str) -> Result<(), ApiError> {

@@ -9,6 +9,7 @@ use crate::forges::ForgeError;
 use crate::git::GitError;
 use crate::repositories::{Repository, Topic};
 use crate::store::StoreError;
+use crate::upstream::UpstreamError;
 
 /// The first wait. It doubles each time, up to the second: a forge that is back has its statuses within that.
 const WAIT_FIRST: Duration = Duration::from_millis(500);
@@ -26,6 +27,15 @@ pub(super) enum Problem {
     Forge(#[from] ForgeError),
     #[error(transparent)]
     Own(#[from] ApiError),
+}
+
+impl From<UpstreamError> for Problem {
+    fn from(error: UpstreamError) -> Self {
+        match error {
+            UpstreamError::Git(error) => Self::Git(error),
+            UpstreamError::Forge(error) => Self::Forge(error),
+        }
+    }
 }
 
 impl From<StoreError> for Problem {

@@ -6,7 +6,7 @@ use super::problem::Problem;
 use super::rules::event::Conclusion;
 use super::rules::pulls::{Facts, is_current, judge};
 use super::watcher::Watcher;
-use crate::forges::{Forge, PullRequest};
+use crate::forges::PullRequest;
 use crate::git::{Commit, GitError, is_object_id};
 use crate::repositories::{Pull, Tip, Trigger, range};
 use crate::store::documents::{DocumentChanges, Kind};
@@ -14,16 +14,14 @@ use crate::store::documents::{DocumentChanges, Kind};
 impl Watcher<'_> {
     /// `changes` are saved with what follows.
     pub(super) async fn follow_pull(&mut self, number: u64, changes: DocumentChanges) -> Result<(), Problem> {
-        let Some(forge) = &self.connection.forge else { return Ok(self.api.save(changes).await?) };
-        match forge.pull(number).await?.filter(PullRequest::is_open) {
-            Some(pull) => self.follow_open(forge, &pull, changes).await,
+        match self.upstream.pull(number).await?.filter(PullRequest::is_open) {
+            Some(pull) => self.follow_open(&pull, changes).await,
             None => self.follow_closed(&Tip::of_pull(number), changes).await,
         }
     }
 
     pub(super) async fn compare_pulls(&mut self) -> Result<(), Problem> {
-        let Some(forge) = &self.connection.forge else { return Ok(()) };
-        let open = forge.open_pulls().await?;
+        let open = self.upstream.open_pulls().await?;
         // A list of several pages can miss one, so the forge is asked for each.
         let known = self.tips.keys().filter_map(|name| Tip::pull_of(name));
         // One that fails holds up no other.
@@ -32,7 +30,7 @@ impl Watcher<'_> {
             result = result.and(self.follow_pull(number, [].into()).await);
         }
         for pull in &open {
-            result = result.and(self.follow_open(forge, pull, [].into()).await);
+            result = result.and(self.follow_open(pull, [].into()).await);
         }
         result
     }
@@ -42,12 +40,7 @@ impl Watcher<'_> {
         self.remove_tip(name, changes).await
     }
 
-    async fn follow_open(
-        &mut self,
-        forge: &Forge,
-        pull: &PullRequest,
-        mut changes: DocumentChanges,
-    ) -> Result<(), Problem> {
+    async fn follow_open(&mut self, pull: &PullRequest, mut changes: DocumentChanges) -> Result<(), Problem> {
         let commit = &pull.head.commit;
         let tip = Tip { base: Some(pull.base.branch.clone()), ..Tip::new(&Tip::of_pull(pull.number), commit) };
         let known = self.tips.get(&tip.name);
@@ -61,7 +54,7 @@ impl Watcher<'_> {
             ..Trigger::new(EventName::PullRequest, tip.name.clone(), commit.clone())
         };
         let trigger = match if is_object_id(commit) { self.find_commit(commit).await } else { Ok(None) } {
-            Ok(Some(_)) => Trigger { pull: Some(self.judge(forge, pull).await?), ..trigger },
+            Ok(Some(_)) => Trigger { pull: Some(self.judge(pull).await?), ..trigger },
             // A stranger's commit must not hold the repository up.
             Err(Problem::Git(GitError::TooLarge(reason))) => trigger.dismissed(reason),
             // Gitea names a commit before the repository has it. It delivers again when it has.
@@ -73,14 +66,14 @@ impl Watcher<'_> {
         self.set_tips(vec![tip], changes).await
     }
 
-    async fn judge(&self, forge: &Forge, pull: &PullRequest) -> Result<Pull, Problem> {
+    async fn judge(&self, pull: &PullRequest) -> Result<Pull, Problem> {
         // Also for a fork: its base may be a branch that the mirror does not have yet.
         let refs = self.fetch().await?;
         let is_on_own_branch = match refs.get(&format!("refs/heads/{}", pull.head.branch)) {
-            Some(tip) if pull.is_within_repository() => self.mirror.leads_to(&pull.head.commit, tip).await?,
+            Some(tip) if pull.is_within_repository() => self.upstream.leads_to(&pull.head.commit, tip).await?,
             _ => false,
         };
-        let author_may_write = is_on_own_branch && forge.author_may_write(pull).await?;
+        let author_may_write = is_on_own_branch && self.upstream.author_may_write(pull).await?;
         Ok(judge(&Facts {
             number: pull.number,
             author: pull.author(),
@@ -88,7 +81,7 @@ impl Watcher<'_> {
             base: &pull.base.branch,
             is_on_own_branch,
             author_may_write,
-            author_is_known: author_may_write || forge.knows_author(pull).await?,
+            author_is_known: author_may_write || self.upstream.knows_author(pull).await?,
         }))
     }
 
@@ -105,14 +98,14 @@ impl Watcher<'_> {
 
     /// Fetches a commit unless the mirror has it. `None` if the remote has none either.
     pub(super) async fn find_commit(&self, id: &str) -> Result<Option<Commit>, Problem> {
-        if let Some(commit) = self.mirror.commit(id).await? {
+        if let Some(commit) = self.upstream.commit(id).await? {
             return Ok(Some(commit));
         }
         // First, so that a refusal of everything is not taken for a missing commit.
         self.fetch().await?;
-        if self.mirror.commit(id).await?.is_none() {
-            self.mirror.fetch_commit(&self.connection.remote().await?, id).await?;
+        if self.upstream.commit(id).await?.is_none() {
+            self.upstream.fetch_commit(id).await?;
         }
-        Ok(self.mirror.commit(id).await?)
+        Ok(self.upstream.commit(id).await?)
     }
 }

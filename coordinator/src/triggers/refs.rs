@@ -57,7 +57,7 @@ impl Watcher<'_> {
         };
         let before = tip.filter(|tip| !tip.missing).map(|tip| tip.object.clone());
         if let Some(before) = &before
-            && !self.mirror.leads_to(before, object).await?
+            && !self.upstream.leads_to(before, object).await?
         {
             let message =
                 format!("{} was forced from {} to {}, which runs as usual", shown(name), short(before), short(object));
@@ -73,10 +73,10 @@ impl Watcher<'_> {
 
     async fn locate(&self, commit: String, tip: Option<&Tip>, newest: &str) -> Result<Delivered, Problem> {
         let is_handled = match tip {
-            Some(tip) => self.mirror.leads_to(&commit, &tip.object).await?,
+            Some(tip) => self.upstream.leads_to(&commit, &tip.object).await?,
             None => false,
         };
-        Ok(Delivered { is_handled, is_on_branch: self.mirror.leads_to(&commit, newest).await?, commit })
+        Ok(Delivered { is_handled, is_on_branch: self.upstream.leads_to(&commit, newest).await?, commit })
     }
 }
 

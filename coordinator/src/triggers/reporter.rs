@@ -12,9 +12,9 @@ use tokio::time::{sleep, sleep_until, timeout};
 use super::problem::{Problem, Retries};
 use super::refs::short;
 use crate::api::ApiState;
-use crate::forges::{Forge, ForgeError};
 use crate::repositories::{DueStatus, Repository, State, Status, Topic, range};
 use crate::store::documents::{DocumentChanges, DocumentRange, Kind};
+use crate::upstream::{ForgeError, Upstream, UpstreamError};
 
 /// Statuses in one read.
 const AT_ONCE: u32 = 100;
@@ -38,7 +38,7 @@ const LOOK_AGAIN: Duration = Duration::from_mins(5);
 pub(super) struct Reporter<'a> {
     pub(super) api: &'a ApiState,
     pub(super) repository: &'a Repository,
-    pub(super) forge: &'a Forge,
+    pub(super) upstream: &'a dyn Upstream,
 }
 
 impl Reporter<'_> {
@@ -87,14 +87,14 @@ impl Reporter<'_> {
         let mut changes = DocumentChanges::from([((Kind::DueStatus, id), None)]);
         let status = &self.combine(status, &mut changes).await?;
         let (repository, commit) = (&self.repository.id, short(&status.commit));
-        match self.forge.report(status, &self.api.link(&status.page), &self.summaries(status).await).await {
+        match self.upstream.report(status, &self.api.link(&status.page), &self.summaries(status).await).await {
             Ok(true) => {}
             Ok(false) => {
                 let message = format!("the forge no longer has commit {commit}, which gets no status");
                 changes.extend(Topic::Gone.note(repository, Some(&message)));
             }
             // As GitHub does after 1,000 of one name on one commit.
-            Err(error @ ForgeError::Rejected(_)) => {
+            Err(UpstreamError::Forge(error @ ForgeError::Rejected(_))) => {
                 let message = format!("commit {commit} did not get its status `{}`: {error}", status.context);
                 changes.extend(Topic::Refused.note(repository, Some(&message)));
             }
@@ -106,7 +106,7 @@ impl Reporter<'_> {
     /// Why the steps of a status have failed, then what they have written, as Markdown.
     async fn summaries(&self, status: &Status) -> String {
         let mut text = String::new();
-        let run = status.run.filter(|_| self.forge.shows_summaries() && status.state != State::Running);
+        let run = status.run.filter(|_| self.upstream.shows_summaries() && status.state != State::Running);
         let Some(run) = run else { return text };
         let steps = self.api.store.run(run).await.ok().flatten().map(|state| state.view.steps).unwrap_or_default();
         let steps = steps.iter().filter(|step| status.step.as_ref().is_none_or(|only| *only == step.step));

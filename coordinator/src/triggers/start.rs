@@ -68,9 +68,9 @@ impl Watcher<'_> {
                 *own = label_value(of_commit.lines().next().unwrap_or_default());
             }
         }
-        let files = File::all(&self.mirror, &trigger.commit).await?;
+        let files = File::all(self.upstream, &trigger.commit).await?;
         let changed = match event::range(trigger, &self.overview.default_branch) {
-            Some(range) if !files.is_empty() => self.mirror.changed(&range).await?,
+            Some(range) if !files.is_empty() => self.upstream.changed(&range).await?,
             _ => None,
         };
         let event = event::describe(&self.repository.name, trigger, changed);

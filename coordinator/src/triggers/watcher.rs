@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use longshore_protocol::process::wall_ms;
-use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
 use super::polling::Polling;
 use super::problem::{Problem, Retries};
 use crate::api::{ApiError, ApiState};
-use crate::forges::{Connection, Delivery, Hint};
-use crate::git::{Mirror, Refs, Tree};
-use crate::repositories::{Overview, Repository, RepositoryConfig, Tip, Topic, range};
+use crate::forges::{Delivery, Hint};
+use crate::git::Refs;
+use crate::repositories::{Overview, Repository, Tip, Topic, range};
 use crate::store::documents::{DocumentChanges, Kind};
+use crate::upstream::Upstream;
 
 /// Deliveries that one fetch serves.
 const DELIVERIES_AT_ONCE: u32 = 200;
@@ -24,14 +24,10 @@ const SLEEP_MAX: Duration = Duration::from_secs(30);
 pub(super) struct Watcher<'a> {
     pub(super) api: &'a ApiState,
     pub(super) repository: &'a Repository,
-    pub(super) connection: &'a Connection,
-    pub(super) mirror: Mirror,
-    pub(super) tree: Tree,
+    pub(super) upstream: &'a dyn Upstream,
     /// INVARIANT: these two are as in the store.
     pub(super) tips: BTreeMap<String, Tip>,
     pub(super) overview: Overview,
-    /// The last refs that are known to have come from this repository, and not from another one with its name.
-    pub(super) confirmed_refs: Mutex<Option<Refs>>,
     pub(super) polling: Polling,
     /// The highest [`order`](crate::repositories::Trigger::order) that was given out.
     pub(super) last_order: u64,
@@ -41,30 +37,15 @@ pub(super) struct Watcher<'a> {
 impl<'a> Watcher<'a> {
     pub(super) async fn load(
         api: &'a ApiState,
-        config: &RepositoryConfig,
         repository: &'a Repository,
-        connection: &'a Connection,
+        upstream: &'a dyn Upstream,
     ) -> Result<Self, ApiError> {
         let tips = api.store.read_all(range(Kind::Tip, &repository.prefix(), u32::MAX)).await?;
         let overview = api.store.read(Kind::Overview, &repository.id).await?.unwrap_or_default();
         let last_order = api.store.read(Kind::EventOrder, &repository.id).await?.unwrap_or_default();
-        let home = config.dir.join(&repository.id);
-        let (mirror, tree) = (Mirror::new(home.join("mirror"), config.bytes_max), Tree::new(home));
         let (tips, compare_at) = (Tip::by_name(tips), Instant::now());
         let polling = Polling::load(api, repository).await?;
-        Ok(Self {
-            api,
-            repository,
-            connection,
-            mirror,
-            tree,
-            tips,
-            overview,
-            confirmed_refs: Mutex::default(),
-            polling,
-            last_order,
-            compare_at,
-        })
+        Ok(Self { api, repository, upstream, tips, overview, polling, last_order, compare_at })
     }
 
     pub(super) async fn run(mut self) {
@@ -132,9 +113,16 @@ impl<'a> Watcher<'a> {
         for name in refs.keys() {
             self.follow_ref(name, None, &refs, [].into()).await?;
         }
-        self.mirror.collect_garbage().await;
+        self.upstream.collect_garbage().await;
         asked?;
         self.compare_pulls().await
+    }
+
+    /// The branches and tags as they are now.
+    pub(super) async fn fetch(&self) -> Result<Refs, Problem> {
+        let refs = self.upstream.fetch().await?;
+        self.polling.fetched(&refs);
+        Ok(refs)
     }
 
     /// Moves some tips, in one transaction with what follows from that.

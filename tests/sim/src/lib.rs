@@ -3,7 +3,7 @@
 //!
 //! 1. [`plan`]: a schedule as a value, with its runs, machines and faults, drawn from a seed by [`rng`].
 //! 2. [`schedule`] runs one schedule: [`fleet`] has its machines and injects faults, [`user`] submits runs, and an
-//!    [`agent`] uses sandboxes.
+//!    [`agent`] uses sandboxes. In [`histories`], a repository starts the runs.
 //! 3. [`broker`] and [`store`] are simulated; the Engine is the worker's own fake. [`world`] has what they share: noise
 //!    and the trace.
 //! 4. [`live_checks`] checks each message and each transaction when it happens, [`checker`] the result at the end.
@@ -19,6 +19,7 @@ pub mod agent;
 pub mod broker;
 pub mod checker;
 pub mod fleet;
+pub mod histories;
 pub mod live_checks;
 pub mod panics;
 pub mod plan;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::plan::{KINDS, Plan};
+use crate::plan::{FIRST_HISTORY, HISTORY_KINDS, KINDS, Plan};
 use crate::schedule::{self, Report};
 use crate::shrink::shrink;
 
@@ -23,6 +23,8 @@ enum Twice {
 #[derive(Debug, Default)]
 pub struct Total {
     pub schedules: u64,
+    /// Whether they are histories of a repository.
+    are_histories: bool,
     /// How many ran twice with the same trace.
     pub twice: u64,
     /// The number of faults by kind.
@@ -80,7 +82,7 @@ fn on_threads(first: u64, schedules: u64, twice: Twice, prepare: &(dyn Fn() + Sy
         let threads: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
         threads.into_iter().map(|thread| thread.join().expect("a schedule panicked")).collect()
     });
-    let mut sum = Total { took: began.elapsed(), ..Total::default() };
+    let mut sum = Total { took: began.elapsed(), are_histories: first >= FIRST_HISTORY, ..Total::default() };
     for total in totals {
         sum.add(total);
     }
@@ -106,7 +108,8 @@ fn run_until(next: &AtomicU64, end: u64, twice: Twice) -> Total {
 impl Total {
     /// Every kind of fault, and how often it struck.
     pub fn kinds(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        KINDS.into_iter().map(|kind| (kind, self.faults.get(kind).copied().unwrap_or(0)))
+        let kinds = if self.are_histories { &HISTORY_KINDS[..] } else { &KINDS };
+        kinds.iter().copied().map(|kind| (kind, self.faults.get(kind).copied().unwrap_or(0)))
     }
 
     /// Runs one schedule and adds its results.

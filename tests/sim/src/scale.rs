@@ -93,6 +93,7 @@ fn start_fleet(workers: usize, dir: &Path) -> (World, SimBroker, Fleet) {
     let broker = SimBroker::new(world.clone());
     broker.deliver_within(0);
     let plan = Plan {
+        history: Vec::new(),
         seed: 1,
         runs: Vec::new(),
         agents: Vec::new(),

@@ -16,8 +16,8 @@ use crate::fleet::Fleet;
 use crate::plan::{FAULTS_MS, Plan, RunPlan};
 use crate::rng::Rng;
 use crate::store::SimDatabase;
-use crate::world::World;
-use crate::{agent, checker, panics, user};
+use crate::world::{World, lock};
+use crate::{agent, checker, histories, panics, user};
 
 /// After the faults end, all runs are settled within this time. It allows for some leases, the fleet's retries with
 /// their backoffs, rebuilds of rebuilds, and the longest commands in between.
@@ -76,19 +76,25 @@ async fn simulate(plan: &Plan, dir: &Path, verbose: bool) -> Report {
     let broker = SimBroker::new(world.clone());
     let database = SimDatabase::new(world.clone());
     let fleet = Fleet::new(plan, world.clone(), broker, database, dir.to_owned());
+    if fleet.git_host().is_some() {
+        histories::connect(fleet.database());
+    }
     fleet.start();
     let users = start_users(plan, &fleet);
     start_faults(plan, &fleet);
     let exclusive = tokio::spawn(check_exclusive(plan.clone(), fleet.clone()));
     if !plan.is_quiet() {
         // Faults in a fleet without work find nothing, so they end with the last run.
-        let agents_are_done = || plan.agents.is_empty() || users.iter().all(JoinHandle::is_finished);
-        until(Duration::from_millis(FAULTS_MS), async || agents_are_done() && is_settled(plan, &fleet)).await;
+        let users_are_done = || !plan.runs.is_empty() || users.iter().all(JoinHandle::is_finished);
+        until(Duration::from_millis(FAULTS_MS), async || users_are_done() && is_settled(plan, &fleet)).await;
     }
     fleet.heal();
     check_recovery(plan, &fleet, users).await;
     exclusive.abort();
-    fleet.database().read(|tables| checker::check(plan, tables, &world));
+    fleet.database().read(|tables| match fleet.git_host() {
+        Some(host) => histories::check(&lock(host), tables, &world),
+        None => checker::check(plan, tables, &world),
+    });
     Report {
         violations: world.violations(),
         faults: world.counts(),
@@ -102,7 +108,8 @@ fn start_users(plan: &Plan, fleet: &Fleet) -> Vec<JoinHandle<()>> {
     let runs = plan.runs.iter().cloned().enumerate();
     let submit = |(nth, run)| tokio::spawn(user::submit(fleet.clone(), run, nth, plan.is_quiet()));
     let act = |(nth, own)| tokio::spawn(agent::use_sandbox(fleet.clone(), own, nth, plan.may_lose_sandboxes()));
-    runs.map(submit).chain(plan.agents.iter().cloned().enumerate().map(act)).collect()
+    let history = fleet.git_host().map(|_| tokio::spawn(histories::act(fleet.clone(), plan.history.clone())));
+    runs.map(submit).chain(plan.agents.iter().cloned().enumerate().map(act)).chain(history).collect()
 }
 
 fn start_faults(plan: &Plan, fleet: &Fleet) {
@@ -137,7 +144,9 @@ async fn check_recovery(plan: &Plan, fleet: &Fleet, users: Vec<JoinHandle<()>>) 
 fn is_settled(plan: &Plan, fleet: &Fleet) -> bool {
     fleet.database().read(|tables| {
         let is_done = |run: &RunPlan| tables.runs.get(&run.id).is_some_and(|run| run.done);
-        plan.runs.iter().all(is_done) && tables.runs.values().all(|run| run.done)
+        plan.runs.iter().all(is_done)
+            && tables.runs.values().all(|run| run.done)
+            && fleet.git_host().is_none_or(|host| histories::is_idle(&lock(host), tables))
     })
 }
 

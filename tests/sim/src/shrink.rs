@@ -29,6 +29,7 @@ fn candidates(plan: &Plan) -> Vec<Plan> {
     let mut candidates = Candidates { plan, all: Vec::new() };
     candidates.without_a_run();
     candidates.with_less_in_sandboxes();
+    candidates.without_an_action();
     candidates.without_a_fault();
     candidates.without_a_step();
     if plan.coordinators > 1 && !plan.faults.iter().any(|(_, fault)| fault.kind().starts_with("coordinator")) {
@@ -54,6 +55,14 @@ impl Candidates<'_> {
         for run in (0..self.plan.runs.len()).filter(|_| self.plan.runs.len() > 1) {
             self.add(|plan| {
                 plan.runs.remove(run);
+            });
+        }
+    }
+
+    fn without_an_action(&mut self) {
+        for action in (0..self.plan.history.len()).filter(|_| self.plan.history.len() > 1) {
+            self.add(|plan| {
+                plan.history.remove(action);
             });
         }
     }

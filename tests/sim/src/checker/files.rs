@@ -137,6 +137,7 @@ pub fn may_stay(plan: &Plan, host: &str, snapshot: &SnapshotId) -> bool {
         _ if !plan.agents.is_empty() => snapshot.is_image() || !plan.is_quiet(),
         None => {
             snapshot.is_image()
+                || !plan.history.is_empty()
                 || steps.any(|(_, step)| step.cache.is_some())
                 || plan.runs.iter().filter_map(|run| run.rows.as_ref()).any(|rows| rows.caches_check)
         }

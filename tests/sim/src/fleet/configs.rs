@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use longshore_coordinator::repositories::RepositoryConfig;
 use longshore_coordinator::sandboxes::SandboxConfig;
 use longshore_coordinator::{StateLocation, Tokens};
 use longshore_core::CoreConfig;
@@ -11,6 +12,7 @@ use longshore_protocol::process::simulated::Process;
 use longshore_worker::BlobSource;
 
 use super::Fleet;
+use crate::histories::SimUpstream;
 use crate::plan::{ADMIN, LEASE_TICKS, TENANTS};
 
 /// A sixth of the lease (P7).
@@ -33,6 +35,12 @@ impl Fleet {
             spares: 1,
             domain: None,
         });
+        if let Some(host) = self.git_host() {
+            let dir = self.0.dir.join(process.name());
+            let upstream = SimUpstream::new(Arc::clone(host), self.world().clone(), self.image(), dir.join("checkout"));
+            config.upstream = Some(Arc::new(upstream));
+            config.repositories = Some(RepositoryConfig { dir, public_url: None, bytes_max: 1 << 20 });
+        }
         config.core = CoreConfig {
             lease_ticks: LEASE_TICKS,
             accept_deadline_ticks: LEASE_TICKS,

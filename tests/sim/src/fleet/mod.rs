@@ -21,6 +21,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::broker::SimBroker;
+use crate::histories::GitHost;
 use crate::plan::{Files, Image, Plan};
 use crate::store::SimDatabase;
 use crate::world::{World, lock};
@@ -54,6 +55,7 @@ struct Inner {
     dir: PathBuf,
     image: Image,
     has_sandboxes: bool,
+    git_host: Option<Arc<Mutex<GitHost>>>,
     is_quiet: bool,
     workers: Vec<WorkerHost>,
     coordinators: Vec<Machine<Router>>,
@@ -121,6 +123,7 @@ impl Fleet {
             dir,
             image,
             has_sandboxes,
+            git_host: (!plan.history.is_empty()).then(Arc::default),
             is_quiet,
             workers,
             coordinators,
@@ -311,6 +314,11 @@ impl Fleet {
     /// Every Engine, with the name of its worker.
     pub fn engines(&self) -> impl Iterator<Item = (String, &FakeEngine)> {
         self.0.workers.iter().enumerate().map(|(which, host)| (format!("w{which}"), &host.engine))
+    }
+
+    /// `None` unless the schedule is a history.
+    pub fn git_host(&self) -> Option<&Arc<Mutex<GitHost>>> {
+        self.0.git_host.as_ref()
     }
 
     pub fn image(&self) -> Image {

@@ -5,6 +5,7 @@
 
 mod agents;
 mod fault;
+mod history;
 mod pipeline;
 mod random;
 mod rows;
@@ -16,6 +17,7 @@ use longshore_protocol::{ExecutionId, RunId, StepName};
 
 pub use agents::{Act, AgentPlan, SANDBOX_SECS};
 pub use fault::{Fault, KINDS, Noise};
+pub use history::{Action, ActionKind, FIRST_HISTORY, HISTORY_KINDS};
 pub use pipeline::{ExpectedOutput, Files};
 pub use rows::{ROW_EXIT, RowsPlan};
 pub use storage::StorageFault;
@@ -41,6 +43,8 @@ pub struct Plan {
     pub runs: Vec<RunPlan>,
     /// The users of sandboxes. INVARIANT: then there are no runs.
     pub agents: Vec<AgentPlan>,
+    /// What happens to a repository. INVARIANT: unless this is empty, there are no runs and no agents.
+    pub history: Vec<Action>,
     pub coordinators: usize,
     /// The number of slots of each worker.
     pub workers: Vec<u32>,
@@ -165,6 +169,9 @@ impl fmt::Display for Plan {
         }
         for agent in &self.agents {
             write!(f, "\n{agent:?}")?;
+        }
+        for action in &self.history {
+            write!(f, "\n{action:?}")?;
         }
         if self.noise != Noise::default() {
             write!(f, "\n{:?}", self.noise)?;

@@ -3,7 +3,10 @@
 use longshore_protocol::RunId;
 use uuid::Uuid;
 
-use super::{AgentPlan, Cache, Fault, Image, Noise, Plan, RowsPlan, RunPlan, StepPlan, StorageFault, TENANTS};
+use super::{
+    Action, AgentPlan, Cache, FIRST_HISTORY, Fault, Image, Noise, Plan, RowsPlan, RunPlan, StepPlan, StorageFault,
+    TENANTS,
+};
 use crate::rng::Rng;
 
 /// The last fault starts before this: early enough that a lease can end.
@@ -25,7 +28,10 @@ impl Plan {
             1..=4 => Image::OnEachHost,
             _ => Image::InRegistry,
         };
+        let actions = if seed >= FIRST_HISTORY { rng.between(3, 9) } else { 0 };
+        let history = (0..actions).map(|_| Action::random(&mut rng)).collect();
         let (runs, agents) = match seed % SPECIAL_EVERY {
+            _ if actions > 0 => (Vec::new(), Vec::new()),
             15 => (vec![RunPlan::with_rows(&mut rng)], Vec::new()),
             // Even, so that some of them run twice.
             6 => (Vec::new(), (0..rng.between(1, 3)).map(|_| AgentPlan::random(&mut rng)).collect()),
@@ -49,7 +55,7 @@ impl Plan {
             faults.push((at + 5, Fault::Delete { kind: 0 }));
         }
         faults.sort_by_key(|(at, _)| *at);
-        Self { seed, runs, agents, coordinators, workers, image, noise, faults }
+        Self { seed, runs, agents, history, coordinators, workers, image, noise, faults }
     }
 }
 

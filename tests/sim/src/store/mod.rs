@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use longshore_coordinator::store::batch::{Batch, OutboxAbout, OutboxRow};
-use longshore_coordinator::store::documents::{DocumentRange, Kind};
+use longshore_coordinator::store::documents::{Document, DocumentRange, Kind};
 use longshore_coordinator::store::epoch::LAPSE_MS;
 use longshore_coordinator::store::log_rows::{RowPlace, Selection, StoredRow};
 use longshore_coordinator::store::recover::{Counters, JournalRow, OpenLog};
@@ -71,6 +71,11 @@ impl SimDatabase {
     /// Sets whether the database fails every request.
     pub fn set_down(&self, down: bool) {
         *lock(&self.down) = down;
+    }
+
+    /// Stores a document before any process runs.
+    pub fn put(&self, kind: Kind, id: String, document: Document) {
+        lock(&self.tables).documents.insert((kind, id), document);
     }
 
     /// Reads the saved tables.

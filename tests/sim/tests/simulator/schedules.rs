@@ -1,21 +1,33 @@
 //! Runs 300 schedules with every `make test`. `make test-sim` runs a hundred thousand.
 
+use longshore_sim::plan::FIRST_HISTORY;
 use longshore_sim::runner::run_all;
 
 /// Without optimisation, a schedule takes a tenth of a second.
 const SCHEDULES: u64 = 300;
+/// A history has several runs, and takes as much longer.
+const HISTORIES: u64 = 50;
 /// Far from the seeds of `make test-sim`.
 const FIRST: u64 = 1_000_000;
 
 #[test]
 fn every_promise_holds_under_every_schedule_of_faults() {
-    let total = run_all(FIRST, SCHEDULES);
+    check(FIRST, SCHEDULES);
+}
+
+#[test]
+fn a_commit_is_green_only_if_a_fresh_clone_passes() {
+    check(FIRST_HISTORY + FIRST, HISTORIES);
+}
+
+fn check(first: u64, schedules: u64) {
+    let total = run_all(first, schedules);
     for failed in &total.failed {
         println!("{}", failed.explain());
     }
     let failed: Vec<u64> = total.failed.iter().map(|failed| failed.seed).collect();
     assert!(failed.is_empty(), "seeds {failed:?} fail");
-    assert_eq!(total.twice, SCHEDULES / 50, "every 50th schedule has the same trace when it runs again");
+    assert_eq!(total.twice, schedules / 50, "every 50th schedule has the same trace when it runs again");
     let missing: Vec<_> = total.kinds().filter(|(_, count)| *count == 0).collect();
     assert!(missing.is_empty(), "faults that never struck: {missing:?}");
 }
