@@ -69,9 +69,13 @@ def test_a_change_of_the_readme_does_not_hide_a_failed_or_cancelled_step(fleet, 
     assert merges(app, number)
 
 
-def test_a_file_that_fails_runs_again_although_its_paths_are_unchanged(app):
+def test_a_file_that_fails_runs_again_although_its_paths_are_unchanged(fleet, app):
     app.status(app.push({CI: pipeline({"push": {"paths": ["src"]}}, CHECK), "src/check": "false"}))
     assert app.status(app.push({"README": "words"}))["status"] == "failure"
+    assert app.status(app.push({"README": "more"}, to="docs"))["status"] == "failure"
+    assert app.status(app.push(GOOD))["status"] == "success"
+    fleet.event(app.view, app.push({"src/check": "false"}, message="Break it [skip ci]"))
+    assert app.status(app.push({"README": "yet more"}))["status"] == "failure"
 
 
 def test_a_new_branch_leaves_a_red_commit_red(app):
@@ -174,3 +178,18 @@ def test_a_fork_that_the_policy_has_refused_runs_once_it_is_allowed(fleet, app, 
     fleet.ok("repo", "approve", app.name, commit)
     nth_status(app, commit, 4)
     assert merges(app, number)
+
+
+@pytest.mark.usefixtures("forks_allowed")
+def test_a_required_step_waits_with_its_file_after_a_change_of_the_base(fleet, app, fork):
+    app.push(to="lenient")
+    protect(app, f"{PULL} / s")
+    file = pipeline("pull_request", {"when": "event.base == 'main'", "run": "false"}, statuses="steps")
+    commit = fork.push({CI: file}, to="fix")
+    number = fork.open_pull(app, "fix", into="lenient")
+    fleet.event(app.view, commit, "waiting")
+    fleet.ok("repo", "approve", app.name, commit)
+    assert app.status(commit, PULL)["status"] == "success"
+    app.api("PATCH", f"/pulls/{number}", {"base": "main"})
+    nth_status(app, commit, 4)
+    assert not merges(app, number)

@@ -29,6 +29,7 @@ pub use self::secret_rule::SecretRule;
 pub(crate) use self::status::DueStatus;
 pub use self::status::{State, Status};
 pub(crate) use self::tip::Tip;
+pub(crate) use self::trigger::is_dependabots_branch;
 pub use self::trigger::{Pull, Started, Trigger, TriggerState};
 use crate::store::documents::{DocumentRange, Kind};
 

@@ -68,6 +68,8 @@ pub(crate) struct Origin {
     /// Its [`Trigger::order`].
     pub(crate) order: u64,
     pub(crate) is_stranger: bool,
+    /// The branch that its pull request is for.
+    pub(crate) base: Option<String>,
 }
 
 impl Origin {
@@ -75,14 +77,16 @@ impl Origin {
         let pull = run.labels.get(PULL_REQUEST).and_then(|number| number.parse().ok()).map(Tip::of_pull);
         let tag = run.labels.get(TAG).map(|tag| format!("refs/tags/{tag}"));
         let branch = run.labels.get(BRANCH).map(|branch| format!("refs/heads/{branch}"));
+        let base = run.labels.get(labels::BASE).cloned();
         let is_stranger = run.tenant.starts_with(FORK_TENANTS);
-        Some(Self { reference: pull.or(tag).or(branch)?, order: labels::order_of(run), is_stranger })
+        Some(Self { reference: pull.or(tag).or(branch)?, order: labels::order_of(run), is_stranger, base })
     }
 
     fn of_trigger(trigger: &Trigger) -> Self {
         let pull = trigger.pull.as_ref().map(|pull| Tip::of_pull(pull.number));
         let reference = pull.unwrap_or_else(|| trigger.reference.clone());
-        Self { reference, order: trigger.order, is_stranger: trigger.is_fork() }
+        let base = trigger.pull.as_ref().map(|pull| pull.base.clone());
+        Self { reference, base, order: trigger.order, is_stranger: trigger.is_fork() }
     }
 
     /// The ref, for people.
@@ -102,6 +106,9 @@ pub(crate) struct DueStatus {
 }
 
 impl Status {
+    /// The steps of a file are within this. Of the instances of computed matrices, the first ones have statuses.
+    pub(crate) const STEPS_MAX: usize = 200;
+
     /// `None` for a run that has none. `outcome` is that of the moment, which the summary may be ahead of.
     pub(crate) fn of_run(run: &RunSummary, outcome: Option<RunOutcome>, steps: &[StepView]) -> Option<Self> {
         let took = run.took_ms().map(|ms| format!(" in {}", format::duration(ms))).unwrap_or_default();

@@ -132,9 +132,8 @@ impl Trigger {
 
     /// Whether it runs a branch of Dependabot without anybody having asked. Its code is that of a dependency's authors.
     pub(crate) fn is_dependabots(&self) -> bool {
-        let rest = self.branch().and_then(|branch| branch.strip_prefix("dependabot"));
         matches!(self.event, EventName::Push | EventName::PullRequest)
-            && rest.is_some_and(|rest| rest.starts_with(['/', '-', '_']))
+            && self.branch().is_some_and(is_dependabots_branch)
     }
 
     /// The run of one of its files: ordered by the event's time.
@@ -172,4 +171,9 @@ impl Trigger {
     pub(crate) fn dismissed(self, reason: impl Into<String>) -> Self {
         Self { state: TriggerState::Done, reason: Some(reason.into()), refused: false, ..self }
     }
+}
+
+/// Dependabot's settings choose the separator.
+pub(crate) fn is_dependabots_branch(branch: &str) -> bool {
+    branch.strip_prefix("dependabot").is_some_and(|rest| rest.starts_with(['/', '-', '_']))
 }

@@ -4,12 +4,13 @@ use std::cmp::Reverse;
 
 use longshore_core::journal::Entry;
 use longshore_core::view::{RunOutcome, RunSummary};
-use longshore_pipeline::{Baseline, EventName};
+use longshore_pipeline::{Baseline, EventName, Patterns};
+use longshore_protocol::StepName;
 
 use super::problem::Problem;
 use super::rules::evidence::passed_steps;
 use super::watcher::Watcher;
-use crate::repositories::Trigger;
+use crate::repositories::{Status, Trigger};
 use crate::repositories::labels::{self, BRANCH, COMMIT, EVENT, FILE, PULL_REQUEST, REPOSITORY};
 use crate::store::runs::RunFilter;
 
@@ -24,7 +25,6 @@ impl Watcher<'_> {
     /// for a file that runs on no branch those of other pull requests. A stranger's run proves nothing to others.
     pub(super) async fn baselines(&self, trigger: &Trigger, file: &str) -> Result<Vec<Baseline>, Problem> {
         let mut runs = self.runs_of_ref(trigger, file).await?;
-        let own = runs.len();
         let base = trigger.pull.as_ref().map_or(&self.overview.default_branch, |pull| &pull.base);
         if trigger.branch() != Some(base) {
             let tenant = Some(self.repository.tenant.clone());
@@ -39,17 +39,41 @@ impl Watcher<'_> {
             }
         }
         let mut baselines = Vec::new();
-        for (index, run) in runs.iter().enumerate().filter(|(index, run)| !runs[..*index].contains(run)) {
-            let has_same_base = run.labels.get(labels::BASE) == trigger.pull.as_ref().map(|pull| &pull.base);
-            baselines.extend(self.baseline(run, &trigger.commit, index < own && has_same_base).await?);
+        for (_, run) in runs.iter().enumerate().filter(|(index, run)| !runs[..*index].contains(run)) {
+            baselines.extend(self.baseline(run, &trigger.commit).await?);
         }
         Ok(baselines)
     }
 
-    /// Whether the file's last run on the trigger's ref has ended without passing.
-    pub(super) async fn is_failing(&self, trigger: &Trigger, file: &str) -> Result<bool, Problem> {
-        let outcome = self.runs_of_ref(trigger, file).await?.first().and_then(|run| run.outcome);
-        Ok(outcome.is_some_and(|outcome| outcome != RunOutcome::Passed))
+    /// Whether the file's last run on the trigger's branch, or else on the default branch, leaves the files under
+    /// `paths` in doubt: it has not passed, or they have changed since. A file that has never run raises no doubt.
+    pub(super) async fn is_in_doubt(&self, trigger: &Trigger, file: &str, paths: &Patterns) -> Result<bool, Problem> {
+        let mut runs = self.runs_of_ref(trigger, file).await?;
+        if runs.is_empty() {
+            let pushed = [(EVENT, EventName::Push.word()), (BRANCH, &self.overview.default_branch)];
+            runs = self.last_runs(file, None, &pushed).await?;
+        }
+        let Some(last) = runs.first() else { return Ok(false) };
+        let Some(commit) = last.labels.get(COMMIT).filter(|_| last.outcome == Some(RunOutcome::Passed)) else {
+            return Ok(true);
+        };
+        let changed = self.upstream.changed(&format!("{commit}..{}", trigger.commit)).await?;
+        Ok(changed.is_none_or(|changed| changed.iter().any(|path| paths.matches(path))))
+    }
+
+    /// The steps to which an earlier run of the trigger's pull request has given statuses of their own on this commit.
+    pub(super) async fn steps_reported(&self, trigger: &Trigger, context: &str) -> Result<Vec<StepName>, Problem> {
+        let Some(pull) = &trigger.pull else { return Ok(Vec::new()) };
+        let filter = RunFilter::labelled([
+            (COMMIT, &*trigger.commit),
+            (REPOSITORY, self.repository.label()),
+            (PULL_REQUEST, &pull.number.to_string()),
+            (labels::STATUS, context),
+            (labels::STEP_STATUSES, "true"),
+        ]);
+        let Some(run) = self.api.store.list_runs(&filter, 1).await?.pop() else { return Ok(Vec::new()) };
+        let steps = self.api.store.run(run.run).await?.into_iter().flat_map(|state| state.view.steps);
+        Ok(steps.take(Status::STEPS_MAX).map(|view| view.step).collect())
     }
 
     async fn runs_of_ref(&self, trigger: &Trigger, file: &str) -> Result<Vec<RunSummary>, Problem> {
@@ -75,7 +99,7 @@ impl Watcher<'_> {
     }
 
     /// `None` if the run or its commit is gone.
-    async fn baseline(&self, run: &RunSummary, new: &str, is_same_ref: bool) -> Result<Option<Baseline>, Problem> {
+    async fn baseline(&self, run: &RunSummary, new: &str) -> Result<Option<Baseline>, Problem> {
         // Before format 12, a step could pass with the sources of another commit.
         let Some(commit) = run.labels.get(COMMIT).filter(|_| labels::order_of(run) > 0) else { return Ok(None) };
         let Some(changed) = self.upstream.changed(&format!("{commit}..{new}")).await? else { return Ok(None) };
@@ -86,7 +110,7 @@ impl Watcher<'_> {
         Ok(Some(Baseline {
             commit: commit.clone(),
             changed,
-            passed: passed_steps(&pipeline, &state.view, is_same_ref),
+            passed: passed_steps(&pipeline, &state.view),
         }))
     }
 }

@@ -1,6 +1,6 @@
 //! The pipeline files of a commit.
 
-use longshore_pipeline::{Event, Triggers, triggers_of};
+use longshore_pipeline::{Event, Patterns, Triggers, triggers_of};
 use longshore_protocol::process::blocking;
 
 use crate::repositories::PIPELINES_DIR;
@@ -23,9 +23,9 @@ impl File {
         format!("{PIPELINES_DIR}/{}", self.name)
     }
 
-    /// Whether its `on` has `paths` for this event.
-    pub(super) fn has_paths_for(&self, event: &Event) -> bool {
-        matches!(&self.triggers, Ok(Some(on)) if on.paths_for(event).is_some())
+    /// The `paths` of its `on` for this event.
+    pub(super) fn paths_for(&self, event: &Event) -> Option<&Patterns> {
+        self.triggers.as_ref().ok()?.as_ref()?.paths_for(event)
     }
 
     /// By name. The first one beyond the limit stands for the rest.

@@ -11,7 +11,7 @@ use super::refs::short;
 use super::rules::event::{self, Conclusion, Decision, Facts};
 use super::watcher::Watcher;
 use crate::git::{Commit, GitError};
-use crate::repositories::{ForgeKind, Topic, Trigger, range};
+use crate::repositories::{ForgeKind, State, Topic, Trigger, range};
 use crate::store::documents::{Document, DocumentChanges, DocumentRange, Kind};
 
 /// Triggers in one read.
@@ -48,7 +48,7 @@ impl Watcher<'_> {
             Err(Problem::Git(GitError::Failed(reason) | GitError::TooLarge(reason))) => Conclusion::Dismissed(reason),
             concluded => concluded?,
         };
-        self.conclude(trigger, conclusion, &mut changes);
+        self.conclude(trigger, conclusion, &mut changes).await?;
         Ok(self.api.save(changes).await?)
     }
 
@@ -74,13 +74,13 @@ impl Watcher<'_> {
             _ => None,
         };
         let event = event::describe(&self.repository.name, trigger, changed);
-        let mut failing = BTreeSet::new();
-        for file in files.iter().filter(|file| event.name == EventName::Push && file.has_paths_for(&event)) {
-            if self.is_failing(trigger, &file.name).await? {
-                failing.insert(file.name.clone());
+        let mut in_doubt = BTreeSet::new();
+        for file in files.iter().filter(|_| event.name == EventName::Push) {
+            if let Some(paths) = file.paths_for(&event) && self.is_in_doubt(trigger, &file.name, paths).await? {
+                in_doubt.insert(file.name.clone());
             }
         }
-        let facts = Facts { message, files, failing, tip: self.tips.get(&trigger.reference).cloned() };
+        let facts = Facts { message, files, in_doubt, tip: self.tips.get(&trigger.reference).cloned() };
         // Thousands of paths may meet thousands of patterns.
         let copy = trigger.clone();
         let (decision, event) = blocking(move || (event::decide(&copy, &event, facts), event)).await;
@@ -102,9 +102,17 @@ impl Watcher<'_> {
     }
 
     /// Adds the trigger in its next state to `changes`, with the statuses that follow.
-    pub(super) fn conclude(&mut self, mut trigger: Trigger, conclusion: Conclusion, changes: &mut DocumentChanges) {
+    pub(super) async fn conclude(&mut self, mut trigger: Trigger, conclusion: Conclusion, changes: &mut DocumentChanges) -> Result<(), Problem> {
         let id = &self.repository.id;
-        let statuses = event::conclude(id, &mut trigger, conclusion);
+        let mut statuses = Vec::new();
+        for status in event::conclude(id, &mut trigger, conclusion) {
+            // After a change of the base, a required step must not stay green while its file waits or is refused.
+            if status.state != State::Skipped {
+                let steps = self.steps_reported(&trigger, &status.context).await?;
+                statuses.extend(steps.iter().map(|step| status.clone().for_step(step)));
+            }
+            statuses.push(status);
+        }
         let order = self.next_order(changes);
         for (n, status) in statuses.into_iter().enumerate().filter(|_| self.repository.forge != ForgeKind::Git) {
             changes.extend(status.queue_for_event(id, order, n, wall_ms()));
@@ -112,6 +120,7 @@ impl Watcher<'_> {
         // Nothing would take it off the list of approvals if its pull request has moved on already.
         trigger.refused &= self.tips.get(&trigger.reference).is_some_and(|tip| tip.object == trigger.commit);
         trigger.save(id, changes);
+        Ok(())
     }
 
     /// A number above all earlier ones of this repository. The stored counter keeps that true when the clock is set

@@ -10,9 +10,6 @@ use crate::repositories::Status;
 use crate::repositories::labels::{STATUS, STEP_STATUSES, repository_of};
 use crate::store::batch::{Batch, StepRow};
 
-/// The steps of a file are within this. Of the instances of computed matrices, the first ones have statuses.
-const STEPS_MAX: usize = 200;
-
 impl Writer {
     /// Call once the batch has its views.
     pub(super) fn add_statuses(&self, changes: &mut Changes) {
@@ -55,11 +52,11 @@ impl Writer {
         if let Entry::Settled { execution, outcome, .. } = entry {
             // A rebuild and a row have no view there.
             let step = changed.iter().filter(|_| has_step_statuses).find(|row| row.view.execution == *execution);
-            let Some(row) = step.filter(|row| row.index < STEPS_MAX) else { return Vec::new() };
+            let Some(row) = step.filter(|row| row.index < Status::STEPS_MAX) else { return Vec::new() };
             return vec![Status::of_step(run, &row.view, Some(outcome), self.core.follows_failure(run.run, row.index))];
         }
         let mut opened = if has_step_statuses { all_steps() } else { Vec::new() };
-        opened.truncate(STEPS_MAX);
+        opened.truncate(Status::STEPS_MAX);
         if let Entry::RetryAsked { steps, .. } = entry {
             opened.retain(|step| steps.contains(&step.execution));
         }

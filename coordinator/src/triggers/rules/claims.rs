@@ -22,9 +22,10 @@ impl Claims {
         self.claims.iter().map(|claim| claim.origin.reference.as_str())
     }
 
-    /// A branch was deleted or a pull request closed, so nobody will finish its run. What the run has found stays true.
+    /// A branch was deleted or a pull request closed, so nobody will finish its run. What the run has found stays true,
+    /// unless it was a stranger's: closing their pull request must free the commit.
     pub(crate) fn abandon(&mut self, reference: &str) {
-        let has_verdict = |claim: &Status| matches!(claim.state, State::Passed | State::Failed) && claim.run.is_some();
+        let has_verdict = |claim: &Status| matches!(claim.state, State::Passed | State::Failed) && claim.run.is_some() && !claim.origin.is_stranger;
         self.claims.retain(|claim| claim.origin.reference != reference || has_verdict(claim));
     }
 
@@ -36,7 +37,8 @@ impl Claims {
             self.claims.retain(|claim| !is_same_ref(claim));
             self.claims.push(status);
         }
-        self.claims.sort_by_key(weight);
+        let all = self.claims.clone();
+        self.claims.sort_by_cached_key(|claim| (!all.iter().any(|other| yields(claim, other)), severity(claim.state)));
         self.claims.drain(..self.claims.len().saturating_sub(CLAIMS_MAX));
 
         let mut shown = self.claims.last().expect("the ref has a claim").clone();
@@ -52,15 +54,19 @@ impl Claims {
     }
 }
 
-/// The heaviest claim is shown. Anybody can open a pull request with any commit, so a stranger's claim yields to those
-/// of the repository's own refs, and without a run also to those of other strangers.
-fn weight(claim: &Status) -> (u8, u8) {
-    let trust = match (claim.origin.is_stranger, claim.run) {
-        (false, _) => 2,
-        (true, Some(_)) => 1,
-        (true, None) => 0,
-    };
-    let severity = match claim.state {
+/// Whether `other` makes a claim irrelevant. Anybody can open a pull request with any commit, and must not block others
+/// with that. But a run for another base may have executed other steps, and a skip has executed none.
+fn yields(claim: &Status, other: &Status) -> bool {
+    let answers_it = other.origin.base == claim.origin.base && other.state != State::Skipped;
+    match (claim.origin.is_stranger, other.origin.is_stranger) {
+        (false, _) => false,
+        (true, false) => claim.run.is_none() || answers_it,
+        (true, true) => claim.run.is_none() && other.run.is_some() && answers_it,
+    }
+}
+
+fn severity(state: State) -> u8 {
+    match state {
         State::Skipped => 0,
         State::Passed => 1,
         State::Cancelled => 2,
@@ -68,7 +74,5 @@ fn weight(claim: &Status) -> (u8, u8) {
         State::Waiting => 4,
         State::Running => 5,
         State::Failed => 6,
-    };
-    // A skip has tested nothing, so it hides no result.
-    (if claim.state == State::Skipped { trust.min(1) } else { trust }, severity)
+    }
 }

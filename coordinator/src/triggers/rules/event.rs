@@ -21,8 +21,8 @@ const WAITS: &str = "Waits for a maintainer's approval: it is this author's firs
 pub(crate) struct Facts {
     pub(crate) message: String,
     pub(crate) files: Vec<File>,
-    /// The files whose last run on the event's branch has ended without passing.
-    pub(crate) failing: BTreeSet<String>,
+    /// The files with `paths` whose last run has not passed, or had other files there.
+    pub(crate) in_doubt: BTreeSet<String>,
     /// Where the event's ref is now.
     pub(crate) tip: Option<Tip>,
 }
@@ -92,7 +92,7 @@ pub(crate) fn describe(repository: &str, trigger: &Trigger, changed: Option<Vec<
     }
 }
 
-pub(crate) fn decide(trigger: &Trigger, event: &Event, Facts { message, mut files, failing, tip }: Facts) -> Decision {
+pub(crate) fn decide(trigger: &Trigger, event: &Event, Facts { message, mut files, in_doubt, tip }: Facts) -> Decision {
     let dismissed = |reason| Decision::Conclude(Conclusion::Dismissed(reason));
     // A merge queue would wait in vain.
     let may_skip =
@@ -104,7 +104,7 @@ pub(crate) fn decide(trigger: &Trigger, event: &Event, Facts { message, mut file
         return dismissed(format!("its commit has no pipeline file in {PIPELINES_DIR}/"));
     }
     files.retain(|file| trigger.file.as_ref().is_none_or(|only| *only == file.name));
-    files.retain(|file| is_wanted(file, event, failing.contains(&file.name)));
+    files.retain(|file| is_wanted(file, event, in_doubt.contains(&file.name)));
     if files.is_empty() {
         return dismissed(match &trigger.file {
             Some(file) => format!("its commit has no {PIPELINES_DIR}/{file} with `{}` under `on`", event.name.word()),
@@ -120,7 +120,7 @@ pub(crate) fn decide(trigger: &Trigger, event: &Event, Facts { message, mut file
     }
 }
 
-fn is_wanted(file: &File, event: &Event, is_failing: bool) -> bool {
+fn is_wanted(file: &File, event: &Event, is_in_doubt: bool) -> bool {
     match &file.triggers {
         // Nobody knows which events a broken file wants.
         Err(_) => true,
@@ -129,7 +129,7 @@ fn is_wanted(file: &File, event: &Event, is_failing: bool) -> bool {
         // because the one file that fails has stayed silent.
         Ok(Some(on)) => {
             on.wants(event)
-                && (event.name == EventName::PullRequest || is_failing || on.untouched_paths(event).is_none())
+                && (event.name == EventName::PullRequest || is_in_doubt || on.untouched_paths(event).is_none())
         }
     }
 }

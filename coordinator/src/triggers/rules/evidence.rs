@@ -6,9 +6,8 @@ use longshore_core::view::{RunOutcome, RunView};
 use longshore_pipeline::{Pipeline, When};
 use longshore_protocol::{Outcome, StepName};
 
-/// Whether each step is known to pass at the run's commit. A step that is still open is not. `is_same_ref`: the run is of
-/// the branch or the pull request that asks.
-pub(crate) fn passed_steps(pipeline: &Pipeline, run: &RunView, is_same_ref: bool) -> BTreeMap<StepName, bool> {
+/// Whether each step is known to pass at the run's commit. A step that is still open is not.
+pub(crate) fn passed_steps(pipeline: &Pipeline, run: &RunView) -> BTreeMap<StepName, bool> {
     let disabled = pipeline.disabled_steps();
     let views: BTreeMap<_, _> = run.steps.iter().map(|view| (&view.step, view)).collect();
     let has_run_passed = run.summary.outcome == Some(RunOutcome::Passed);
@@ -19,8 +18,8 @@ pub(crate) fn passed_steps(pipeline: &Pipeline, run: &RunView, is_same_ref: bool
             // That run had the proof, so it outlives the run that has executed the step.
             _ if step.unchanged_since().is_some() => true,
             Some(Outcome::Passed) => true,
-            // A condition has skipped it, which may hold on another ref.
-            Some(Outcome::Skipped { .. }) if has_run_passed && !is_same_ref && step.when != When::Failed => {
+            // A condition has skipped it, which may hold the next time.
+            Some(Outcome::Skipped { .. }) if has_run_passed && step.when != When::Failed => {
                 return None;
             }
             Some(Outcome::Skipped { .. }) => has_run_passed,

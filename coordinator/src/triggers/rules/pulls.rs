@@ -1,6 +1,6 @@
 //! How far a pull request is trusted.
 
-use crate::repositories::{Pull, Tip};
+use crate::repositories::{Pull, Tip, is_dependabots_branch};
 
 /// What git and the forge say about an open pull request.
 pub(crate) struct Facts<'a> {
@@ -18,9 +18,9 @@ pub(crate) struct Facts<'a> {
 /// Trust needs both the commit and the author: whoever may read can open a pull request from `main`, and so choose when
 /// its steps run, with which base and which title.
 pub(crate) fn judge(facts: &Facts<'_>) -> Pull {
-    // An App is no collaborator, but an admin has installed it. No person's name can have brackets.
-    let is_app = facts.author.ends_with("[bot]");
-    let is_own = facts.is_on_own_branch && (facts.author_may_write || is_app);
+    // Dependabot's runs use the repository's pools. The name of its branch keeps the secrets from them.
+    let is_dependabots = facts.author == "dependabot[bot]" && is_dependabots_branch(facts.branch);
+    let is_own = facts.is_on_own_branch && (facts.author_may_write || is_dependabots);
     Pull {
         number: facts.number,
         branch: if is_own { facts.branch.to_owned() } else { format!("{}:{}", facts.author, facts.branch) },

@@ -35,13 +35,13 @@ fn pull(author: &str, is_on_own_branch: bool) -> Trigger {
 }
 
 /// What is decided about a change of the README, for a file that wants changes of `src`.
-fn decided(trigger: &Trigger, is_failing: bool, base: &str) -> &'static str {
+fn decided(trigger: &Trigger, is_in_doubt: bool, base: &str) -> &'static str {
     let text =
         "{name: p, on: {push: {paths: [src]}, pull_request: {paths: [src]}}, steps: [{name: a, image: i, run: x}]}";
     let facts = Facts {
         message: String::new(),
         files: vec![File::read("ci.yaml".to_owned(), Ok(text.to_owned()))],
-        failing: is_failing.then(|| "ci.yaml".to_owned()).into_iter().collect(),
+        in_doubt: is_in_doubt.then(|| "ci.yaml".to_owned()).into_iter().collect(),
         tip: Some(Tip { base: Some(base.to_owned()), ..Tip::new(&trigger.reference, "c") }),
     };
     match event::decide(trigger, &event::describe("r", trigger, Some(vec!["README".to_owned()])), facts) {
@@ -66,8 +66,8 @@ fn a_first_pull_request_waits_unless_its_base_has_changed_meanwhile() {
 
 #[test]
 fn trust_needs_a_writer_and_a_branch_of_the_repository() {
-    let cases = [("writer", true), ("renovate[bot]", true), ("reader", true), ("writer", false), ("x[bot]", false)];
-    assert_eq!(cases.map(|(author, own)| pull(author, own).is_fork()), [false, false, true, true, true]);
+    let cases = [("writer", true), ("dependabot[bot]", true), ("reader", true), ("writer", false), ("x[bot]", false)];
+    assert_eq!(cases.map(|(author, own)| pull(author, own).is_fork()), [false, true, true, true, true]);
     assert_eq!(pull("reader", true).branch(), Some("reader:main"));
     assert_eq!(
         ["dependabot/npm/a", "dependabot-npm-a", "fix"].map(|it| push(it).is_dependabots()),
@@ -96,6 +96,7 @@ fn claim(reference: &str, order: u64, state: State) -> Status {
     let mut status = Status::of_file("r", &Trigger { order, ..push("main") }, "ci.yaml", state, "");
     reference.clone_into(&mut status.origin.reference);
     status.origin.is_stranger = reference.starts_with("fork");
+    status.origin.base = reference.split_once(" into ").map(|(_, base)| base.to_owned());
     status.run = (state != State::Waiting).then(RunId::new);
     status
 }
@@ -112,6 +113,9 @@ fn a_commit_shows_the_worst_claim_that_counts() {
         (("pull", 1, Failed), ("fork", 2, Passed), Failed),
         (("pull", 1, Passed), ("fork", 2, Failed), Passed),
         (("pull", 1, Skipped), ("fork", 2, Failed), Failed),
+        (("pull", 1, Passed), ("fork into main", 2, Failed), Failed),
+        (("pull", 1, Passed), ("fork into main", 2, Waiting), Passed),
+        (("fork-a", 1, Passed), ("fork-b into main", 2, Waiting), Waiting),
         (("fork-a", 1, Failed), ("fork-b", 2, Passed), Failed),
         (("fork-a", 1, Passed), ("fork-b", 2, Waiting), Passed),
     ] {
