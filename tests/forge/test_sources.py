@@ -164,6 +164,26 @@ def test_a_step_with_only_its_files_hits_whatever_else_changes(project):
     assert project.log() == ["cp a.c a.o", "cat *.o >program", "a2"]
 
 
+def test_withheld_sources_are_newer_than_stand_ins_and_count_in_a_childs_key(project):
+    project.build |= {"cache": {"files": ["app/Makefile"], "only_files": True}, "run": "echo stub >a.c; make; rm a.c"}
+    project.children[0]["cache"] = {"key": "test"}
+    project.run()
+    assert project.log()[-2:] == ["a1", "b1"]
+    project.write({"a.c": "a2\n"})
+    assert project.run() == ["build"]
+    assert project.log()[-2:] == ["a2", "b1"]
+
+
+def test_a_hit_does_not_replace_what_an_uncached_ancestor_has_built(project):
+    tools = {"name": "tools", "from": "again", "cache": {"key": "tools"}, "run": "true"}
+    test = {"name": "test", "from": "tools", "run": "cat program"}
+    project.children = [{"name": "again", "from": "build", "run": "make"}, tools, test]
+    project.run()
+    project.write({"a.c": "a2\n"})
+    assert project.run() == ["build"]
+    assert project.log() == ["a2", "b1"]
+
+
 def test_the_history_is_updated_although_git_deletes_its_own_files(project):
     commit = "git add .; git -c user.name=t -c user.email=t@example.org commit -qm change"
     shell(f"git init -q; {commit}; git tag old", project.folder)

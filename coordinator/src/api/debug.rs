@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use longshore_core::lineage::lineage;
 use longshore_core::view::{SnapshotView, WorkerView};
-use longshore_protocol::capabilities::Capabilities;
+use longshore_protocol::capabilities::{Capabilities, Capability};
 use longshore_protocol::debug::{
     BATCH_MAX, DATA_BYTES_MAX, DebugInput, DebugOrder, DebugOutput, DebugRequest, Lineage, MEDIA_TYPE, PastStep, lines,
 };
@@ -105,6 +105,12 @@ fn candidates(lineage: &Lineage, workers: &[WorkerView], snapshots: &[SnapshotVi
         (nearest != 0, !ran_it || step.passed, nearest, !ran_it)
     };
     let needs = lineage.nearest_first().fold(Capabilities::NONE, |needs, past| needs.union(past.spec.features.needs()));
+    let needs_updates = lineage.nearest_first().any(|past| {
+        let tracked = past.spec.features.tracked_sources.as_deref();
+        past.spec.sources.iter().any(|source| !source.deltas.is_empty())
+            || tracked.is_some_and(|it| it.update.is_some() || !it.overwritten.is_empty() || it.completes_parent)
+    });
+    let needs = needs.with_if(needs_updates, Capability::SourceUpdates);
     let able = workers.iter().filter(|view| view.pool == step.spec.pool && view.capabilities.covers(needs));
     let serving = able.filter(|view| !view.draining && !view.disk_full);
     let mut serving: Vec<WorkerId> = serving.map(|view| view.worker.clone()).collect();

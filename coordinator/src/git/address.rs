@@ -105,7 +105,8 @@ impl Address {
         } else {
             let other = Self::parse(&without_user(written)).ok()?;
             let machine = |address: &Self| address.host.split(':').next().map(str::to_owned);
-            let is_other_transport = !(self.is_web() && other.is_web()) && !self.host.is_empty();
+            let both_are_web = self.is_web() && other.is_web();
+            let is_other_transport = !both_are_web && !self.host.is_empty();
             (other.root == self.root || (is_other_transport && machine(&other) == machine(self)))
                 .then_some(other.path)?
         };

@@ -10,8 +10,8 @@ use longshore_protocol::StepName;
 use super::problem::Problem;
 use super::rules::evidence::passed_steps;
 use super::watcher::Watcher;
-use crate::repositories::{Status, Trigger};
 use crate::repositories::labels::{self, BRANCH, COMMIT, EVENT, FILE, PULL_REQUEST, REPOSITORY};
+use crate::repositories::{Status, Trigger};
 use crate::store::runs::RunFilter;
 
 /// Runs that one search reads. Repeats of older commits may stand before the newest event's run.
@@ -107,10 +107,6 @@ impl Watcher<'_> {
             return Ok(None);
         };
         let Some(state) = self.api.store.run(run.run).await? else { return Ok(None) };
-        Ok(Some(Baseline {
-            commit: commit.clone(),
-            changed,
-            passed: passed_steps(&pipeline, &state.view),
-        }))
+        Ok(Some(Baseline { commit: commit.clone(), changed, passed: passed_steps(&pipeline, &state.view) }))
     }
 }

@@ -76,7 +76,9 @@ impl Watcher<'_> {
         let event = event::describe(&self.repository.name, trigger, changed);
         let mut in_doubt = BTreeSet::new();
         for file in files.iter().filter(|_| event.name == EventName::Push) {
-            if let Some(paths) = file.paths_for(&event) && self.is_in_doubt(trigger, &file.name, paths).await? {
+            if let Some(paths) = file.paths_for(&event)
+                && self.is_in_doubt(trigger, &file.name, paths).await?
+            {
                 in_doubt.insert(file.name.clone());
             }
         }
@@ -102,7 +104,12 @@ impl Watcher<'_> {
     }
 
     /// Adds the trigger in its next state to `changes`, with the statuses that follow.
-    pub(super) async fn conclude(&mut self, mut trigger: Trigger, conclusion: Conclusion, changes: &mut DocumentChanges) -> Result<(), Problem> {
+    pub(super) async fn conclude(
+        &mut self,
+        mut trigger: Trigger,
+        conclusion: Conclusion,
+        changes: &mut DocumentChanges,
+    ) -> Result<(), Problem> {
         let id = &self.repository.id;
         let mut statuses = Vec::new();
         for status in event::conclude(id, &mut trigger, conclusion) {

@@ -18,6 +18,9 @@ pub struct TrackedSources {
     pub has_siblings: bool,
     /// The updates that the step's own sources are copied over. Those must not give an updated file its old time back.
     pub overwritten: Vec<EarlierUpdate>,
+    /// Whether the parent had `only_files`. It may have built stand-ins for the other sources, so the step's own sources
+    /// must look newer than anything in its snapshot.
+    pub completes_parent: bool,
     /// Whether the worker surveys the sources after the command, so that later runs can update them.
     pub survey: bool,
 }

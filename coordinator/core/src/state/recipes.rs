@@ -23,6 +23,8 @@ struct Inherited {
     sources: BlobHash,
     /// Whether the recipe leaves out the content of some of these.
     omits_sources: bool,
+    /// Whether `only_files` has moved the sources into the children, where they must still count as inherited.
+    withholds_sources: bool,
 }
 
 /// Per step, in the pipeline's order.
@@ -53,20 +55,24 @@ pub(super) fn of_steps(tenant: &str, pipeline: &Pipeline, graph: &Graph) -> Vec<
     identities
 }
 
-/// P36: a cached step's key has the sources that it inherits. The exception is a step with its own `key` or `files` that
+/// P36: a step's recipe has the sources that it inherits. The exception is a step with its own `key` or `files` that
 /// prepares files for children, because those get an update.
 fn inherit(tenant: &str, step: &PlannedStep, parent: Option<&Inherited>, has_children: bool) -> Inherited {
     let mut recipe = recipe(tenant, step, parent.map(|parent| &parent.recipe));
     let mut omits_sources = step.is_cached_across_sources() && !step.sources.is_empty();
     if let Some(parent) = parent.filter(|parent| parent.omits_sources) {
-        if !step.is_cached() || (step.is_cached_across_sources() && has_children) {
+        if step.is_cached_across_sources() && has_children {
             omits_sources = true;
         } else {
             recipe = recipe.with(&parent.sources);
         }
     }
     let own: Vec<_> = step.sources.iter().map(SourceDir::content_hash).collect();
-    Inherited { recipe, sources: hash_of(&(parent.map(|parent| &parent.sources), own)), omits_sources }
+    let sources = hash_of(&(parent.map(|parent| &parent.sources), own));
+    if !has_children && parent.is_some_and(|parent| parent.withholds_sources) {
+        recipe = recipe.with(&sources);
+    }
+    Inherited { recipe, sources, omits_sources, withholds_sources: step.only_files().is_some() }
 }
 
 fn recipe(tenant: &str, step: &PlannedStep, parent: Option<&RecipeHash>) -> RecipeHash {

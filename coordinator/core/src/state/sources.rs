@@ -15,7 +15,8 @@ impl Run {
         let update = self.pending_update(step).cloned();
         let overwritten: Vec<_> = self.overwritten_updates(step).collect();
         let survey = self.planned(step).seen_sources.is_some() && self.can_compare_sources(step);
-        if update.is_none() && overwritten.is_empty() && !survey {
+        let completes_parent = self.completes_parent(step);
+        if update.is_none() && !completes_parent && overwritten.is_empty() && !survey {
             return None;
         }
         let parent = self.parent(step);
@@ -24,13 +25,18 @@ impl Run {
             !is_of_row(parent) && (is_of_row(step) || is_instance || self.graph.children[parent] > 1)
         });
         let inherited = parent.map(|parent| self.sources_seen_by(parent)).unwrap_or_default();
-        Some(Box::new(TrackedSources { inherited, update, has_siblings, overwritten, survey }))
+        Some(Box::new(TrackedSources { inherited, update, has_siblings, overwritten, completes_parent, survey }))
     }
 
     /// P28: what a worker must be able to do for a step. One that does not survey only causes a later miss.
     pub(crate) fn capabilities_for(&self, step: usize) -> Capabilities {
         let updates = self.pending_update(step).is_some() || self.overwritten_updates(step).next().is_some();
-        self.pipeline.needs.with_if(updates, Capability::SourceUpdates)
+        self.pipeline.needs.with_if(updates || self.completes_parent(step), Capability::SourceUpdates)
+    }
+
+    /// Whether a step gets the sources that `only_files` has withheld from its parent.
+    fn completes_parent(&self, step: usize) -> bool {
+        self.parent(step).is_some_and(|parent| self.planned(parent).has_only_files)
     }
 
     /// The sources of a step's ancestors and its own, in the order in which they are copied.

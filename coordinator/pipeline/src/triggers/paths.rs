@@ -47,7 +47,9 @@ impl PathFilters {
             let own = self.of_steps.get_key_value(step.name.base()).map(|(name, _)| BTreeSet::from([name.as_str()]));
             // An empty filter stands for all files.
             let needed = || prerequisites(step).filter_map(|name| filters.get(name));
-            let inherited = || if needed().any(BTreeSet::is_empty) { BTreeSet::new() } else { needed().flatten().copied().collect() };
+            let inherited = || {
+                if needed().any(BTreeSet::is_empty) { BTreeSet::new() } else { needed().flatten().copied().collect() }
+            };
             let effective = own.unwrap_or_else(inherited);
             filters.insert(&step.name, effective);
         }

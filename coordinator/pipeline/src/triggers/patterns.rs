@@ -16,11 +16,11 @@ const PATTERN_BYTES_MAX: usize = 256;
 pub struct Patterns {
     globs: GlobSet,
     /// The index of the pattern of each glob.
-    glob_patterns: Vec<usize>,
+    glob_indices: Vec<usize>,
     /// The patterns that Actions reads differently, last first: the first regular expression that matches is reported.
     regexes: Option<Regex>,
     /// The index of the pattern of each regular expression.
-    regex_patterns: Vec<usize>,
+    regex_indices: Vec<usize>,
     written: Vec<String>,
 }
 
@@ -71,13 +71,13 @@ impl Patterns {
             }
         }
         let too_complex = || (0, "these patterns are too complex".to_owned());
-        let (glob_patterns, globs): (Vec<_>, Vec<_>) = globs.into_iter().unzip();
-        let (regex_patterns, regexes): (Vec<_>, Vec<_>) = regexes.into_iter().rev().unzip();
+        let (glob_indices, globs): (Vec<_>, Vec<_>) = globs.into_iter().unzip();
+        let (regex_indices, regexes): (Vec<_>, Vec<_>) = regexes.into_iter().rev().unzip();
         Ok(Self {
             globs: GlobSet::new(globs).map_err(|_| too_complex())?,
-            glob_patterns,
+            glob_indices,
             regexes: (!regexes.is_empty()).then(|| Regex::new_many(&regexes).map_err(|_| too_complex())).transpose()?,
-            regex_patterns,
+            regex_indices,
             written: patterns.iter().copied().map(str::to_owned).collect(),
         })
     }
@@ -85,9 +85,9 @@ impl Patterns {
     /// A list that begins with a `!` begins with everything. A text that ends with `/` stands for unknown files in that
     /// directory, as those of a submodule.
     pub fn matches(&self, text: &str) -> bool {
-        let last_glob = self.globs.matches(text).into_iter().max().map(|glob| self.glob_patterns[glob]);
+        let last_glob = self.globs.matches(text).into_iter().max().map(|glob| self.glob_indices[glob]);
         let found = self.regexes.as_ref().and_then(|regexes| regexes.find(text));
-        let last_regex = found.map(|found| self.regex_patterns[found.pattern().as_usize()]);
+        let last_regex = found.map(|found| self.regex_indices[found.pattern().as_usize()]);
         let last_within = text.ends_with('/').then(|| self.written.iter().rposition(|it| may_include_within(it, text)));
         match last_glob.max(last_regex).max(last_within.flatten()) {
             Some(last) => !self.written[last].starts_with('!'),

@@ -57,7 +57,8 @@ fn the_first_baseline_with_the_same_files_decides() {
 
 #[test]
 fn a_step_that_needs_one_without_paths_depends_on_all_files() {
-    let steps = "[{name: build, run: x}, {name: lint, run: x, paths: [docs]}, {name: test, run: x, needs: [build, lint]}]";
+    let steps =
+        "[{name: build, run: x}, {name: lint, run: x, paths: [docs]}, {name: test, run: x, needs: [build, lint]}]";
     let file = format!("{{name: p, defaults: {{image: i}}, steps: {steps}}}");
     let mut planned = parse_for(&Submission::default(), "ci.yaml", &file).unwrap();
     planned.paths.skip_unchanged(&mut planned.pipeline, &["src/a.c".to_owned()], &[baseline("src/a.c", "")]);

@@ -82,7 +82,7 @@ pub(super) async fn author_may_write(forge: &Forge, pull: &PullRequest) -> Resul
     has_pushed(forge, author, pull, 1).await
 }
 
-/// Whether the author has created the pull request's branch, or has pushed its current commit to that branch.
+/// Whether the author has pushed the pull request's current commit to its branch.
 async fn has_pushed(forge: &Forge, author: &User, pull: &PullRequest, pages: u32) -> Result<bool, ForgeError> {
     let branch = format!("refs/heads/{}", pull.head.branch);
     for page in 1..=pages {
@@ -94,7 +94,7 @@ async fn has_pushed(forge: &Forge, author: &User, pull: &PullRequest, pages: u32
         let pushes = feed.iter().filter(|it| it.op_type == "commit_repo" && it.ref_name == branch);
         for push in pushes.filter(|push| push.act_user_id == author.id) {
             let commits: Value = serde_json::from_str(&push.content).unwrap_or_default();
-            if push.content.is_empty() || commits["HeadCommit"]["Sha1"] == pull.head.commit {
+            if commits["HeadCommit"]["Sha1"] == pull.head.commit {
                 return Ok(true);
             }
         }

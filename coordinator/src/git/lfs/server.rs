@@ -144,7 +144,12 @@ impl Server {
         }
         let batch: Batch = serde_json::from_slice(&answer).map_err(|_| malformed())?;
         let downloads: Vec<_> = pointers.iter().map(|pointer| self.download_one(pointer, &batch, store)).collect();
-        Ok(stream::iter(downloads).buffered(DOWNLOADS_AT_ONCE).collect().await)
+        // During an outage each download would wait for its own timeout, and hold the repository up.
+        let until_outage = |result| match result {
+            Err(outage @ GitError::Unavailable(_)) => Err(outage),
+            other => Ok(other),
+        };
+        stream::iter(downloads).buffered(DOWNLOADS_AT_ONCE).map(until_outage).try_collect().await
     }
 
     async fn download_one(&self, pointer: &Pointer, batch: &Batch, store: &Store) -> Result<(), GitError> {

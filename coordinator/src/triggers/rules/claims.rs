@@ -25,7 +25,9 @@ impl Claims {
     /// A branch was deleted or a pull request closed, so nobody will finish its run. What the run has found stays true,
     /// unless it was a stranger's: closing their pull request must free the commit.
     pub(crate) fn abandon(&mut self, reference: &str) {
-        let has_verdict = |claim: &Status| matches!(claim.state, State::Passed | State::Failed) && claim.run.is_some() && !claim.origin.is_stranger;
+        let has_verdict = |claim: &Status| {
+            matches!(claim.state, State::Passed | State::Failed) && claim.run.is_some() && !claim.origin.is_stranger
+        };
         self.claims.retain(|claim| claim.origin.reference != reference || has_verdict(claim));
     }
 

@@ -40,7 +40,8 @@ pub(super) async fn inject_all<E: Engine>(
 ) -> Result<Vec<String>, End> {
     let to = Destination { container, user: spec.user.as_deref(), caches: &spec.features.shape.caches };
     let mut updated = BTreeSet::new();
-    let mut mtime = 0;
+    let time_of_all = update::time_of_withheld(spec.features.tracked_sources.as_deref()).await;
+    let mut mtime = time_of_all.unwrap_or(0);
     if let Some(tracked) = &spec.features.tracked_sources {
         if staged != Some(Staged::Update) {
             Box::pin(update::apply(context, to, tracked)).await?;
@@ -52,19 +53,19 @@ pub(super) async fn inject_all<E: Engine>(
             updated.extend(update.written.into_keys());
         }
     }
+    let keeps_times = updated.is_empty() && time_of_all.is_none();
     let mut notes = Vec::new();
     for (index, source) in spec.sources.iter().enumerate() {
         let mut layers = Layers::load(context, source).await?;
         layers.skips_base = staged == Some(Staged::Base(index));
         let keep_new = |name: &[u8]| {
-            if updated.contains(&name_in_container(&source.target, name)) {
+            if time_of_all.is_some() || updated.contains(&name_in_container(&source.target, name)) {
                 Choice::CopyWithTime(mtime)
             } else {
                 Choice::Copy
             }
         };
-        let hidden =
-            Box::pin(layers.inject(context, to, if updated.is_empty() { None } else { Some(&keep_new) })).await?;
+        let hidden = Box::pin(layers.inject(context, to, if keeps_times { None } else { Some(&keep_new) })).await?;
         let hidden = hidden.map(|name| Path::new(&source.target).join(name));
         notes.extend(
             hidden.map(|path| format!("{} is left out, with all else that a cache there hides", path.display())),

@@ -170,7 +170,10 @@ async fn make<E: Engine>(
         if !volumes.is_empty() {
             return Err(unprepared("the image declares VOLUMEs, which no snapshot has".to_owned()));
         }
-        let choose = |name: &[u8]| if deleted.contains(name) { Choice::Skip } else { Choice::Copy };
+        let mtime = update::time_of_withheld(spec.features.tracked_sources.as_deref()).await;
+        let choose = |name: &[u8]| {
+            if deleted.contains(name) { Choice::Skip } else { mtime.map_or(Choice::Copy, Choice::CopyWithTime) }
+        };
         Layers::load(context, source).await?.inject(context, to, Some(&choose)).await.map(drop)
     };
     unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, Box::pin(write)).await??;

@@ -69,6 +69,11 @@ pub(super) async fn time_after(built_at: u64) -> u64 {
     mtime
 }
 
+/// The time for all of a step's own sources, if its parent had `only_files`: later than anything that exists now.
+pub(super) async fn time_of_withheld(tracked: Option<&TrackedSources>) -> Option<u64> {
+    if tracked?.completes_parent { Some(time_after(now_ms() / 1000).await) } else { None }
+}
+
 fn empty_files(names: &BTreeSet<Name>) -> io::Result<Vec<u8>> {
     let mut tar = tar::Builder::new(Vec::new());
     for name in names {
