@@ -83,8 +83,8 @@ class GitHub(ThreadingHTTPServer):
         self.ids, self.redirects = {}, {}
         # The ids of the repositories that each token of the App covers; `None` for all.
         self.issued = {}
-        # By login; whoever is missing may write. And the users who have pushed, by ref.
-        self.permissions, self.pushers = {}, {}
+        # By login; whoever is missing may write.
+        self.permissions = {}
         self.app_hook, self.limits = None, RateLimits()
         self.bare, self.key = self.create("octo/app"), folder / "app.pem"
         subprocess.run(["openssl", "genrsa", "-traditional", "-out", self.key, "2048"], check=True, capture_output=True)
@@ -164,8 +164,6 @@ class GitHub(ThreadingHTTPServer):
                 return 200, own | {"temp_clone_token": uuid.uuid4().hex}
             case "repos/get-collaborator-permission-level":
                 return 200, {"permission": self.permissions.get(unquote(parts[-1]), "write")}
-            case "repos/list-activities":
-                return 200, [example(operation, 200)[0] | {"actor": it} for it in self.pushers.get(query["ref"], [])]
             case "repos/list-webhooks":
                 return 200, [example(operation, 200)[0] | {"id": n, "config": it} for n, it in self.hooks.items()]
             case "repos/create-webhook":

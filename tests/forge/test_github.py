@@ -143,6 +143,36 @@ def test_an_app_follows_a_rename(fleet, github, is_taken):
     assert all(only == [1] for only in github.issued.values())
 
 
+def test_an_app_reads_only_submodules_that_its_tenant_has_connected(fleet, github, tmp_path):
+    view = add_as_app(fleet, github)
+    pinned = Clone(tmp_path / "library", str(github.create("octo/library"))).push({"file": "private"})
+    (github.clone.folder / "lib").mkdir()
+    github.clone.git("update-index", "--add", "--cacheinfo", f"160000,{pinned},lib")
+    files = {CI: pipeline("push", "cat lib/file"), ".gitmodules": '[submodule "l"]\npath = lib\nurl = ../library.git\n'}
+
+    def started():
+        return fleet.event(view, push(github, files))["started"][0]
+
+    assert "a connected repository of the same tenant" in started()["messages"]
+    add_as_app(fleet, github, "library", "--no-webhook")
+    assert fleet.log(started()["run"]) == ["private"]
+    library = add_as_app(fleet, github, "library", "--no-webhook", "--tenant", "other")
+    assert "a connected repository of the same tenant" in started()["messages"], "although its mirror is here"
+    assert fleet.api("DELETE", f"/v1/repositories/{library['id']}?tenant=*", ADMIN).ok
+
+
+def test_only_a_writers_pull_request_is_trusted(fleet, github):
+    view = fleet.add(github.address, TOKEN)
+    published = next(it for it in PAYLOADS["pull_request"] if it["action"] == "opened")
+    for number, permission in enumerate(["read", "write"], 1):
+        pull, commit = published["pull_request"], github.clone.push({"a": permission}, to=permission)
+        github.permissions[pull["user"]["login"]] = permission
+        head, base = pull["base"] | {"ref": permission, "sha": commit}, pull["base"] | {"ref": "main"}
+        github.pulls[number] = pull | {"number": number, "head": head, "base": base}
+        assert github.deliver("pull_request", published | {"number": number}) == 202
+        assert fleet.event(view, commit, kind="pull_request")["pull"]["fork"] == (permission == "read")
+
+
 def test_a_new_base_and_a_merge_group_are_looked_at(fleet, github):
     view = fleet.add(github.address, TOKEN)
     edited = PAYLOADS["pull_request"][0] | {"action": "edited"}

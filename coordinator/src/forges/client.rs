@@ -38,7 +38,7 @@ const LIMITED_DEFAULT: Duration = Duration::from_mins(1);
 const LIMITED_MAX: Duration = Duration::from_hours(1);
 
 /// Why a forge did not do what we asked.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum ForgeError {
     /// No answer has arrived.
     #[error("the forge does not answer: {0}")]

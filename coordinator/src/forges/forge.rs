@@ -8,12 +8,11 @@ use parking_lot::Mutex;
 use reqwest::Method;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::time::Instant;
 
 use super::budget::Poller;
 use super::client::{Client, ForgeError, Reusable};
 use super::host::Host;
-use super::identity::{About, Expected, Location};
+use super::identity::{Expected, LastAbout, Location};
 use crate::git::Address;
 
 /// Of 100 entries each; on Gitea, whose operator decides, usually of 50.
@@ -25,8 +24,8 @@ pub(crate) struct Forge {
     pub(super) host: Box<dyn Host>,
     /// Only [`about`](Self::about) changes it.
     pub(super) location: watch::Sender<Location>,
-    /// The last description, and when it was requested. `None` after a request for it has failed.
-    pub(super) last_about: Mutex<Option<(About, Instant)>>,
+    /// `None` after a request for the description has failed without an answer about the repository.
+    pub(super) last_about: Mutex<Option<LastAbout>>,
     poller: Poller,
 }
 
@@ -40,6 +39,11 @@ impl Forge {
     /// of all repositories with our token would otherwise exceed the host's rate limit.
     pub(crate) fn poll_interval(&self, wanted: Duration, requests: u32) -> Duration {
         self.client.dialect.points_per_minute.map_or(wanted, |limit| self.poller.interval(wanted, requests, limit))
+    }
+
+    /// Whether our token reads no private repository but this one.
+    pub(crate) fn has_narrow_token(&self) -> bool {
+        self.host.has_narrow_token()
     }
 
     pub(super) async fn token(&self) -> Result<SecretValue, ForgeError> {

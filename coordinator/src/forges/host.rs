@@ -39,11 +39,16 @@ pub(super) trait Host: Send + Sync {
     /// Returns a token for the API and for git, which does not expire within the next few minutes.
     fn token<'a>(&'a self, forge: &'a Forge) -> Answer<'a, SecretValue>;
 
+    /// Returns whether that token reads no private repository but its own.
+    fn has_narrow_token(&self) -> bool {
+        false
+    }
+
     /// Is called when the host has refused the token. An implementation that can get another one discards it.
     fn forget_token(&self) {}
 
     /// Returns whether the author of a pull request may push to the repository. The answer is `false` for a deleted
-    /// account, for a bot that proposes other people's code, and whenever the host does not reveal the right.
+    /// account, for an App such as Dependabot, and whenever the host does not reveal the right.
     fn author_may_write<'a>(&'a self, forge: &'a Forge, pull: &'a PullRequest) -> Answer<'a, bool>;
 
     /// Returns whether the author of a pull request works on the repository, or has had a change merged into it.

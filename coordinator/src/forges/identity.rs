@@ -14,6 +14,17 @@ use super::{Forge, ForgeError};
 use crate::git::Address;
 use crate::repositories::{Identity, Repository};
 
+/// For so long at most, a missing repository is not asked for again. GitHub counts each such request, so a few deleted
+/// repositories would otherwise use up the hourly limit of all.
+const MISSING_AGE_MAX: Duration = Duration::from_mins(2);
+
+/// The last description of a repository, or the answer that the repository is missing.
+#[derive(Clone)]
+pub(super) struct LastAbout {
+    answer: Result<About, ForgeError>,
+    asked_at: Instant,
+}
+
 /// What a forge says about a repository.
 #[derive(Clone, Deserialize)]
 pub(crate) struct About {
@@ -72,20 +83,27 @@ impl Forge {
             if matches!(error, ForgeError::Denied(_) | ForgeError::NotFound | ForgeError::Replaced) {
                 self.host.forget_token();
             }
+            // With another token, the answer may differ at once.
+            if matches!(error, ForgeError::NotFound | ForgeError::Replaced) && !self.has_narrow_token() {
+                *self.last_about.lock() = Some(LastAbout { answer: Err(error.clone()), asked_at });
+            }
         })?;
         let now = Location { address: before.renamed(&about.full_name)?, expected: Expected::Known(about.identity()) };
         if now != before {
             self.location.send_replace(now);
         }
-        *self.last_about.lock() = Some((about.clone(), asked_at));
+        *self.last_about.lock() = Some(LastAbout { answer: Ok(about.clone()), asked_at });
         Ok(about)
     }
 
-    /// Like [`about`](Self::about), but reuses an answer that is younger than `age_max`.
+    /// Like [`about`](Self::about), but reuses a description that is younger than `age_max`, and a recent answer that
+    /// the repository is missing.
     pub(crate) async fn about_within(&self, age_max: Duration) -> Result<About, ForgeError> {
         let last = self.last_about.lock().clone();
+        let missing_age_max = self.idle_about_age().min(MISSING_AGE_MAX);
         match last {
-            Some((about, asked_at)) if asked_at.elapsed() < age_max => Ok(about),
+            Some(LastAbout { answer: Ok(about), asked_at }) if asked_at.elapsed() < age_max => Ok(about),
+            Some(LastAbout { answer: Err(error), asked_at }) if asked_at.elapsed() < missing_age_max => Err(error),
             _ => self.about().await,
         }
     }

@@ -83,7 +83,7 @@ impl Forge {
         Ok(pull.and_then(|pull| self.location().renamed(&pull.head.repo?.full_name?).ok()))
     }
 
-    /// Whether the author may push to the repository. `false` for Dependabot, and if the forge does not reveal it.
+    /// Whether the author may push to the repository. `false` for Apps, and if the forge does not reveal it.
     pub(crate) async fn author_may_write(&self, pull: &PullRequest) -> Result<bool, ForgeError> {
         let address = self.address();
         let may_write = self.host.author_may_write(self, pull).await?;

@@ -28,6 +28,7 @@ pub(crate) use self::lfs::Unfetched;
 pub use self::listing::Size;
 pub use self::mirror::{Commit, Refs};
 pub(crate) use self::mirror::{Mirror, advertised, default_branch};
+pub(crate) use self::submodules::SubmoduleAccess;
 pub use self::tree::CheckedOut;
 pub(crate) use self::tree::{Tree, Wanted};
 

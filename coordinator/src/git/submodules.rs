@@ -3,12 +3,22 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use futures_util::future::BoxFuture;
+
+use super::address::Address;
 use super::command::{GitError, Remote};
 use super::listing::{Listing, Size};
 use super::mirror::Mirror;
 
 /// With those of submodules. Each is a fetch, and they may name each other.
 const SUBMODULES_MAX: usize = 100;
+
+/// Chooses the credentials for each submodule of a checkout.
+pub(crate) trait SubmoduleAccess: Sync {
+    /// Returns where and how to fetch the submodule that a commit names by `address`. It is called also if a mirror has
+    /// the submodule's commit already. [`GitError::Denied`] fails the checkout for good.
+    fn remote(&self, address: Address) -> BoxFuture<'_, Result<Remote, GitError>>;
+}
 
 /// One repository of a checkout: the main one, or a submodule.
 pub(super) struct Module {
@@ -25,8 +35,7 @@ pub(super) struct Submodules<'a> {
     pub(super) home: &'a Path,
     /// For mirrors that are removed with this checkout.
     pub(super) scratch: &'a Path,
-    /// Submodules are fetched with the authorization of this remote.
-    pub(super) access: &'a Remote,
+    pub(super) access: &'a dyn SubmoduleAccess,
 }
 
 /// The settings of `.gitmodules` that decide which files a clone has. `branch`, `shallow`, `ignore` and
@@ -79,7 +88,10 @@ impl Submodules<'_> {
         size: &mut Size,
     ) -> Result<Module, GitError> {
         let address = parent.remote.address.submodule(url).ok_or_else(|| failure(&path, "is on another forge"))?;
-        let remote = Remote { address, ..self.access.clone() };
+        let remote = match self.access.remote(address).await {
+            Err(GitError::Denied(why)) => return Err(failure(&path, &format!("cannot be read: {why}"))),
+            remote => remote?,
+        };
         let mirror = self.mirror_of(&remote, parent.mirror.bytes_max);
         match fetch(&mirror, &remote, commit).await {
             Ok(true) => {}

@@ -15,7 +15,7 @@ use super::history::History;
 use super::lfs::{Lfs, Unfetched};
 use super::listing::{Listing, Size};
 use super::mirror::Mirror;
-use super::submodules::{Module, Submodules};
+use super::submodules::{Module, SubmoduleAccess, Submodules};
 use crate::random;
 
 /// What the names of trees begin with. Each has its own, so that a leader that was deposed does not write into another's.
@@ -36,8 +36,8 @@ pub(crate) struct Wanted<'a> {
     pub(crate) remote: &'a Remote,
     /// The fork that is asked for those objects instead.
     pub(crate) lfs_fork: Option<&'a Remote>,
-    /// If submodules are wanted: the remote with whose authorization they are fetched.
-    pub(crate) submodules: Option<&'a Remote>,
+    /// If submodules are wanted: what chooses their credentials.
+    pub(crate) submodules: Option<&'a dyn SubmoduleAccess>,
     /// Set if a `.git` is wanted.
     pub(crate) history: Option<History<'a>>,
 }

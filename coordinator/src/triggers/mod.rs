@@ -139,7 +139,7 @@ async fn serve(
                 return std::future::pending().await;
             }
         };
-        let upstream = Connected::new(&config, repository, &connection);
+        let upstream = Connected::new(&api, &config, repository, &connection);
         // Once the record is saved, the term replaces this task with one that has the new record.
         let follow_renames = async {
             if let Some(forge) = &connection.forge {

@@ -6,12 +6,16 @@ use futures_util::future::BoxFuture;
 use longshore_pipeline::Triggers;
 use parking_lot::Mutex;
 
+use super::submodule_access::TenantAccess;
 use super::{Answer, Description, Upstream, UpstreamError};
+use crate::api::ApiState;
 use crate::forges::{Connection, Forge, ForgeError, PullRequest};
 use crate::git::{self, CheckedOut, Commit, History, Mirror, Refs, Remote, Tree, Wanted};
 use crate::repositories::{Repository, RepositoryConfig, Status, Trigger};
 
 pub(crate) struct Connected<'c> {
+    api: &'c ApiState,
+    repository: &'c Repository,
     connection: &'c Connection,
     mirror: Mirror,
     tree: tokio::sync::Mutex<Tree>,
@@ -20,10 +24,15 @@ pub(crate) struct Connected<'c> {
 }
 
 impl<'c> Connected<'c> {
-    pub(crate) fn new(config: &RepositoryConfig, repository: &Repository, connection: &'c Connection) -> Self {
+    pub(crate) fn new(
+        api: &'c ApiState,
+        config: &RepositoryConfig,
+        repository: &'c Repository,
+        connection: &'c Connection,
+    ) -> Self {
         let home = config.dir.join(&repository.id);
         let mirror = Mirror::new(home.join("mirror"), config.bytes_max);
-        Self { connection, mirror, tree: Tree::new(home).into(), confirmed_refs: Mutex::default() }
+        Self { api, repository, connection, mirror, tree: Tree::new(home).into(), confirmed_refs: Mutex::default() }
     }
 
     /// git knows the repository only by its name, so a change counts only when the forge confirms, after the fetch,
@@ -55,8 +64,8 @@ impl<'c> Connected<'c> {
     async fn write_tree(&self, trigger: &Trigger, on: &Triggers) -> Result<CheckedOut, UpstreamError> {
         let mut tree = self.tree.lock().await;
         let remote = self.connection.remote().await?;
-        // A fork could name as its submodule any repository that our token can read.
-        let for_submodules = if trigger.is_fork() { self.connection.anonymous() } else { remote.clone() };
+        let Self { api, repository, connection, .. } = self;
+        let for_submodules = TenantAccess { api, repository, connection, is_fork: trigger.is_fork() };
         let branch = trigger.branch().filter(|_| !trigger.is_fork());
         let base = trigger.pull.as_ref().map(|pull| pull.base.as_str());
         let wanted = Wanted {

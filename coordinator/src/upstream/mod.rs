@@ -2,6 +2,7 @@
 //! forge's API, and the simulator with a repository in memory.
 
 mod connected;
+mod submodule_access;
 
 use std::time::Duration;
 

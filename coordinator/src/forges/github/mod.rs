@@ -36,9 +36,6 @@ pub(super) static DIALECT: Dialect = Dialect {
     idle_about_age: Duration::from_mins(5),
 };
 
-/// It may push, but what it pushes runs the code of whoever has published a dependency.
-const DEPENDABOT: &str = "dependabot[bot]";
-
 pub(super) enum GitHub {
     Token(SecretValue),
     App(App),
@@ -63,6 +60,10 @@ impl Host for GitHub {
         }
     }
 
+    fn has_narrow_token(&self) -> bool {
+        matches!(self, Self::App(_))
+    }
+
     fn forget_token(&self) {
         if let Self::App(app) = self {
             app.forget_token();
@@ -71,12 +72,13 @@ impl Host for GitHub {
 
     fn author_may_write<'a>(&'a self, forge: &'a Forge, pull: &'a PullRequest) -> Answer<'a, bool> {
         Box::pin(async move {
-            let Some(author) = pull.user.as_ref().filter(|user| user.login != DEPENDABOT) else { return Ok(false) };
+            // An App, such as Dependabot, is no collaborator.
+            let Some(author) = pull.user.as_ref().filter(|user| !user.login.ends_with("[bot]")) else {
+                return Ok(false);
+            };
             match forge.get(&format!("/collaborators/{}/permission", percent_encoded(&author.login))).await {
-                Ok(Permission { permission }) if matches!(&*permission, "write" | "admin") => Ok(true),
-                // An App is no collaborator, but its pushes show what it may do.
-                Ok(_) | Err(ForgeError::NotFound) if author.login.ends_with("[bot]") => has_pushed(forge, pull).await,
-                Ok(_) | Err(ForgeError::NotFound) => Ok(false),
+                Ok(Permission { permission }) => Ok(matches!(&*permission, "write" | "admin")),
+                Err(ForgeError::NotFound) => Ok(false),
                 Err(error) => Err(error),
             }
         })
@@ -133,19 +135,6 @@ impl Host for GitHub {
             Self::Token(_) => Box::pin(async { Ok(true) }),
             Self::App(app) => Box::pin(app.set_hook(&forge.client, public_url, url, secret)),
         }
-    }
-}
-
-/// Whether the author of a pull request has pushed to its branch in our repository.
-async fn has_pushed(forge: &Forge, pull: &PullRequest) -> Result<bool, ForgeError> {
-    #[derive(Deserialize)]
-    struct Activity {
-        actor: Option<super::pulls::User>,
-    }
-    let branch = percent_encoded(&format!("refs/heads/{}", pull.head.branch));
-    match forge.get::<Vec<Activity>>(&format!("/activity?ref={branch}&per_page=100")).await {
-        Err(ForgeError::NotFound) => Ok(false),
-        pushes => Ok(pushes?.iter().any(|push| push.actor == pull.user)),
     }
 }
 
