@@ -258,3 +258,14 @@ def test_people_sign_in(fleet, github):
         link = next(it for it in links if f"Continue with 127.0.0.1:{github.server_port}" in it).split('"')[0]
         page = browser.get(f"{fleet.url}/{link}".replace("&amp;", "&"))
     assert (page.url, "octocat" in page.text) == (view["page"], True)
+
+
+def test_a_merge_queue_gets_the_status_that_pull_requests_need(fleet, github):
+    fleet.add(github.address, TOKEN)
+    branch = f"gh-readonly-queue/main/pr-7-{github.clone.git('rev-parse', 'HEAD')}"
+    commit = github.clone.push({CI: pipeline({"pull_request": {"branches": ["main"]}}, "true")}, to=branch)
+    published = PAYLOADS["merge_group"][0]
+    group = published["merge_group"] | {"head_ref": f"refs/heads/{branch}", "head_sha": commit}
+    assert github.deliver("merge_group", published | {"merge_group": group}) == 202
+    [last] = until("it has its result", lambda: github.statuses[1:])
+    assert (last["commit"], last["context"], last["state"]) == (commit, "longshore/ci (pull_request)", "success")

@@ -182,7 +182,9 @@ def violations(history, truth):
     for run in runs:
         commit = run["labels"]["commit"]
         fleet.counts.update(["run", *("cache hit" for it in run["steps"] if it["cached"])])
-        fleet.counts.update("skip" for it in run["steps"] if it["step"] in MODULES and it["outcome"]["kind"] == "skipped")
+        fleet.counts.update(
+            "skip" for it in run["steps"] if it["step"] in MODULES and it["outcome"]["kind"] == "skipped"
+        )
         if {line for line in fleet.log(run["run"]) if line.startswith("sources ")} - {truth[commit]["digest"]}:
             yield f"a step of {commit} saw other sources than a clone has"
     for commit, known in truth.items():
