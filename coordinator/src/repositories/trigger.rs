@@ -30,7 +30,7 @@ pub struct Trigger {
     pub id: Uuid,
     /// When we learned of it, in milliseconds since the Unix epoch.
     pub at_ms: Millis,
-    /// Higher for a later event of its repository, whatever the clock did. 0 until the event leaves its queue.
+    /// Higher for a later event of its repository, whatever the clock did. 0 while a manual start is queued.
     #[serde(default)]
     pub order: u64,
     /// Its kind.

@@ -33,7 +33,7 @@ impl Watcher<'_> {
             }
             if is_due {
                 let trigger = Trigger::new(EventName::Schedule, branch.clone(), commit.clone());
-                Trigger { file: Some(file.clone()), ..trigger }.save(&self.repository.id, &mut changes);
+                self.enqueue(Trigger { file: Some(file.clone()), ..trigger }, &mut changes);
             }
         }
         self.set_overview(overview, changes).await

@@ -62,7 +62,7 @@ impl Watcher<'_> {
             Err(problem) => return Err(problem),
         };
         self.withdraw_waiting(&tip.name, &mut changes).await?;
-        trigger.save(&self.repository.id, &mut changes);
+        self.enqueue(trigger, &mut changes);
         self.set_tips(vec![tip], changes).await
     }
 

@@ -64,9 +64,9 @@ impl Watcher<'_> {
             changes.extend(Topic::ForcePush.note(id, Some(&message)));
         }
         let trigger = |event| Trigger::new(event, name.to_owned(), object.to_owned());
-        Trigger { before, ..trigger(EventName::Push) }.save(id, &mut changes);
+        self.enqueue(Trigger { before, ..trigger(EventName::Push) }, &mut changes);
         if let Some(pull) = in_merge_queue(name) {
-            Trigger { pull: Some(pull), ..trigger(EventName::PullRequest) }.save(id, &mut changes);
+            self.enqueue(Trigger { pull: Some(pull), ..trigger(EventName::PullRequest) }, &mut changes);
         }
         self.set_tips(vec![Tip::new(name, object)], changes).await
     }

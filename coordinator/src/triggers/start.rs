@@ -12,35 +12,37 @@ use super::rules::event::{self, Conclusion, Decision, Facts};
 use super::watcher::Watcher;
 use crate::git::{Commit, GitError};
 use crate::repositories::{ForgeKind, State, Topic, Trigger, range};
-use crate::store::documents::{Document, DocumentChanges, DocumentRange, Kind};
-
-/// Triggers in one read.
-const AT_ONCE: u32 = 100;
+use crate::store::documents::{Document, DocumentChanges, Kind};
 
 impl Watcher<'_> {
-    /// One that cannot start yet holds up only those of its ref.
+    /// Adds a new trigger to `changes`, behind all earlier ones.
+    pub(super) fn enqueue(&mut self, trigger: Trigger, changes: &mut DocumentChanges) {
+        Trigger { order: self.next_order(changes), ..trigger }.save(&self.repository.id, changes);
+    }
+
+    /// A trigger that cannot start yet holds up only those of its ref.
     pub(super) async fn start_queued(&mut self) -> Result<(), Problem> {
-        let (prefix, mut after) = (self.repository.prefix(), String::new());
-        let (mut held_up, mut result) = (BTreeSet::new(), Ok(()));
-        loop {
-            let next = DocumentRange { after: &after, ..range(Kind::DueTrigger, &prefix, AT_ONCE) };
-            let queued: Vec<Trigger> = self.api.store.read_all(next).await?;
-            let Some(last) = queued.last() else { return result };
-            after = last.id.simple().to_string();
-            for trigger in queued {
-                let reference = trigger.reference.clone();
-                if !held_up.contains(&reference)
-                    && let Err(problem) = self.start(trigger).await
-                {
-                    held_up.insert(reference);
-                    result = result.and(Err(problem));
-                }
+        let prefix = self.repository.prefix();
+        let mut queued: Vec<Trigger> = self.api.store.read_all(range(Kind::DueTrigger, &prefix, u32::MAX)).await?;
+        // Their ids follow the clocks of the leaders. In that order an older commit's run could cancel a newer one's.
+        queued.sort_by_key(|trigger| trigger.order);
+        let mut held_up = BTreeSet::new();
+        let mut result = Ok(());
+        for trigger in queued {
+            let reference = trigger.reference.clone();
+            if !held_up.contains(&reference)
+                && let Err(problem) = self.start(trigger).await
+            {
+                held_up.insert(reference);
+                result = result.and(Err(problem));
             }
         }
+        result
     }
 
     async fn start(&mut self, mut trigger: Trigger) -> Result<(), Problem> {
         let mut changes = DocumentChanges::new();
+        // A person or an earlier release has queued it.
         if trigger.order == 0 {
             trigger.order = self.next_order(&mut changes);
         }
