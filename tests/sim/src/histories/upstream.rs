@@ -112,7 +112,7 @@ impl Upstream for SimUpstream {
 
     fn fetch_commit<'a>(&'a self, id: &'a str) -> Answer<'a, ()> {
         self.ask(|host| {
-            lock(&self.mirror).commits.extend(commit_index(id).into_iter().flat_map(|it| host.ancestors(it)))
+            lock(&self.mirror).commits.extend(commit_index(id).into_iter().flat_map(|it| host.ancestors(it)));
         })
     }
 
