@@ -58,6 +58,7 @@ def own_fleet(tmp_path_factory):
 class History:
     def __init__(self, fleet, app, dice):
         self.fleet, self.app, self.dice = fleet, app, dice
+        self.without_run = set()
         first = app.push(project(fleet.image))
         app.push(to="stable")
         self.commits, self.branches, self.pulls = [first], {"main": first}, {}
@@ -151,13 +152,21 @@ class History:
     def started(self):
         """All runs, once each ref has had its event."""
 
-        def is_up_to_date():
+        def lacking():
             events = self.fleet.get(f"/v1/repositories/{self.app.view['id']}/events", limit=200).json()["events"]
-            done = [it for it in reversed(events) if it["state"] == "done"]
-            last = {it["ref"]: (it["commit"], it["pull"] and it["pull"]["base"]) for it in done}
-            return len(done) == len(events) and last.items() >= self.heads().items()
+            last = {it["ref"]: it for it in reversed(events)}
+            done = {
+                (ref, (it["commit"], it["pull"] and it["pull"]["base"]))
+                for ref, it in last.items()
+                if it["state"] == "done"
+            }
+            return self.heads().items() - done - self.without_run
 
-        until("each branch and each pull request has a run", is_up_to_date, seconds=120)
+        try:
+            until("each branch and each pull request has a run", lambda: not lacking(), seconds=120)
+        except AssertionError:
+            # The history goes on, so that its other violations are found too.
+            self.without_run |= lacking()
         return self.fleet.runs(self.app.view)
 
     def settle(self):
@@ -177,6 +186,7 @@ def in_fresh_clone(app, commit, folder):
 def violations(history, truth):
     fleet, app = history.fleet, history.app
     runs = history.settle()
+    yield from (f"{name} got no run for {head}" for name, head in history.without_run)
     # Statuses are sent in order, so all have arrived when that of one more run has.
     app.status(app.push({".longshore/ci.yaml": pipeline("push", {"when": "false", "run": "true"})}, to="last"))
     for run in runs:
