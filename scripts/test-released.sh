@@ -15,7 +15,7 @@ set -euo pipefail
 cd "$root"
 
 # As CHANGELOG.md names them.
-declare -A commits=([0.1.0]=3bd0ff5 [0.2.0]=def7e99)
+declare -A commits=([0.1.0]=3bd0ff5 [0.2.0]=def7e99 [0.3.0]=1f7f55ad)
 pipeline=$root/longshore/tests/released/pipeline.yaml
 
 # build RELEASE: once. All releases share a target directory, for the dependencies that they have in common.
@@ -63,6 +63,7 @@ works_with_todays_coordinator() {
     fails_as_planned "$old" submit "$pipeline" --watch
     shows_the_run "$old"
     prints alive "$old" workers
+    [[ $release == 0.[12].0 ]] || return 0
     # It would pull an image called `tools`.
     mkdir "$state/app"
     echo 'FROM tools' >"$state/app/Dockerfile"
@@ -165,5 +166,7 @@ for release in "${releases[@]}"; do
     check "$release: the same in Postgres" with_new_state on_postgres fleet_is_upgraded
     check "$release: its local runs open" with_new_state local_runs_open
     [ "$release" = 0.1.0 ] || check "$release: today's \`up\` has its runs and tokens" with_new_state up_is_upgraded
+    [[ $release == 0.[12].0 ]] || check "$release: today's fleet continues with its repositories" \
+        env "RELEASED_BINARY=$old" "$root/scripts/test-forge.sh" -o python_files=upgrade.py
 done
 summary

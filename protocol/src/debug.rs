@@ -95,7 +95,8 @@ pub struct Lineage {
     pub image: String,
     /// What the run has resolved that name to (P24).
     pub pinned: Option<ImageHash>,
-    /// The steps whose files it continues with, from the image on.
+    /// The steps whose files it continues with, from the image on. The last one is the step itself if that is a cache hit
+    /// whose sources need an update.
     pub ancestors: Vec<PastStep>,
     /// The step itself.
     pub step: PastStep,

@@ -230,7 +230,7 @@ impl Source {
         Self { blob, bytes, target: target.to_owned(), manifest: None, deltas: Vec::new() }
     }
 
-    /// Its tars and manifests.
+    /// The tars and manifests of the source's base and deltas.
     pub fn blobs(&self) -> impl Iterator<Item = &BlobHash> {
         let deltas = self.deltas.iter().flat_map(|delta| [&delta.tar, &delta.manifest]);
         std::iter::once(&self.blob).chain(self.manifest.iter().chain(deltas).map(|(hash, _)| hash))

@@ -40,7 +40,7 @@ again_without_network() {
     local binary
     binary=$(test_binary)
     as_root env "PATH=$PATH" "CARGO_TARGET_DIR=$target" "XDG_CACHE_HOME=${cache%/*}" "LONGSHORE_TEST_BINARY=$binary" \
-        "SCREENSHOTS=${SCREENSHOTS:-}" "SEED=${SEED:-}" "HISTORIES=${HISTORIES:-}" \
+        "SCREENSHOTS=${SCREENSHOTS:-}" "SEED=${SEED:-}" "HISTORIES=${HISTORIES:-}" "RELEASED_BINARY=${RELEASED_BINARY:-}" \
         unshare --net "$1" --inside "${@:2}"
 }
 

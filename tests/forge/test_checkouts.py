@@ -117,6 +117,18 @@ def test_a_new_commit_of_a_submodule_counts_as_a_change_under_paths(gitea, fleet
         assert seen(fleet, app.view, app.push(files | {".gitmodules": module("lib", "../library")})) == [text]
 
 
+def test_a_known_submodule_gets_new_tags_and_needs_access_each_time(gitea, fleet, app, tmp_path):
+    library = Repository(gitea, tmp_path, gitea.user("vendor"), "library", private=True)
+    library.api("PUT", f"/collaborators/{app.owner}", {"permission": "read"})
+    link(app, "lib", library.push({"a.c": ""}))
+    file = pipeline("push", "ls lib/.git/refs/tags", checkout={"history": True})
+    assert seen(fleet, app.view, app.push({CI: file, ".gitmodules": module("lib", library.url)})) == []
+    library.git("push", library.remote, "HEAD:refs/tags/v1")
+    assert seen(fleet, app.view, app.push({})) == ["v1"]
+    library.api("DELETE", f"/collaborators/{app.owner}")
+    assert "`lib` cannot be read" in started(fleet, app.view, app.push({}))["messages"]
+
+
 def test_a_commit_cannot_send_requests_elsewhere(fleet, app):
     with socket.create_server(("127.0.0.1", 0)) as elsewhere:
         url = f"http://127.0.0.1:{elsewhere.getsockname()[1]}/a/b.git"

@@ -1,7 +1,10 @@
 """A step's tests are those that it has run itself."""
 
+import subprocess
+import uuid
+
 import pytest
-from harness import ADMIN, Longshore
+from harness import ADMIN, Longshore, until
 
 WRITE = """echo '<testsuite><testcase name="t"/></testsuite>' >/junit.xml"""
 REPORTS = {"reports": {"junit": "/*.xml"}}
@@ -25,3 +28,26 @@ def test_a_report_that_the_parent_left_does_not_count(tmp_path, request, flags):
     passed = {name: (it.get("outputs") or {}).get("tests", {}).get("passed") for name, it in ended.steps.items()}
     assert passed == {"parent": 1, "again": 1, "chain": None, "crashes": None, "another": 1}
     assert "an earlier step has left it" in ended.text
+
+
+def test_a_report_in_a_cache_directory_does_not_count(tmp_path):
+    user = Longshore(tmp_path)
+    step = {"caches": [{"path": "/cache", "key": uuid.uuid4().hex}], "reports": {"junit": "/cache/*.xml"}}
+    assert user.run(step | {"run": f"{WRITE}; mv /junit.xml /cache"}).steps["s"]["outputs"]["tests"]["passed"] == 1
+    assert "an earlier step has left it" in user.run(step | {"run": "false"}).text
+
+
+def test_a_restarted_worker_knows_the_reports_of_the_parent(tmp_path, request):
+    fleet = Longshore(tmp_path)
+    request.addfinalizer(fleet.stop)
+    fleet.env["LONGSHORE_TOKEN"] = ADMIN
+    worker = fleet.coordinator().worker(ADMIN, state="worker")
+    child = {"from": "parent", "run": "mkfifo /gate; echo waiting; cat /gate"} | REPORTS
+    fleet.ok("submit", fleet.file({"name": "parent", "run": WRITE}, child))
+    until("the child runs", lambda: "waiting" in fleet.call("logs", "last", "s")[1].splitlines())
+    worker.kill()
+    worker.wait()
+    fleet.worker(ADMIN, state="worker")
+    container = fleet.ended("", ADMIN).steps["s"]["attempts"][0]["container"]
+    subprocess.run(["docker", "exec", container, "sh", "-c", ": >/gate"], env=fleet.env, check=True)
+    assert "an earlier step has left it" in fleet.ok("logs", "--follow", "last", "s")

@@ -196,6 +196,23 @@ def test_the_history_is_updated_although_git_deletes_its_own_files(project):
     assert project.log() == shell(state, project.folder).splitlines()
 
 
+def test_a_child_sees_a_branch_that_has_moved_while_the_commit_stayed(project):
+    commit = "git -c user.name=t -c user.email=t@example.org commit --allow-empty -qm change"
+    shell(f"git init -q; git add .; {commit}; {commit}; {commit}", project.folder)
+    project.children[0]["run"] = "git rev-list --count origin/main..HEAD"
+    for behind, hits in [("2", []), ("1", ["build"])]:
+        shell(f"git update-ref refs/remotes/origin/main HEAD~{behind}", project.folder)
+        assert project.run() == hits
+        assert project.log() == [behind]
+
+
+def test_a_debug_session_of_a_hit_has_the_sources_of_its_run(project):
+    project.run()
+    project.write({"a.c": "a2\n"})
+    assert project.run() == ["build"]
+    assert "a2\na1\n" in project.user.ok("debug", "last", "build", "--", "cat", "a.c", "a.o")
+
+
 def large_tree(dice):
     """6 MB, so that its base is staged."""
     return {f"d{n // 10}/f{n}": dice.randbytes(5000).hex() for n in range(600)}

@@ -2,7 +2,7 @@
 
 use longshore_protocol::debug::{Lineage, PastStep};
 use longshore_protocol::event::AttemptId;
-use longshore_protocol::features::KeptFiles;
+use longshore_protocol::features::{KeptFiles, TrackedSources};
 use longshore_protocol::job::StepSpec;
 use longshore_protocol::{ExecutionId, RunId};
 
@@ -16,17 +16,30 @@ pub fn lineage(id: RunId, step: ExecutionId, entries: &[(Millis, Entry)]) -> Res
     let (run, index) = find(&state, id, step)?;
     let mut ancestors: Vec<usize> = std::iter::successors(run.parent(index), |step| run.parent(*step)).collect();
     ancestors.reverse();
+    let mut step = past_step(run, index)?;
+    // P36: a hit with other sources is opened like a child of itself, which gets the update and nothing else.
+    if let Some(survey) = run.survey_of_outdated_files(index) {
+        ancestors.push(index);
+        step.snapshot = None;
+        step.spec.sources.clear();
+        step.spec.features.inputs.clear();
+        step.spec.features.tracked_sources = Some(Box::new(TrackedSources {
+            inherited: run.sources_seen_by(index),
+            update: Some(survey.clone()),
+            ..TrackedSources::default()
+        }));
+    }
     Ok(Lineage {
         run: id,
         tenant: run.tenant.to_string(),
         image: run.image_name(index).reference,
         pinned: run.resolved_image(index).map(|found| found.image),
         ancestors: ancestors.into_iter().map(|step| past_step(run, step)).collect::<Result<_, _>>()?,
-        step: past_step(run, index)?,
+        step,
     })
 }
 
-/// The image that a step's files start from, and their snapshot if that outlives the run.
+/// The image that a step's files start from, and their snapshot if that outlives the run and has the run's sources.
 pub fn kept_files(
     id: RunId,
     step: ExecutionId,
@@ -34,7 +47,8 @@ pub fn kept_files(
 ) -> Result<(String, Option<KeptFiles>), String> {
     let state = replayed(entries)?;
     let (run, index) = find(&state, id, step)?;
-    let files = run.available_files(index).filter(|_| !run.has_ephemeral_files(index)).and_then(|files| {
+    let is_usable = !run.has_ephemeral_files(index) && run.survey_of_outdated_files(index).is_none();
+    let files = run.available_files(index).filter(|_| is_usable).and_then(|files| {
         let made_by = AttemptId { run: id, execution: files.execution, attempt: files.attempt };
         let (snapshot, engine) = (files.snapshot.clone()?, files.engine.clone());
         Some(KeptFiles { snapshot, made_by, engine, image: files.image, bytes: files.bytes })

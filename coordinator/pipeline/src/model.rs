@@ -207,7 +207,7 @@ impl SourceDir {
     /// A worker reads two blobs for each delta, and each step of a pipeline names them all.
     pub const DELTAS_MAX: usize = 8;
 
-    /// Its tars and manifests.
+    /// The tars and manifests of the source's base and deltas.
     pub fn blobs(&self) -> impl Iterator<Item = &Blob> {
         let deltas = self.deltas.iter().flat_map(|delta| [&delta.tar, &delta.manifest]);
         self.blob.iter().chain(&self.manifest).chain(deltas)

@@ -17,6 +17,7 @@ use longshore_protocol::capabilities::{Capabilities, Capability};
 use longshore_protocol::debug::{
     BATCH_MAX, DATA_BYTES_MAX, DebugInput, DebugOrder, DebugOutput, DebugRequest, Lineage, MEDIA_TYPE, PastStep, lines,
 };
+use longshore_protocol::features::TrackedSources;
 use longshore_protocol::process::blocking;
 use longshore_protocol::{ExecutionId, RunId, StepName, WorkerId};
 use tokio_util::sync::CancellationToken;
@@ -108,7 +109,7 @@ fn candidates(lineage: &Lineage, workers: &[WorkerView], snapshots: &[SnapshotVi
     let needs_updates = lineage.nearest_first().any(|past| {
         let tracked = past.spec.features.tracked_sources.as_deref();
         past.spec.sources.iter().any(|source| !source.deltas.is_empty())
-            || tracked.is_some_and(|it| it.update.is_some() || !it.overwritten.is_empty() || it.completes_parent)
+            || tracked.is_some_and(TrackedSources::changes_files)
     });
     let needs = needs.with_if(needs_updates, Capability::SourceUpdates);
     let able = workers.iter().filter(|view| view.pool == step.spec.pool && view.capabilities.covers(needs));

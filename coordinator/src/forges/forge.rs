@@ -15,7 +15,7 @@ use super::host::Host;
 use super::identity::{Expected, LastAbout, Location};
 use crate::git::Address;
 
-/// Of 100 entries each; on Gitea, whose operator decides, usually of 50.
+/// The pages of one list that are read. A page has 100 entries; on Gitea, whose operator decides, usually 50.
 const PAGES_MAX: u32 = 100;
 
 /// The API of one repository. Its methods may run concurrently, and each may be repeated after a failure.

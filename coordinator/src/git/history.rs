@@ -34,8 +34,6 @@ impl History<'_> {
             // The base may have been deleted since the event.
             if let Some(tip) = mirror.commit(&format!("refs/heads/{base}")).await? {
                 specs.push(format!("+{}:refs/remotes/origin/{base}", tip.id));
-                // Cache keys ignore remote branches, which differ in every clone. This ref makes the base count.
-                specs.push(format!("+{}:refs/pull-base/{base}", tip.id));
             }
         } else if let Some(branch) = self.branch {
             specs.push(format!("+{commit}:refs/remotes/origin/{branch}"));

@@ -15,8 +15,8 @@ const SUBMODULES_MAX: usize = 100;
 
 /// Chooses the credentials for each submodule of a checkout.
 pub(crate) trait SubmoduleAccess: Sync {
-    /// Returns where and how to fetch the submodule that a commit names by `address`. It is called also if a mirror has
-    /// the submodule's commit already. [`GitError::Denied`] fails the checkout for good.
+    /// Returns where and how to fetch the submodule that a commit names by `address`.
+    /// [`GitError::Denied`] fails the checkout for good.
     fn remote(&self, address: Address) -> BoxFuture<'_, Result<Remote, GitError>>;
 }
 
@@ -120,11 +120,9 @@ fn failure(path: &Path, why: &str) -> GitError {
     GitError::Failed(format!("the submodule `{}` {why}; {hint}", path.display()))
 }
 
-/// Whether the mirror has the commit afterwards.
+/// Whether the mirror has the commit afterwards. The remote is asked even for a known commit: that may have a new tag, or
+/// the token may have lost its access.
 async fn fetch(mirror: &Mirror, remote: &Remote, id: &str) -> Result<bool, GitError> {
-    if mirror.commit(id).await?.is_some() {
-        return Ok(true);
-    }
     mirror.fetch(remote).await?;
     mirror.collect_garbage().await;
     Ok(mirror.commit(id).await?.is_some() || mirror.fetch_commit(remote, id).await?)

@@ -296,6 +296,7 @@ fn clones_of_one_commit_have_the_same_content_whatever_their_umask() {
     let changes = [
         "git -C b commit -qm 2 --allow-empty",
         "git -C b tag v2",
+        "git -C a commit -qm 3 --allow-empty; git -C b fetch -q",
         "git -C b switch -qc other",
         "chmod -x b/run",
         "touch b/new",

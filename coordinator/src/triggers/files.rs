@@ -23,9 +23,9 @@ impl File {
         format!("{PIPELINES_DIR}/{}", self.name)
     }
 
-    /// The `paths` of its `on` for this event.
-    pub(super) fn paths_for(&self, event: &Event) -> Option<&Patterns> {
-        self.triggers.as_ref().ok()?.as_ref()?.paths_for(event)
+    /// The `paths` of the file's `on`, if the event changes none of them.
+    pub(super) fn untouched_paths(&self, event: &Event) -> Option<&Patterns> {
+        self.triggers.as_ref().ok()?.as_ref()?.untouched_paths(event)
     }
 
     /// By name. The first one beyond the limit stands for the rest.

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use longshore_pipeline::{Event, Git, Pipeline, Planned, Submission, Triggers, parse_for};
+use longshore_pipeline::{Event, Git, Pipeline, Submission, Triggers, parse_for};
 use longshore_protocol::BlobHash;
 use longshore_protocol::process::blocking;
 
@@ -77,34 +77,35 @@ impl Watcher<'_> {
             ..Submission::default()
         };
         let (path, text, step_statuses) = (file.path(), file.text.clone(), on.step_statuses);
-        let turn = Arc::clone(&self.api.planning).acquire_owned().await;
-        let (planned, turn) = blocking(move || -> Result<_, ApiError> {
-            let planned = parse_for(&submission, &path, &text);
-            let planned = planned.map_err(|errors| ApiError::InvalidFile(format!("{errors:#}")))?;
-            if step_statuses && planned.pipeline.steps.len() > STEP_STATUSES_MAX {
-                let reason = format!("with `statuses: steps` it may have at most {STEP_STATUSES_MAX} steps");
-                return Err(ApiError::InvalidPipeline(reason));
-            }
-            Ok((planned, turn))
-        })
-        .await?;
+        let planned = self
+            .while_planning(move || -> Result<_, ApiError> {
+                let planned = parse_for(&submission, &path, &text);
+                let planned = planned.map_err(|errors| ApiError::InvalidFile(format!("{errors:#}")))?;
+                if step_statuses && planned.pipeline.steps.len() > STEP_STATUSES_MAX {
+                    let reason = format!("with `statuses: steps` it may have at most {STEP_STATUSES_MAX} steps");
+                    return Err(ApiError::InvalidPipeline(reason));
+                }
+                Ok(planned)
+            })
+            .await?;
         // A push that the file's `paths` exclude is here because its last run did not pass.
-        let excluded_by = on.untouched_paths(event).filter(|_| trigger.pull.is_some());
+        let excluded_by = on.untouched_paths(event).filter(|_| trigger.pull.is_some()).cloned();
         let changed = event.changed.clone().filter(|_| excluded_by.is_some() || !planned.paths.is_empty());
         let baselines = if changed.is_some() { self.baselines(trigger, &file.name).await? } else { Vec::new() };
-        if excluded_by.is_some_and(|paths| planned.paths.have_all_passed(&planned.pipeline, paths, &baselines)) {
-            let with_statuses = planned.pipeline.steps.into_iter().filter(|_| step_statuses);
-            return Ok(FileResult::Unchanged(with_statuses.map(|step| step.name).collect()));
-        }
-        let mut planned: Planned = blocking(move || {
-            let _turn = turn;
+        let compare = move || {
             let mut planned = planned;
+            let is_unchanged =
+                excluded_by.is_some_and(|paths| planned.paths.have_all_passed(&planned.pipeline, &paths, &baselines));
             if let Some(changed) = changed {
                 planned.paths.skip_unchanged(&mut planned.pipeline, &changed, &baselines);
             }
-            planned
-        })
-        .await;
+            (planned, is_unchanged)
+        };
+        let (mut planned, is_unchanged) = self.while_planning(compare).await;
+        if is_unchanged {
+            let with_statuses = planned.pipeline.steps.into_iter().filter(|_| step_statuses);
+            return Ok(FileResult::Unchanged(with_statuses.map(|step| step.name).collect()));
+        }
         let (pipeline, sources) = self.api.pack_checkout(&ticket.tenant, uploaded, planned.pipeline).await?;
         planned.pipeline = pipeline;
         planned.pipeline.labels = trigger.labels(self.repository, &file.name, step_statuses);
@@ -112,6 +113,16 @@ impl Watcher<'_> {
         let hash = BlobHash::of(ticket.run.0.as_bytes()).to_string();
         self.api.submit_planned(ticket, (planned.pipeline, sources), (&file.path(), &file.text), hash).await?;
         Ok(FileResult::Submitted { warnings: planned.warnings })
+    }
+
+    /// Runs `work` on a blocking thread, within the coordinator's limit of concurrent plans.
+    async fn while_planning<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        let permit = Arc::clone(&self.api.planning).acquire_owned().await;
+        blocking(move || {
+            let _permit = permit;
+            work()
+        })
+        .await
     }
 
     async fn archive(&self, trigger: &Trigger, on: &Triggers, last: &mut Option<Checkout>) -> Result<Archive, Problem> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use longshore_pipeline::{EventName, label_value};
+use longshore_pipeline::label_value;
 use longshore_protocol::process::{blocking, wall_ms};
 
 use super::files::File;
@@ -76,16 +76,15 @@ impl Watcher<'_> {
             _ => None,
         };
         let event = event::describe(&self.repository.name, trigger, changed);
+        // Thousands of paths may meet thousands of patterns, here and in `decide`.
+        let (excluded, files, event) = blocking(move || (event::excluded_by_paths(&files, &event), files, event)).await;
         let mut in_doubt = BTreeSet::new();
-        for file in files.iter().filter(|_| event.name == EventName::Push) {
-            if let Some(paths) = file.paths_for(&event)
-                && self.is_in_doubt(trigger, &file.name, paths).await?
-            {
-                in_doubt.insert(file.name.clone());
+        for (file, paths) in excluded {
+            if self.is_in_doubt(trigger, &file, &paths).await? {
+                in_doubt.insert(file);
             }
         }
         let facts = Facts { message, files, in_doubt, tip: self.tips.get(&trigger.reference).cloned() };
-        // Thousands of paths may meet thousands of patterns.
         let copy = trigger.clone();
         let (decision, event) = blocking(move || (event::decide(&copy, &event, facts), event)).await;
         Ok(match decision {

@@ -35,6 +35,11 @@ pub struct EarlierUpdate {
 }
 
 impl TrackedSources {
+    /// Whether a worker that ignored these fields would give the step wrong files. A missing survey only causes a later miss.
+    pub fn changes_files(&self) -> bool {
+        self.update.is_some() || !self.overwritten.is_empty() || self.completes_parent
+    }
+
     /// The blobs that a worker may read for it.
     pub fn blobs(&self) -> impl Iterator<Item = &BlobHash> {
         let surveys = self.update.iter().chain(self.overwritten.iter().map(|earlier| &earlier.survey));

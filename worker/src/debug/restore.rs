@@ -26,9 +26,13 @@ pub(super) async fn restore<'a, E: Engine>(
         user.note(format!("these are the files that `{}` {how}", step.name)).await;
         return Ok(Vec::new());
     }
-    let parent = lineage.ancestors.last().map(|parent| format!("those of `{}`", parent.name));
-    let instead = parent.unwrap_or_else(|| "its image".to_owned());
-    user.note(format!("no files of `{}` are kept here: starting from {instead}", step.name)).await;
+    let name = &step.name;
+    user.note(match lineage.ancestors.last().map(|parent| &parent.name) {
+        Some(parent) if parent == name => format!("`{name}` was cached: its files get the sources of this run"),
+        Some(parent) => format!("no files of `{name}` are kept here: starting from those of `{parent}`"),
+        None => format!("no files of `{name}` are kept here: starting from its image"),
+    })
+    .await;
     let mut kept = lineage.ancestors.len();
     while kept > 0 && !start_from(scratch, &lineage.ancestors[kept - 1], user).await? {
         kept -= 1;

@@ -14,6 +14,7 @@ use longshore_protocol::{Attempt, ExecutionId, ImageHash, Outcome, SnapshotId};
 use serde::{Deserialize, Serialize};
 
 use crate::chain::Chain;
+use crate::reports::Inherited;
 
 /// Identifies an attempt within one worker: its fence without the owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -52,6 +53,8 @@ pub(crate) enum Entry {
     TookContainer { claim: AttemptId, parked: Box<ParkedContainer> },
     /// The attempt was given these devices. Its container is created next.
     TookDevices { claim: AttemptId, devices: Vec<String> },
+    /// The attempt's container had these test reports before the attempt wrote anything.
+    FoundReports { claim: AttemptId, reports: Inherited },
     /// The command was started, in a container whose files come from this image.
     Running {
         claim: AttemptId,
@@ -122,6 +125,7 @@ pub(crate) struct Unfinished {
     /// P19: its parent's container or a spare one, if it took that.
     pub(crate) taken: Option<ParkedContainer>,
     pub(crate) devices: Vec<String>,
+    pub(crate) reports: Option<Inherited>,
     /// Its command was started. If this is false, the command may have been started all the same.
     pub(crate) running: bool,
     /// The image that its files come from, if that was written.
@@ -155,6 +159,7 @@ impl Records {
                     job: *job,
                     taken: None,
                     devices: Vec::new(),
+                    reports: None,
                     running: false,
                     image: None,
                     cancelled: None,
@@ -168,6 +173,7 @@ impl Records {
                 self.change(&claim, |attempt| attempt.taken = Some(*parked));
             }
             Entry::TookDevices { claim, devices } => self.change(&claim, |attempt| attempt.devices = devices),
+            Entry::FoundReports { claim, reports } => self.change(&claim, |attempt| attempt.reports = Some(reports)),
             Entry::Running { claim, image } => self.change(&claim, |attempt| {
                 attempt.running = true;
                 attempt.image = image;
@@ -216,13 +222,16 @@ impl Records {
         for attempt in self.attempts.values() {
             match attempt {
                 AttemptState::Unfinished(attempt) => {
-                    let Unfinished { job, taken, devices, running, image, cancelled, handed_back, ended } = &**attempt;
+                    let Unfinished { job, taken, devices, reports, running, image, cancelled, handed_back, ended } =
+                        &**attempt;
                     let claim = attempt_id_of(job);
                     entries.push(Entry::Claimed { job: Box::new(job.clone()) });
                     let taken = taken.clone().map(Box::new);
                     entries.extend(taken.map(|parked| Entry::TookContainer { claim: claim.clone(), parked }));
                     let devices = Some(devices.clone()).filter(|devices| !devices.is_empty());
                     entries.extend(devices.map(|devices| Entry::TookDevices { claim: claim.clone(), devices }));
+                    entries
+                        .extend(reports.clone().map(|reports| Entry::FoundReports { claim: claim.clone(), reports }));
                     entries.extend(running.then(|| Entry::Running { claim: claim.clone(), image: *image }));
                     let ended = ended.clone().map(Box::new);
                     entries.extend(ended.map(|ended| Entry::CommandEnded { claim: claim.clone(), ended }));
@@ -311,6 +320,7 @@ pub(crate) mod tests {
                 Self::Parked { parked } => parked.claim.clone(),
                 Self::TookContainer { claim, .. }
                 | Self::TookDevices { claim, .. }
+                | Self::FoundReports { claim, .. }
                 | Self::Running { claim, .. }
                 | Self::Cancelled { claim, .. }
                 | Self::HandedBack { claim }
@@ -413,6 +423,7 @@ pub(crate) mod tests {
             Entry::Committed { claim: claimed("parent").claim(), snapshot: SnapshotId("s".to_owned()) },
             claimed("child"),
             Entry::TookContainer { claim: child.clone(), parked: Box::new(parked_of("parent")) },
+            Entry::FoundReports { claim: child.clone(), reports: Inherited::default() },
             Entry::Running { claim: child.clone(), image: None },
             Entry::Cancelled { claim: child.clone(), by: CancelledBy::User },
             Entry::HandedBack { claim: child.clone() },

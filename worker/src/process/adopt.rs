@@ -81,7 +81,8 @@ async fn adopt_attempt<E: Engine>(context: &Context<E>, record: &Unfinished) -> 
     let taken = record.taken.clone().map(Box::new);
     let room = (!matches!(state, FoundState::Nothing))
         .then(|| context.admission.adopt(&claim, crate::limits::size_of(&record.job.spec), record.devices.clone()));
-    (record.clone(), attempt, Found { spool: Some(spool), taken, image: record.image, room, state })
+    let inherited_reports = record.reports.clone().unwrap_or_default();
+    (record.clone(), attempt, Found { spool: Some(spool), taken, image: record.image, room, inherited_reports, state })
 }
 
 /// Finds out how far an attempt has come, by its record and its container. Also returns the value of the metric's

@@ -5,10 +5,12 @@ mod junit;
 mod repeats;
 
 use std::cmp::Reverse;
-use std::collections::HashSet;
+use std::collections::BTreeSet;
 use std::io::{self, Read};
 
+use longshore_protocol::BlobHash;
 use longshore_protocol::features::{TestCase, TestCounts, TestState};
+use serde::{Deserialize, Serialize};
 
 /// The reports of a step together, and so what is in memory: Surefire's have all that the tests print.
 pub(crate) const REPORTS_BYTES_MAX: u64 = 128 * 1024 * 1024;
@@ -23,12 +25,12 @@ const DETAILS_BYTES_MAX: usize = 8 * 1024;
 
 /// The reports that a container had before its step got any files: a hash of the name, the time and the content of each.
 /// Comparing these needs no clock, and a report that is written again with the same content still differs.
-#[derive(Clone, Debug, Default)]
-pub struct Inherited(HashSet<blake3::Hash>);
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Inherited(BTreeSet<BlobHash>);
 
 impl Inherited {
     pub(crate) fn of(tar: impl Read) -> io::Result<Self> {
-        let mut stamps = HashSet::new();
+        let mut stamps = BTreeSet::new();
         for_each_file(tar, |_, _, stamp| stamps.extend([stamp])).map(|()| Self(stamps))
     }
 }
@@ -67,7 +69,7 @@ pub fn read(tar: impl Read, inherited: &Inherited, mask: &mut dyn FnMut(&str) ->
 }
 
 /// Passes on the name and the content of each file, and its hash for [`Inherited`].
-fn for_each_file(tar: impl Read, mut found: impl FnMut(String, Vec<u8>, blake3::Hash)) -> io::Result<()> {
+fn for_each_file(tar: impl Read, mut found: impl FnMut(String, Vec<u8>, BlobHash)) -> io::Result<()> {
     for entry in tar::Archive::new(tar).entries()? {
         let mut entry = entry?;
         if entry.header().entry_type().is_file() {
@@ -77,7 +79,7 @@ fn for_each_file(tar: impl Read, mut found: impl FnMut(String, Vec<u8>, blake3::
             let nanos = entry.header().as_gnu().map(|header| header.atime).unwrap_or_default(); // see `FileInfo`
             stamp.update(&nanos);
             stamp.update(&entry.header().as_old().mtime).update(&entry.path_bytes()).update(&[0]).update(&bytes);
-            found(entry.path()?.display().to_string(), bytes, stamp.finalize());
+            found(entry.path()?.display().to_string(), bytes, BlobHash::finish(&stamp));
         }
     }
     Ok(())

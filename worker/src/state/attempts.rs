@@ -27,6 +27,7 @@ use crate::disk::log::{Durable, RecordLog};
 use crate::disk::records::{AttemptKey, CommandResult, Entry, ParkedContainer, Unfinished, attempt_id_of};
 use crate::disk::space::SpoolSpace;
 use crate::metrics::SPOOL_BYTES;
+use crate::reports::Inherited;
 
 /// How many forgotten attempts the worker remembers, at some tens of bytes each. Many more than end while a new leader
 /// publishes jobs that the old one had published already.
@@ -200,6 +201,11 @@ impl Attempts {
     /// P10: the next incarnation must not give these devices to another attempt. As durable as a taken container.
     pub(crate) async fn take_devices(&self, claim: &AttemptId, devices: &[String]) -> io::Result<()> {
         self.log.append(Entry::TookDevices { claim: claim.clone(), devices: devices.to_vec() }, Durable::Process).await
+    }
+
+    /// P10: the next incarnation must not count these test reports as the attempt's own.
+    pub(crate) async fn found_reports(&self, claim: &AttemptId, reports: Inherited) {
+        self.append(Entry::FoundReports { claim: claim.clone(), reports }).await;
     }
 
     /// The command was started. If this cannot be written, a restart learns it from the Engine.

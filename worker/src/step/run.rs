@@ -52,7 +52,7 @@ async fn run<E: Engine>(
     delivered: Instant,
     mut slot: Option<OwnedSemaphorePermit>,
 ) {
-    let Found { spool, taken, image, room, state } = found;
+    let Found { spool, taken, image, room, inherited_reports, state } = found;
     let fence = context.fence(&attempt.claim);
     match open_spool(context, &job, &attempt, spool).await {
         Ok(spool) => {
@@ -72,7 +72,7 @@ async fn run<E: Engine>(
                 room,
                 started: matches!(state, FoundState::Result(_)),
                 secrets: Vec::new(),
-                inherited_reports: crate::reports::Inherited::default(),
+                inherited_reports,
                 wrote_summary: false,
                 entrypoint: Entrypoint::default(),
                 failed_service: None,

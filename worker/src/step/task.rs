@@ -17,6 +17,7 @@ use crate::disk::records::{CommandResult, ParkedContainer};
 use crate::disk::spool::Position;
 use crate::metrics::PHASE_SECONDS;
 use crate::output::writer::SpoolWriter;
+use crate::reports::Inherited;
 use crate::state::admission::Room;
 use crate::state::handle::AttemptHandle;
 use crate::state::stop::{Stop, StopReason};
@@ -46,7 +47,7 @@ pub(crate) struct Task {
     /// Its secrets, once they have come (P29).
     pub(crate) secrets: Vec<Secret>,
     /// The test reports that its parent has left. Empty if another incarnation has started its command.
-    pub(crate) inherited_reports: crate::reports::Inherited,
+    pub(crate) inherited_reports: Inherited,
     /// Whether its supervisor has seen a summary.
     pub(crate) wrote_summary: bool,
     /// What its command is passed to. Empty unless the step asks for its image's.
@@ -75,6 +76,8 @@ pub(crate) struct Found {
     pub(crate) image: Option<ImageHash>,
     /// Its part of the host, unless it starts from the beginning.
     pub(crate) room: Option<Room>,
+    /// The test reports that its container had before it began.
+    pub(crate) inherited_reports: Inherited,
     pub(crate) state: FoundState,
 }
 

@@ -57,12 +57,16 @@ impl Run {
         self.steps[step].attempts.last()?.follows.as_ref().map_or(Some(own), |follows| follows.sources.as_ref())
     }
 
-    /// The survey of the snapshot that a step starts from, if that needs an update. A rebuild has this run's sources.
+    /// The survey of the snapshot that a step starts from, if that needs an update.
     fn pending_update(&self, step: usize) -> Option<&Blob> {
-        let parent = self.parent(step)?;
-        let state = &self.steps[parent];
+        self.survey_of_outdated_files(self.parent(step)?)
+    }
+
+    /// The survey of a step's snapshot, if that has the sources of another run. A rebuild has this run's sources.
+    pub(crate) fn survey_of_outdated_files(&self, step: usize) -> Option<&Blob> {
+        let state = &self.steps[step];
         let is_rebuilt = state.files.as_ref().is_some_and(|files| files.execution != state.execution);
-        self.outdated_survey(parent).filter(|_| !is_rebuilt)
+        self.outdated_survey(step).filter(|_| !is_rebuilt)
     }
 
     fn overwritten_updates(&self, step: usize) -> impl Iterator<Item = EarlierUpdate> {

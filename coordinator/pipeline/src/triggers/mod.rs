@@ -69,7 +69,7 @@ impl Triggers {
     }
 
     /// The `paths` of the whole file that apply to this event.
-    pub fn paths_for(&self, event: &Event) -> Option<&Patterns> {
+    fn paths_for(&self, event: &Event) -> Option<&Patterns> {
         let filter = match event.name {
             EventName::Push if event.branch().is_some() => self.push.as_ref(),
             EventName::PullRequest => self.pull_request.as_ref(),

@@ -12,7 +12,7 @@ const PATTERN_BYTES_MAX: usize = 256;
 /// it matches: the last one that matches decides.
 ///
 /// The pattern of a filter matches what it matches as a glob, and also what it matches in GitHub Actions.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Patterns {
     globs: GlobSet,
     /// The index of the pattern of each glob.

@@ -5,7 +5,7 @@ use crate::syntax::tree::Node;
 
 const KEYS: [&str; 3] = ["branches", "tags", "paths"];
 
-/// One warning for each such pattern of `on` and of the steps.
+/// One warning for each pattern of `on` or of a step that can never match.
 pub(crate) fn warnings(root: &Node) -> Vec<String> {
     let events = ["push", "pull_request"].into_iter().filter_map(|event| root.get("on")?.get(event));
     let steps = root.get("steps").map(Node::items).unwrap_or_default();

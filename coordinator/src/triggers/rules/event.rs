@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use longshore_pipeline::{Event, EventName};
+use longshore_pipeline::{Event, EventName, Patterns};
 use longshore_protocol::StepName;
 
 use super::pulls;
@@ -90,6 +90,12 @@ pub(crate) fn describe(repository: &str, trigger: &Trigger, changed: Option<Vec<
         // A new branch without a commit of its own, such as a release's, runs everything.
         changed: changed.filter(|paths| !paths.is_empty() || trigger.before.is_some()),
     }
+}
+
+/// The names and `paths` of the files that a push starts only if they are [in doubt](Facts::in_doubt).
+pub(crate) fn excluded_by_paths(files: &[File], event: &Event) -> Vec<(String, Patterns)> {
+    let files = files.iter().filter(|_| event.name == EventName::Push);
+    files.filter_map(|file| Some((file.name.clone(), file.untouched_paths(event)?.clone()))).collect()
 }
 
 pub(crate) fn decide(trigger: &Trigger, event: &Event, Facts { message, mut files, in_doubt, tip }: Facts) -> Decision {

@@ -84,7 +84,9 @@ pub(super) fn command_of(task: &Task) -> CommandSpec {
 
 /// The container is there, without the step's own sources and inputs.
 pub(super) async fn before_files<E: Engine>(context: &Context<E>, task: &mut Task) {
-    if !task.job.spec.features.junit.is_empty() && matches!(task.job.base, Base::Parent { .. }) {
+    let features = &task.job.spec.features;
+    let has_earlier_files = matches!(task.job.base, Base::Parent { .. }) || !features.shape.caches.is_empty();
+    if !features.junit.is_empty() && has_earlier_files {
         Box::pin(reports::note_inherited(context, task)).await;
     }
 }

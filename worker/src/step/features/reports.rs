@@ -15,13 +15,14 @@ use crate::step::task::{End, Task, in_time};
 /// Files whose problems the log names. A wrong pattern may match thousands.
 const NAMED_MAX: usize = 10;
 
-/// Notes the reports that the step's parent has left. If they cannot be read now, [`upload`] says why later.
+/// Notes the reports that earlier steps have left. If they cannot be read now, [`upload`] says why later.
 pub(super) async fn note_inherited<E: Engine>(context: &Context<E>, task: &mut Task) {
     let request = request_of(task);
     let extracted = context.retrying("extract", || outputs::extract(context, task, &[], &request)).await;
     if let Ok((Extracted::Packed { files: 1.., .. }, archive)) = extracted {
         let tar = archive.tar().clone();
         task.inherited_reports = blocking(move || Inherited::of(BufReader::new(tar))).await.unwrap_or_default();
+        context.attempts.found_reports(&task.attempt.claim, task.inherited_reports.clone()).await;
     }
 }
 
