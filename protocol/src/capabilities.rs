@@ -37,7 +37,7 @@ pub enum Capability {
     Reports,
     /// It gives a secret under the name in its `env`. Since 0.3.0.
     RenamedSecrets,
-    /// It applies the deltas of sources, and updates the sources in a cached snapshot. Since 0.3.0.
+    /// It applies the deltas of sources, and updates the sources in a cached snapshot. Since 0.4.0.
     SourceUpdates,
     /// A name from a later version. No worker of this one has it.
     #[serde(other)]

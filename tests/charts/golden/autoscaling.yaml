@@ -3,10 +3,10 @@ kind: DaemonSet
 metadata:
   name: fleet-longshore-worker-fixed
   labels:
-    helm.sh/chart: longshore-0.3.0
+    helm.sh/chart: longshore-0.4.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: worker
     longshore/pool: fixed
@@ -26,10 +26,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.3.0
+        helm.sh/chart: longshore-0.4.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.3.0
+        app.kubernetes.io/version: 0.4.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: worker
         longshore/pool: fixed
@@ -45,7 +45,7 @@ spec:
       terminationGracePeriodSeconds: 60
       containers:
       - name: worker
-        image: registry.example.com/longshore:0.3.0
+        image: registry.example.com/longshore:0.4.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore
@@ -147,10 +147,10 @@ kind: Deployment
 metadata:
   name: fleet-longshore-worker-default
   labels:
-    helm.sh/chart: longshore-0.3.0
+    helm.sh/chart: longshore-0.4.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: worker
     longshore/pool: default
@@ -171,10 +171,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.3.0
+        helm.sh/chart: longshore-0.4.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.3.0
+        app.kubernetes.io/version: 0.4.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: worker
         longshore/pool: default
@@ -190,7 +190,7 @@ spec:
       terminationGracePeriodSeconds: 60
       containers:
       - name: worker
-        image: registry.example.com/longshore:0.3.0
+        image: registry.example.com/longshore:0.4.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore
@@ -302,10 +302,10 @@ kind: Deployment
 metadata:
   name: fleet-longshore-worker-gpu
   labels:
-    helm.sh/chart: longshore-0.3.0
+    helm.sh/chart: longshore-0.4.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: worker
     longshore/pool: gpu
@@ -326,10 +326,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.3.0
+        helm.sh/chart: longshore-0.4.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.3.0
+        app.kubernetes.io/version: 0.4.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: worker
         longshore/pool: gpu
@@ -345,7 +345,7 @@ spec:
       terminationGracePeriodSeconds: 60
       containers:
       - name: worker
-        image: registry.example.com/longshore:0.3.0
+        image: registry.example.com/longshore:0.4.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore
@@ -457,10 +457,10 @@ kind: Pod
 metadata:
   name: fleet-longshore-test
   labels:
-    helm.sh/chart: longshore-0.3.0
+    helm.sh/chart: longshore-0.4.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: test
   annotations:
@@ -493,7 +493,7 @@ spec:
       type: RuntimeDefault
   containers:
   - name: test
-    image: registry.example.com/longshore:0.3.0
+    image: registry.example.com/longshore:0.4.0
     imagePullPolicy: IfNotPresent
     command:
     - longshore
@@ -537,10 +537,10 @@ kind: PodDisruptionBudget
 metadata:
   name: fleet-longshore-worker-default
   labels:
-    helm.sh/chart: longshore-0.3.0
+    helm.sh/chart: longshore-0.4.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: worker
     longshore/pool: default
@@ -558,10 +558,10 @@ kind: PodDisruptionBudget
 metadata:
   name: fleet-longshore-worker-gpu
   labels:
-    helm.sh/chart: longshore-0.3.0
+    helm.sh/chart: longshore-0.4.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: worker
     longshore/pool: gpu
@@ -579,10 +579,10 @@ kind: ScaledObject
 metadata:
   name: fleet-longshore-worker-default
   labels:
-    helm.sh/chart: longshore-0.3.0
+    helm.sh/chart: longshore-0.4.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: worker
     longshore/pool: default
@@ -626,10 +626,10 @@ kind: ScaledObject
 metadata:
   name: fleet-longshore-worker-gpu
   labels:
-    helm.sh/chart: longshore-0.3.0
+    helm.sh/chart: longshore-0.4.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: worker
     longshore/pool: gpu
@@ -674,10 +674,10 @@ kind: Secret
 metadata:
   name: fleet-longshore
   labels:
-    helm.sh/chart: longshore-0.3.0
+    helm.sh/chart: longshore-0.4.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/managed-by: Helm
 type: Opaque
 data:
@@ -689,10 +689,10 @@ kind: Service
 metadata:
   name: fleet-longshore-coordinator
   labels:
-    helm.sh/chart: longshore-0.3.0
+    helm.sh/chart: longshore-0.4.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: coordinator
 spec:
@@ -711,10 +711,10 @@ kind: ServiceAccount
 metadata:
   name: fleet-longshore
   labels:
-    helm.sh/chart: longshore-0.3.0
+    helm.sh/chart: longshore-0.4.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -723,10 +723,10 @@ kind: StatefulSet
 metadata:
   name: fleet-longshore-coordinator
   labels:
-    helm.sh/chart: longshore-0.3.0
+    helm.sh/chart: longshore-0.4.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: coordinator
 spec:
@@ -741,10 +741,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.3.0
+        helm.sh/chart: longshore-0.4.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.3.0
+        app.kubernetes.io/version: 0.4.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: coordinator
       annotations:
@@ -761,7 +761,7 @@ spec:
           type: RuntimeDefault
       containers:
       - name: coordinator
-        image: registry.example.com/longshore:0.3.0
+        image: registry.example.com/longshore:0.4.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore

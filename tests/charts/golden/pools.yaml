@@ -3,10 +3,10 @@ kind: DaemonSet
 metadata:
   name: fleet-longshore-worker-2024
   labels:
-    helm.sh/chart: longshore-0.3.0
+    helm.sh/chart: longshore-0.4.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: worker
     longshore/pool: '2024'
@@ -26,10 +26,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.3.0
+        helm.sh/chart: longshore-0.4.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.3.0
+        app.kubernetes.io/version: 0.4.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: worker
         longshore/pool: '2024'
@@ -45,7 +45,7 @@ spec:
       terminationGracePeriodSeconds: 3600
       containers:
       - name: worker
-        image: registry.example.com/longshore:0.3.0
+        image: registry.example.com/longshore:0.4.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore
@@ -147,10 +147,10 @@ kind: DaemonSet
 metadata:
   name: fleet-longshore-worker-default
   labels:
-    helm.sh/chart: longshore-0.3.0
+    helm.sh/chart: longshore-0.4.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: worker
     longshore/pool: default
@@ -170,10 +170,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.3.0
+        helm.sh/chart: longshore-0.4.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.3.0
+        app.kubernetes.io/version: 0.4.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: worker
         longshore/pool: default
@@ -189,7 +189,7 @@ spec:
       terminationGracePeriodSeconds: 3600
       containers:
       - name: worker
-        image: registry.example.com/longshore:0.3.0
+        image: registry.example.com/longshore:0.4.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore
@@ -299,10 +299,10 @@ kind: DaemonSet
 metadata:
   name: fleet-longshore-worker-docker
   labels:
-    helm.sh/chart: longshore-0.3.0
+    helm.sh/chart: longshore-0.4.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: worker
     longshore/pool: docker
@@ -322,10 +322,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.3.0
+        helm.sh/chart: longshore-0.4.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.3.0
+        app.kubernetes.io/version: 0.4.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: worker
         longshore/pool: docker
@@ -341,7 +341,7 @@ spec:
       terminationGracePeriodSeconds: 3600
       containers:
       - name: worker
-        image: registry.example.com/longshore:0.3.0
+        image: registry.example.com/longshore:0.4.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore
@@ -450,10 +450,10 @@ kind: Pod
 metadata:
   name: fleet-longshore-test
   labels:
-    helm.sh/chart: longshore-0.3.0
+    helm.sh/chart: longshore-0.4.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: test
   annotations:
@@ -486,7 +486,7 @@ spec:
       type: RuntimeDefault
   containers:
   - name: test
-    image: registry.example.com/longshore:0.3.0
+    image: registry.example.com/longshore:0.4.0
     imagePullPolicy: IfNotPresent
     command:
     - longshore
@@ -530,10 +530,10 @@ kind: Secret
 metadata:
   name: fleet-longshore
   labels:
-    helm.sh/chart: longshore-0.3.0
+    helm.sh/chart: longshore-0.4.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/managed-by: Helm
 type: Opaque
 data:
@@ -545,10 +545,10 @@ kind: Service
 metadata:
   name: fleet-longshore-coordinator
   labels:
-    helm.sh/chart: longshore-0.3.0
+    helm.sh/chart: longshore-0.4.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: coordinator
 spec:
@@ -567,10 +567,10 @@ kind: ServiceAccount
 metadata:
   name: fleet-longshore
   labels:
-    helm.sh/chart: longshore-0.3.0
+    helm.sh/chart: longshore-0.4.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -579,10 +579,10 @@ kind: StatefulSet
 metadata:
   name: fleet-longshore-coordinator
   labels:
-    helm.sh/chart: longshore-0.3.0
+    helm.sh/chart: longshore-0.4.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: coordinator
 spec:
@@ -597,10 +597,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.3.0
+        helm.sh/chart: longshore-0.4.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.3.0
+        app.kubernetes.io/version: 0.4.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: coordinator
       annotations:
@@ -617,7 +617,7 @@ spec:
           type: RuntimeDefault
       containers:
       - name: coordinator
-        image: registry.example.com/longshore:0.3.0
+        image: registry.example.com/longshore:0.4.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore

@@ -3,10 +3,10 @@ kind: DaemonSet
 metadata:
   name: fleet-longshore-worker-default
   labels:
-    helm.sh/chart: longshore-0.3.0
+    helm.sh/chart: longshore-0.4.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: worker
     longshore/pool: default
@@ -26,10 +26,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.3.0
+        helm.sh/chart: longshore-0.4.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.3.0
+        app.kubernetes.io/version: 0.4.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: worker
         longshore/pool: default
@@ -47,7 +47,7 @@ spec:
       - name: pull
       containers:
       - name: worker
-        image: registry.example.com/longshore:0.3.0
+        image: registry.example.com/longshore:0.4.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore
@@ -168,10 +168,10 @@ kind: Pod
 metadata:
   name: fleet-longshore-test
   labels:
-    helm.sh/chart: longshore-0.3.0
+    helm.sh/chart: longshore-0.4.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: test
   annotations:
@@ -198,7 +198,7 @@ spec:
       type: RuntimeDefault
   containers:
   - name: test
-    image: registry.example.com/longshore:0.3.0
+    image: registry.example.com/longshore:0.4.0
     imagePullPolicy: IfNotPresent
     command:
     - longshore
@@ -242,10 +242,10 @@ kind: Secret
 metadata:
   name: fleet-longshore
   labels:
-    helm.sh/chart: longshore-0.3.0
+    helm.sh/chart: longshore-0.4.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/managed-by: Helm
 type: Opaque
 data:
@@ -257,10 +257,10 @@ kind: Secret
 metadata:
   name: fleet-longshore-registry
   labels:
-    helm.sh/chart: longshore-0.3.0
+    helm.sh/chart: longshore-0.4.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/managed-by: Helm
 type: kubernetes.io/dockerconfigjson
 data:
@@ -271,10 +271,10 @@ kind: Service
 metadata:
   name: fleet-longshore-coordinator
   labels:
-    helm.sh/chart: longshore-0.3.0
+    helm.sh/chart: longshore-0.4.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: coordinator
 spec:
@@ -293,10 +293,10 @@ kind: ServiceAccount
 metadata:
   name: fleet-longshore
   labels:
-    helm.sh/chart: longshore-0.3.0
+    helm.sh/chart: longshore-0.4.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -305,10 +305,10 @@ kind: StatefulSet
 metadata:
   name: fleet-longshore-coordinator
   labels:
-    helm.sh/chart: longshore-0.3.0
+    helm.sh/chart: longshore-0.4.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: coordinator
 spec:
@@ -323,10 +323,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.3.0
+        helm.sh/chart: longshore-0.4.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.3.0
+        app.kubernetes.io/version: 0.4.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: coordinator
       annotations:
@@ -345,7 +345,7 @@ spec:
           type: RuntimeDefault
       containers:
       - name: coordinator
-        image: registry.example.com/longshore:0.3.0
+        image: registry.example.com/longshore:0.4.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore
