@@ -201,7 +201,7 @@ impl Sandboxes {
             blocking(move || kept_files(run, view.execution, &entries)).await.map_err(ApiError::Internal)?;
         let not_kept = || {
             SandboxError::NotFound(format!(
-                "template not found: step {step} has kept no files; give it `snapshot: always`"
+                "template not found: step {step} has kept no files of this run; give it `snapshot: always`"
             ))
         };
         Ok((image, files.ok_or_else(not_kept)?))

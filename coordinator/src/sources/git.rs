@@ -53,7 +53,7 @@ impl Repository {
         Ok(())
     }
 
-    /// The commit, its branch, what is staged, the tags, where the history is cut, and the refs that point to other commits:
+    /// The commit, its branch, what is staged, the tags, where the history is cut, and the branches that point to other commits:
     /// `git diff origin/main` depends on those. Further names for the same commit do not count, because each clone adds some.
     pub(super) fn hash(&self) -> blake3::Hash {
         self.checked_out().unwrap_or_else(|| self.whole.finalize())
@@ -65,7 +65,8 @@ impl Repository {
         let mut hasher = staged(&self.index, commit.len() / 2)?;
         hasher.update(commit.as_bytes());
         for (name, target) in &self.refs {
-            let points_elsewhere = name.starts_with("refs/") && target != commit && !target.starts_with("ref: ");
+            let is_branch = name.starts_with("refs/heads/") || name.starts_with("refs/remotes/");
+            let points_elsewhere = is_branch && target != commit && !target.starts_with("ref: ");
             if matches!(&**name, "HEAD" | "shallow") || name.starts_with("refs/tags/") || points_elsewhere {
                 hasher.update(format!("\0{name}\0{target}").as_bytes());
             }

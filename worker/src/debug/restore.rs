@@ -53,7 +53,9 @@ pub(super) async fn restore<'a, E: Engine>(
             break;
         }
     }
-    Ok(gone.iter().chain([step]).collect())
+    // A hit whose snapshot is gone gets this run's sources as its own ancestor, and so needs no update.
+    let is_covered = lineage.ancestors[kept..].last().is_some_and(|parent| parent.name == *name);
+    Ok(gone.iter().chain((!is_covered).then_some(step)).collect())
 }
 
 /// Whether this host has a step's files: as a snapshot, or in the container that it failed in.

@@ -29,9 +29,10 @@ const DETAILS_BYTES_MAX: usize = 8 * 1024;
 pub struct Inherited(BTreeSet<BlobHash>);
 
 impl Inherited {
-    pub(crate) fn of(tar: impl Read) -> io::Result<Self> {
+    /// The files of a tar, without those whose names `is_own` accepts.
+    pub(crate) fn of(tar: impl Read, is_own: impl Fn(&str) -> bool) -> io::Result<Self> {
         let mut stamps = BTreeSet::new();
-        for_each_file(tar, |_, _, stamp| stamps.extend([stamp])).map(|()| Self(stamps))
+        for_each_file(tar, |name, _, stamp| stamps.extend((!is_own(&name)).then_some(stamp))).map(|()| Self(stamps))
     }
 }
 

@@ -212,7 +212,7 @@ async fn image_lost<E: Engine>(context: &Context<E>, task: &mut Task, image: Str
 
 /// If this is dropped half-way, the container has only half of the files, and is removed.
 async fn inject_files<E: Engine>(context: &Context<E>, task: &mut Task, staged: Option<Staged>) -> Result<(), End> {
-    features::before_files(context, task).await;
+    features::before_files(context, task, staged).await;
     let (container, job) = (task.workspace.container(), &task.job);
     if job.spec.sources.is_empty() && job.spec.features.inputs.is_empty() && job.spec.features.tracked_sources.is_none()
     {

@@ -46,7 +46,7 @@ pub(crate) struct Task {
     pub(crate) started: bool,
     /// Its secrets, once they have come (P29).
     pub(crate) secrets: Vec<Secret>,
-    /// The test reports that its parent has left. Empty if another incarnation has started its command.
+    /// The test reports that earlier steps have left in its container or in its caches.
     pub(crate) inherited_reports: Inherited,
     /// Whether its supervisor has seen a summary.
     pub(crate) wrote_summary: bool,

@@ -82,12 +82,12 @@ pub(super) fn command_of(task: &Task) -> CommandSpec {
     rows::give(network::give(sandboxes::give(command, spec), spec), spec, is_supervised)
 }
 
-/// The container is there, without the step's own sources and inputs.
-pub(super) async fn before_files<E: Engine>(context: &Context<E>, task: &mut Task) {
+/// The container is there, without the step's own sources and inputs, except for what is `staged`.
+pub(super) async fn before_files<E: Engine>(context: &Context<E>, task: &mut Task, staged: Option<sources::Staged>) {
     let features = &task.job.spec.features;
     let has_earlier_files = matches!(task.job.base, Base::Parent { .. }) || !features.shape.caches.is_empty();
     if !features.junit.is_empty() && has_earlier_files {
-        Box::pin(reports::note_inherited(context, task)).await;
+        Box::pin(reports::note_inherited(context, task, staged)).await;
     }
 }
 

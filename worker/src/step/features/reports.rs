@@ -1,12 +1,15 @@
 //! Reads the test reports of a step, and puts their tests into the blob store. Nothing here changes an outcome.
 
 use std::io::BufReader;
+use std::path::{Path, PathBuf};
 
 use longshore_engine::{Engine, Extract, Extracted};
 use longshore_protocol::InfraStage;
 use longshore_protocol::features::TestReport;
+use longshore_protocol::job::Base;
 use longshore_protocol::process::blocking;
 
+use super::sources::Staged;
 use super::{outputs, secrets, summary};
 use crate::reports::{self, Inherited, REPORTS_BYTES_MAX};
 use crate::state::context::Context;
@@ -16,12 +19,24 @@ use crate::step::task::{End, Task, in_time};
 const NAMED_MAX: usize = 10;
 
 /// Notes the reports that earlier steps have left. If they cannot be read now, [`upload`] says why later.
-pub(super) async fn note_inherited<E: Engine>(context: &Context<E>, task: &mut Task) {
+pub(super) async fn note_inherited<E: Engine>(context: &Context<E>, task: &mut Task, staged: Option<Staged>) {
+    // A base that was staged on an image is there already, and its reports are the step's own.
+    let own_target = match (staged, &task.job.base) {
+        (Some(Staged::Base(index)), Base::Image { .. }) => Some(task.job.spec.sources[index].target.clone()),
+        _ => None,
+    };
+    let workdir = PathBuf::from(task.job.spec.workdir.as_deref().unwrap_or("/"));
+    let caches = task.job.spec.features.shape.caches.clone();
+    let is_own = move |name: &str| {
+        // A name does not say whether its pattern was relative or absolute.
+        let is_below = |dir: &String| workdir.join(name).starts_with(dir) || Path::new("/").join(name).starts_with(dir);
+        own_target.as_ref().is_some_and(is_below) && !caches.iter().any(|cache| is_below(&cache.path))
+    };
     let request = request_of(task);
     let extracted = context.retrying("extract", || outputs::extract(context, task, &[], &request)).await;
     if let Ok((Extracted::Packed { files: 1.., .. }, archive)) = extracted {
         let tar = archive.tar().clone();
-        task.inherited_reports = blocking(move || Inherited::of(BufReader::new(tar))).await.unwrap_or_default();
+        task.inherited_reports = blocking(move || Inherited::of(BufReader::new(tar), is_own)).await.unwrap_or_default();
         context.attempts.found_reports(&task.attempt.claim, task.inherited_reports.clone()).await;
     }
 }
