@@ -1,7 +1,7 @@
 # The commands for developers. Each says what it installs first, can be repeated, and leaves nothing running.
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-long test-all test-chaos test-fleet test-web test-security test-sandboxes test-harnesses test-forge fuzz test-charts test-cluster test-dashboards test-platforms test-kernel test-compose test-packages package test-sim test-released bench lint fmt clean-services
+.PHONY: help build demo test test-long test-all test-chaos test-fleet test-web test-security test-sandboxes test-harnesses test-forge test-scores fuzz test-charts test-cluster test-dashboards test-platforms test-kernel test-compose test-packages package test-sim test-released bench lint fmt clean-services
 
 help: ## this list
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -42,6 +42,9 @@ test-harnesses: ## Inspect's own checks, the examples of Inspect and Harbor on t
 
 test-forge: ## repositories, with a real Gitea and by GitHub's published API; ROWS=short as in CI
 	@scripts/test-forge.sh $(ROWS)
+
+test-scores: ## the scores of evaluations, and rows compared with plain Docker; ROWS=short as in CI
+	@scripts/test-scores.sh $(ROWS)
 
 fuzz: ## ten minutes of libFuzzer for each of our parsers; FOR=60 TARGETS=proxy,rows runs less
 	@scripts/fuzz.sh $(or $(FOR),600) $(TARGETS)

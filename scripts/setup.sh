@@ -19,6 +19,7 @@
 #                    Inspect with our provider, Harbor, and E2B's SDK for JavaScript. Needs Node 20, and Python 3.12 or micromamba
 #   setup.sh forge   what demo needs, postgres, Chromium, Gitea, what GitHub has published, and the Python packages of
 #                    tests/forge. Needs gitea in the PATH, or micromamba
+#   setup.sh scores  what demo needs, git, and the Python packages of tests/scores
 #   setup.sh fuzz    a C++ compiler for libFuzzer
 #   setup.sh charts, setup.sh dashboards
 #                    what demo needs, postgres, prometheus, the Python packages of that suite, and helm and moto for charts
@@ -76,11 +77,11 @@ have curl           | curl
 END
     if [[ $1 =~ ^(test|chaos|fleet|forge|charts|dashboards|compose)$ ]]; then echo 'have_postgres       | postgresql'; fi
     if [[ $1 =~ ^(test|fleet|bench|compose)$ ]]; then echo 'have docker-registry| docker-registry'; fi
-    if [[ $1 =~ ^(test|chaos|fleet|bench|web|security|sandboxes|forge|charts|dashboards)$ ]]; then echo 'python_venv         | python3-venv'; fi
+    if [[ $1 =~ ^(test|chaos|fleet|bench|web|security|sandboxes|forge|scores|charts|dashboards)$ ]]; then echo 'python_venv         | python3-venv'; fi
     if [[ $1 =~ ^(bench|web|forge)$ ]]; then echo 'have chromium       | chromium fonts-dejavu-core'; fi
     if [[ $1 =~ ^(bench|web)$ ]]; then echo 'have nginx          | nginx'; fi
     if [[ $1 =~ ^(test|bench|web|security|forge|charts)$ ]]; then echo 'have openssl        | openssl'; fi
-    if [[ $1 =~ ^(test|chaos|bench|web|security|sandboxes|forge)$ ]]; then echo 'have git            | git'; fi
+    if [[ $1 =~ ^(test|chaos|bench|web|security|sandboxes|forge|scores)$ ]]; then echo 'have git            | git'; fi
     if [[ $1 =~ ^(charts|dashboards|compose)$ ]]; then echo 'have prometheus     | prometheus'; fi
     if [ "$1" = forge ]; then echo 'have git-lfs        | git-lfs'; fi
     if [[ $1 =~ ^(forge|compose)$ ]]; then echo 'have ssh            | openssh-client'; fi
@@ -92,7 +93,7 @@ END
     if [ "$1" = security ]; then echo 'have mke2fs         | e2fsprogs'; fi
     if [[ $1 =~ ^(test|security|sandboxes)$ ]]; then echo 'have runsc          | runsc'; fi
     if [[ $1 =~ ^(bench|security|forge)$ ]]; then echo 'have npm            | npm'; fi
-    if [[ $1 =~ ^(chaos|bench|security|sandboxes)$ ]]; then cat <<'END'
+    if [[ $1 =~ ^(chaos|bench|security|sandboxes|scores)$ ]]; then cat <<'END'
 have sudo           | sudo
 ls /usr/share/python-wheels/pip-* | python3-venv
 END
@@ -409,7 +410,7 @@ take_turn "setup-${1:-}"
 # A daemon that a package starts may have inherited the lock.
 trap end_turn EXIT
 case ${1:-} in
-    demo | test | bench | chaos | fleet | web | security | sandboxes | forge | charts | dashboards | compose | packages | kernel)
+    demo | test | bench | chaos | fleet | web | security | sandboxes | forge | scores | charts | dashboards | compose | packages | kernel)
         # shellcheck disable=SC2046  # a list of package names
         install_packages $(needs "$1" | missing_packages)
         if [ "$1" = test ]; then install_nextest; install_human_eval; fi
@@ -417,7 +418,7 @@ case ${1:-} in
         if [ "$1" = fleet ]; then install_moto; install_crane; download_ci_packages; fi
         if [[ $1 =~ ^(bench|web)$ ]]; then install_python_packages web; fi
         if [ "$1" = web ]; then install_nextest; download_surefire; fi
-        if [[ $1 =~ ^(security|forge|charts|dashboards)$ ]]; then install_python_packages "$1"; fi
+        if [[ $1 =~ ^(security|forge|scores|charts|dashboards)$ ]]; then install_python_packages "$1"; fi
         if [[ $1 =~ ^(bench|forge)$ ]]; then install_gitea; fi
         if [ "$1" = forge ]; then download_github; fi
         if [ "$1" = security ]; then install_human_eval; fi

@@ -18,6 +18,7 @@ short() {
 - test             test
 1 web-short        test-web ROWS=short
 2 fleet-short      test-fleet ROWS=short
+2 scores-short     test-scores ROWS=short
 3 forge-short      test-forge ROWS=short
 3 security-short   test-security ROWS=short
 END
@@ -32,6 +33,7 @@ all() {
 - web         test-web
 - security    test-security
 - forge       test-forge
+- scores      test-scores
 - sandboxes   test-sandboxes
 - harnesses   test-harnesses
 - dashboards  test-dashboards
@@ -104,7 +106,7 @@ interrupt() {
 # Mostly downloads, which need not wait for their suites. If one fails, its suite tries again and says so.
 install_ahead() {
     local profile
-    for profile in test charts sandboxes web forge fleet; do scripts/setup.sh "$profile"; done
+    for profile in test charts sandboxes web forge fleet scores; do scripts/setup.sh "$profile"; done
 }
 
 # Once more at the end, which is all that some CI systems keep of a long log.

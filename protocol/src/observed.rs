@@ -15,6 +15,9 @@ pub struct Observed {
     /// The limits that its command hit, also if it survived that.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub limits: Vec<LimitHit>,
+    /// Whether the kernel killed a process of a command without a memory limit, because its host had no more.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub hit_host_memory: bool,
     /// The first 50 hosts that it reached through its worker's proxy, as `name:port`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub reached: Vec<String>,
@@ -58,6 +61,11 @@ impl Observed {
         let limits = self.limits.iter().map(ToString::to_string).collect();
         let lists = [("limits hit", limits), ("reached", self.reached.clone()), ("refused", self.refused.clone())];
         lists.into_iter().filter(|(_, list)| !list.is_empty()).collect()
+    }
+
+    /// Whether the kernel killed one of the command's processes for lack of memory.
+    pub fn has_memory_kill(&self) -> bool {
+        self.hit_host_memory || self.limits.iter().any(|hit| hit.limit == LimitKind::Memory)
     }
 
     /// `None` if nothing was seen.

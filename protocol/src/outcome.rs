@@ -129,6 +129,8 @@ pub enum InfraCause {
     Poison,
     /// A row declared itself unscored: retried after a longer pause, and counted apart from the fleet's faults.
     Unscored,
+    /// A row's command passed, but its values cannot be read. That is a fault of the harness and no wrong answer: not retried.
+    InvalidValues,
 }
 
 /// Why the fleet failed: a text for people, and the cause if the coordinator handles it specially.

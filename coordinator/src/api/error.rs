@@ -321,7 +321,9 @@ impl From<ResultsError> for ApiError {
     fn from(error: ResultsError) -> Self {
         match error {
             ResultsError::Store(_) | ResultsError::Blob(_) => Self::Internal(error.to_string()),
-            ResultsError::UnknownField { .. } => Self::BadRequest(error.to_string()),
+            ResultsError::UnknownField { .. } | ResultsError::NoKey { .. } | ResultsError::NoCommonRow(_) => {
+                Self::BadRequest(error.to_string())
+            }
         }
     }
 }

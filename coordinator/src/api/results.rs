@@ -152,6 +152,9 @@ pub(super) async fn changes(
     let step = against_step.unwrap_or_else(|| now.step.clone());
     let (before, _) = state.other_member(&caller, against.unwrap_or(run), step).await?;
     let from = paged.cursor.as_deref().map(str::parse).transpose().map_err(ApiError::BadRequest)?;
+    if paged.cursor.is_none() {
+        results::check_comparable(&now, &before, &state.blobs).await?;
+    }
     let from = from.unwrap_or(ChangeCursor::first(Change::NewlyFails));
     Ok(Json(results::changes(&now, &before, from, page_size(paged.limit)).await?))
 }

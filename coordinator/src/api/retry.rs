@@ -72,6 +72,9 @@ impl ApiState {
                 NotRetried::Nothing => ApiError::NothingToRetry(
                     "no step ended in that way, or each one that did needs a step that would not be retried",
                 ),
+                NotRetried::RowsAreScored => ApiError::NothingToRetry(
+                    "a failed row has its result; `--only failed` gives such rows another try, which the summary counts",
+                ),
                 NotRetried::RowsAreRead => ApiError::NothingToRetry(
                     "that would repeat a step whose output gave another step its rows, and rows are read only once; \
                  retry fewer with `--only`, or start a new run",

@@ -87,7 +87,8 @@ pub struct NewArchive {
 /// The body of `POST /v1/runs/{run}/retry`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RetryRequest {
-    /// Which of the steps that did not pass; empty for all. Steps that need them follow.
+    /// Which of the steps that did not pass; empty for all. Steps that need them follow. Failed rows run again only
+    /// with `failed`.
     #[serde(default)]
     pub only: Vec<NotPassed>,
 }

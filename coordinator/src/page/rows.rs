@@ -1,5 +1,5 @@
-//! A step with rows: its counts, its failures, its durations, a comparison, and a table of the rows. What it reads does
-//! not depend on their number.
+//! A step with rows: its counts, its failures, its durations, a comparison, and a table of the rows. Only a comparison
+//! of different data reads all rows.
 
 use longshore_core::view::StepView;
 use longshore_protocol::{RunId, StepName};
@@ -107,6 +107,9 @@ async fn compare(
     let (before, view) = state.other_member(caller, run, step.into()).await?;
     let cursor: Option<ChangeCursor> =
         filled(&asked.changes).map(str::parse).transpose().map_err(ApiError::BadRequest)?;
+    if cursor.is_none() {
+        results::check_comparable(now, &before, &state.blobs).await?;
+    }
     let mut lists = Vec::new();
     for change in [Change::NewlyFails, Change::NewlyPasses] {
         let from = cursor.filter(|cursor| cursor.change == change);

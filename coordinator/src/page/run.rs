@@ -99,7 +99,7 @@ pub(super) async fn show(
         "tests": RunTests::of(&*found.store, &state.blobs, &view.summary, &view.steps).await?,
         "new_run": RunId::new(),
         "with_rows": with_rows,
-        "has_rows_to_retry": view.steps.iter().any(has_rows_to_retry),
+        "has_failed_rows": view.steps.iter().any(has_failed_rows),
         "has_rows_without_score": view.steps.iter().any(has_rows_without_score),
         "summaries": summaries,
         "graph": Graph::of(&pipeline, &groups),
@@ -127,9 +127,11 @@ pub(super) async fn retry(
     run: RunPath,
 ) -> Answer {
     caller.require(Scope::Submit)?;
-    // Another sample for each failed row would raise the score.
-    let spares_failed = query.as_deref() == Some("without-score");
-    let only = if spares_failed { vec![NotPassed::Infra, NotPassed::NotRun] } else { Vec::new() };
+    let only = match query.as_deref() {
+        Some("without-score") => vec![NotPassed::Infra, NotPassed::NotRun],
+        Some("failed-rows") => vec![NotPassed::Failed, NotPassed::Infra, NotPassed::NotRun],
+        _ => Vec::new(),
+    };
     let run = state.retry(&caller, run?.0, only, None).await?.run;
     Ok(Redirect::to(&format!("/runs/{run}")).into_response())
 }
@@ -181,7 +183,6 @@ fn has_rows_without_score(step: &StepView) -> bool {
 }
 
 /// A step may pass though some of its rows did not.
-fn has_rows_to_retry(step: &StepView) -> bool {
-    let mut verdicts = step.rows.iter().flat_map(|rows| rows.counts.verdicts.keys());
-    verdicts.any(|verdict| !matches!(verdict, Verdict::Passed | Verdict::Skipped))
+fn has_failed_rows(step: &StepView) -> bool {
+    step.rows.as_ref().is_some_and(|rows| rows.counts.of(Verdict::Failed) > 0)
 }

@@ -18,7 +18,7 @@ use crate::store::StoreError;
 use crate::store::results::{RowCursor, RowState, Rows};
 
 /// The failures of each side that a page looks at. It bounds the cost of a page where nothing has changed.
-const EXAMINED_MAX: u32 = 500;
+pub(super) const EXAMINED_MAX: u32 = 500;
 
 /// How a row has changed. A row that is not scored on both sides has not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::EnumString, strum::Display)]
@@ -148,7 +148,7 @@ async fn add_changes(
 }
 
 /// The rows of the other side with the same key and repeat.
-async fn twins(rows: &[RowView], other: &Member) -> Result<BTreeMap<(String, u32), RowView>, StoreError> {
+pub(super) async fn twins(rows: &[RowView], other: &Member) -> Result<BTreeMap<(String, u32), RowView>, StoreError> {
     let mut by_repeat: BTreeMap<u32, Vec<&str>> = BTreeMap::new();
     for row in rows {
         by_repeat.entry(row.id.repeat).or_default().push(&row.key);

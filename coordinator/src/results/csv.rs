@@ -18,7 +18,7 @@ const COLUMNS_MAX: usize = 256;
 const HEADER: &str = "step,key,repeat,number,name,outcome,verdict,exit,reason,last_line,attempts,seconds,\
                       peak_memory_bytes,cpu_seconds,host,cached,flaky";
 
-/// The values and fields that have a column. All others are in the last one, as JSON.
+/// The values and fields that have a column. All others are in `other`, as JSON.
 #[derive(Default)]
 pub(super) struct Columns {
     values: BTreeSet<String>,
@@ -29,7 +29,7 @@ impl Columns {
     pub(super) async fn of(members: &VecDeque<Member>, blobs: &Blobs) -> Result<Self, ResultsError> {
         let mut columns = Self::default();
         for member in members {
-            let (mut records, mut seen) = (Records::new(member.clone(), blobs.clone()), 0);
+            let (mut records, mut seen) = (Records::new(member.clone(), blobs.clone()).with_whole_rows(), 0);
             while let Some(page) = records.next_page().await? {
                 for record in &page {
                     columns.add(record);
@@ -58,7 +58,7 @@ impl Columns {
         out.extend([HEADER, ","]);
         self.values.iter().for_each(|name| cell(&format!("values.{name}"), out));
         self.fields.iter().for_each(|name| cell(&format!("fields.{name}"), out));
-        out.push_str("other\r\n");
+        out.push_str("other,tried_again,out_of_memory\r\n");
     }
 
     pub(super) fn line(&self, record: &Record, out: &mut String) {
@@ -99,6 +99,9 @@ impl Columns {
             record.fields.iter().filter(|(name, _)| !self.fields.contains(*name)).collect();
         let has_other = !(values.is_empty() && fields.is_empty());
         cell(&text(has_other.then(|| json!({ "values": values, "fields": fields }))), out);
+        // Last, so that the columns of 0.3.0 keep their places.
+        cell(&record.tried_again.to_string(), out);
+        cell(&record.out_of_memory.to_string(), out);
         out.pop();
         out.push_str("\r\n");
     }
@@ -148,13 +151,16 @@ mod tests {
     }
 
     #[test]
-    fn a_value_without_a_column_is_in_the_last_one() {
+    fn a_value_without_a_column_is_in_the_column_other() {
         let mut record = Record::empty("s".into(), RowId { number: 1, repeat: 1 }, "k".to_owned(), BTreeMap::new());
         record.values.insert("early".to_owned(), json!(1));
         let (mut columns, mut out) = (Columns::default(), String::new());
         columns.add(&record);
         record.values.insert("late".to_owned(), json!("x"));
         columns.line(&record, &mut out);
-        assert!(out.ends_with(",false,1,\"{\"\"values\"\":{\"\"late\"\":\"\"x\"\"},\"\"fields\"\":{}}\"\r\n"), "{out}");
+        assert!(
+            out.ends_with(",false,1,\"{\"\"values\"\":{\"\"late\"\":\"\"x\"\"},\"\"fields\"\":{}}\",false,false\r\n"),
+            "{out}"
+        );
     }
 }

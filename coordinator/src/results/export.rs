@@ -92,7 +92,8 @@ impl Export {
             } else if let Some(member) = self.members.pop_front() {
                 out.extend(is_junit.then(|| junit::suite(&member)));
                 let repeat = member.rows.repeat;
-                self.step = Some((Records::new(member, self.blobs.clone()), repeat));
+                let records = Records::new(member, self.blobs.clone());
+                self.step = Some((if is_junit { records } else { records.with_whole_rows() }, repeat));
             } else {
                 out.extend(is_junit.then_some(junit::END));
                 self.writer = Some(Writer::Ended);

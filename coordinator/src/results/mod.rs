@@ -3,14 +3,16 @@
 //! * [`record`] is the result of one row; [`records`] reads all of a step in order, [`list`] one page in any order;
 //! * [`export`] writes them as JSON lines, [`csv`] or [`junit`];
 //! * [`summary`] adds them up, with the [`tally`] of each group and the formulas of [`statistics`];
-//! * [`changes`] compares two runs.
+//! * [`changes`] compares two runs, if they are [`comparable`].
 //!
-//! Nothing here holds more than a page of rows. Only an export and a summary read all of them.
+//! Nothing here holds more than a page of rows. Only an export, a summary and that check read all of them.
 
 #![allow(rustdoc::private_intra_doc_links, reason = "this page is the map for readers of the source")]
 
 mod changes;
+mod comparable;
 mod csv;
+mod data;
 mod export;
 mod junit;
 mod list;
@@ -28,6 +30,7 @@ use longshore_protocol::{Outcome, RunId, StepName};
 
 pub(crate) use self::changes::changes_of_one_kind;
 pub use self::changes::{Change, ChangeCursor, ChangeList, ChangedRow, changes};
+pub(crate) use self::comparable::check_comparable;
 pub use self::export::{Format, export};
 pub use self::list::{Order, RowFilter, RowList, list};
 pub use self::record::Record;
@@ -47,9 +50,20 @@ pub enum ResultsError {
     /// The store failed.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The rows that never began cannot be read.
+    /// The rows' data cannot be read.
     #[error(transparent)]
     Blob(#[from] BlobError),
+    /// Two steps have different data, and no key to pair their rows by.
+    #[error("row {number} of `{step}` is another row on each side; give both a `key` to pair their rows by")]
+    NoKey {
+        /// The step.
+        step: StepName,
+        /// The first row that differs.
+        number: u64,
+    },
+    /// Two steps have nothing to compare.
+    #[error("no row of `{0}` has a score on both sides, so there is nothing to compare")]
+    NoCommonRow(StepName),
     /// A summary was asked for by a field that no row has.
     #[error("no row of `{step}` has a short field `{field}`; the first has {}", known.join(", "))]
     UnknownField {

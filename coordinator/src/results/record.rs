@@ -16,6 +16,7 @@ const EXACT_INTEGER_MAX: u64 = 1 << 53;
 /// The result of one repeat of one row in one step.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "RowRecord")]
+#[expect(clippy::struct_excessive_bools, reason = "independent fields of the API")]
 pub struct Record {
     /// The step that stands for the rows.
     pub step: StepName,
@@ -56,7 +57,13 @@ pub struct Record {
     pub cached: bool,
     /// Whether it passed after it had failed.
     pub flaky: bool,
-    /// The row's short fields that are no lists or objects.
+    /// Whether it got another try after a failure, by a `retry` rule or on request.
+    #[serde(default)]
+    pub tried_again: bool,
+    /// Whether the kernel killed one of its processes for lack of memory, also if the command went on.
+    #[serde(default)]
+    pub out_of_memory: bool,
+    /// In an export, the whole row. Elsewhere, its short fields that are no lists or objects.
     pub fields: BTreeMap<String, Value>,
 }
 
@@ -64,8 +71,11 @@ impl Record {
     /// The record of a row that has begun.
     pub fn of(row: RowView) -> Self {
         let seconds = row.exec_ms().map(to_seconds);
-        let RowView { of, id, key, fields, verdict, host, earlier_attempts, flaky, last_line, view, .. } = row;
+        let RowView {
+            of, id, key, fields, verdict, host, earlier_attempts, flaky, tried_again, last_line, view, ..
+        } = row;
         let usage = view.attempts.last().and_then(|last| last.usage);
+        let observed = view.attempts.last().and_then(|last| last.observed.as_ref());
         // An outcome without a verdict is not final.
         let outcome = view.outcome.as_ref().filter(|_| verdict.is_some());
         let mut record = Self {
@@ -81,6 +91,8 @@ impl Record {
             host,
             cached: view.cached,
             flaky,
+            tried_again: tried_again || flaky,
+            out_of_memory: outcome == Some(&Outcome::OomKilled) || observed.is_some_and(|it| it.has_memory_kill()),
             ..Self::empty(of, id, key, fields)
         };
         for (name, text) in view.outputs.map(|outputs| outputs.values).unwrap_or_default() {
@@ -118,6 +130,8 @@ impl Record {
             host: None,
             cached: false,
             flaky: false,
+            tried_again: false,
+            out_of_memory: false,
             fields,
         }
     }

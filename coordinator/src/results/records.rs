@@ -1,39 +1,35 @@
 //! Reads all records of a step in order, a page at a time.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::io;
 
 use longshore_core::journal::short_fields;
 use longshore_core::view::{RowView, Verdict};
-use longshore_pipeline::RowId;
+use longshore_pipeline::{RowId, RowLine};
 use serde_json::Value;
+use serde_json::value::RawValue;
 
+use super::data::{DataReader, PAGE_BYTES};
 use super::record::{Record, reason};
 use super::{Member, ResultsError};
-use crate::blobs::{BlobError, Blobs};
-use crate::rows::read_lines;
+use crate::blobs::Blobs;
 use crate::store::results::{RowCursor, Rows};
 
 /// About half a MiB of usual rows. Each page is a read of its own, so a slow client holds no transaction open.
 const PAGE: u32 = 500;
-
-/// Of the rows' data at a time.
-const PAGE_BYTES: usize = 1024 * 1024;
 
 /// The records of a step by number and repeat. While it runs, those of the rows that have a result; if it was settled,
 /// exactly one for each row and repeat.
 #[derive(Debug)]
 pub struct Records {
     member: Member,
-    blobs: Blobs,
     begun: VecDeque<RowView>,
     /// The last row that was read from the store. `None` at its end.
     after: Option<RowId>,
-    /// The rows of the data, each with the id of its next repeat. Read only if some never began.
-    lines: VecDeque<(RowId, String, BTreeMap<String, Value>)>,
-    /// Where the next line begins, and how many are before it.
-    offset: u64,
-    lines_read: u64,
+    /// Read only for whole rows, or if some never began.
+    data: DataReader,
+    /// The data's next row, with the id of its next repeat.
+    line: Option<(RowId, RowLine)>,
+    has_whole_rows: bool,
 }
 
 pub(super) enum Row {
@@ -53,8 +49,13 @@ impl Row {
 impl Records {
     /// From the first row on.
     pub fn new(member: Member, blobs: Blobs) -> Self {
-        let (begun, lines) = (VecDeque::new(), VecDeque::new());
-        Self { member, blobs, begun, after: Some(RowId::default()), lines, offset: 0, lines_read: 0 }
+        let data = DataReader::new(member.rows.data.clone(), blobs);
+        Self { member, begun: VecDeque::new(), after: Some(RowId::default()), data, line: None, has_whole_rows: false }
+    }
+
+    /// Gives each record all fields of its row. A stored result has only the short ones.
+    pub(super) fn with_whole_rows(self) -> Self {
+        Self { has_whole_rows: true, ..self }
     }
 
     /// The next records: at least one, or `None` at the end.
@@ -64,17 +65,20 @@ impl Records {
 
     pub(super) async fn next_rows(&mut self) -> Result<Option<Vec<Row>>, ResultsError> {
         let mut rows = Vec::new();
-        while rows.len() < PAGE as usize {
+        let mut bytes = 0;
+        while rows.is_empty() || (rows.len() < PAGE as usize && bytes < PAGE_BYTES) {
             self.fill().await?;
+            bytes += self.line.as_ref().map_or(0, |(_, line)| line.row.get().len());
             let begun = self.begun.front().map(|row| row.id);
-            let of_data = self.lines.front().map(|(id, ..)| *id);
+            let of_data = self.line.as_ref().map(|(id, _)| *id);
             if of_data.is_some_and(|id| begun.is_none_or(|begun| id < begun)) {
                 rows.extend(self.never_began());
                 self.next_repeat();
                 continue;
             }
-            let Some(row) = self.begun.pop_front() else { break };
-            if of_data == begun {
+            let Some(mut row) = self.begun.pop_front() else { break };
+            if let Some((_, line)) = self.line.as_ref().filter(|_| of_data == begun) {
+                row.fields = self.fields_of(line);
                 self.next_repeat();
             }
             // A row of a settled step is open if the run was retried during this read. It must not be missing then.
@@ -92,38 +96,41 @@ impl Records {
             self.after = page.last().filter(|_| page.len() == PAGE as usize).map(|last| last.id);
             self.begun = page.into();
         }
-        let Some(data) = &self.member.rows.data else { return Ok(()) };
-        if !self.lines.is_empty() || self.lines_read >= data.count || self.member.never_began().is_none() {
-            return Ok(());
+        let needs_data = self.member.never_began().is_some() || (self.has_whole_rows && !self.begun.is_empty());
+        if needs_data && self.line.is_none() {
+            self.line = self.data.next_line().await?.map(|line| (RowId { number: line.number, repeat: 1 }, line));
         }
-        let lines = read_lines(&self.blobs, &data.lines.0, self.offset, PAGE as usize, PAGE_BYTES).await?;
-        let cut_off = || BlobError::Io(io::Error::other(format!("the rows of `{}` end early", self.member.step)));
-        self.offset = lines.last().ok_or_else(cut_off)?.end;
-        self.lines_read += lines.len() as u64;
-        let first_repeats = lines.into_iter().map(|stored| {
-            (RowId { number: stored.line.number, repeat: 1 }, stored.line.key, short_fields(stored.line.row.get()))
-        });
-        self.lines = first_repeats.collect();
         Ok(())
+    }
+
+    fn fields_of(&self, line: &RowLine) -> BTreeMap<String, Value> {
+        if !self.has_whole_rows {
+            return short_fields(line.row.get());
+        }
+        // A field that a `Value` cannot hold, such as `1e400`, stays its JSON text.
+        let value = |json: &str| serde_json::from_str(json).unwrap_or_else(|_| Value::from(json));
+        let fields: BTreeMap<String, &RawValue> = serde_json::from_str(line.row.get()).unwrap_or_default();
+        fields.into_iter().map(|(name, json)| (name, value(json.get()))).collect()
     }
 
     /// The record of the data's next row, which ended with its step.
     fn never_began(&self) -> Option<Row> {
-        let ((id, key, fields), (_, verdict)) = (self.lines.front()?, self.member.never_began()?);
+        let (id, line) = self.line.as_ref()?;
+        let (_, verdict) = self.member.never_began()?;
         let of_step = self.member.outcome.as_ref()?;
         let is_same = matches!(Verdict::of(of_step), Verdict::Cancelled | Verdict::Skipped);
         Some(Row::NeverBegan(Box::new(Record {
             outcome: Some(verdict.word().to_owned()),
             verdict: Some(verdict),
             reason: if is_same { reason(of_step) } else { Some(format!("its step ended before it began: {of_step}")) },
-            ..Record::empty(self.member.step.clone(), *id, key.clone(), fields.clone())
+            ..Record::empty(self.member.step.clone(), *id, line.key.clone(), self.fields_of(line))
         })))
     }
 
     fn next_repeat(&mut self) {
-        match self.lines.front_mut() {
-            Some((id, ..)) if id.repeat < self.member.rows.repeat => id.repeat += 1,
-            _ => drop(self.lines.pop_front()),
+        match &mut self.line {
+            Some((id, _)) if id.repeat < self.member.rows.repeat => id.repeat += 1,
+            _ => self.line = None,
         }
     }
 }

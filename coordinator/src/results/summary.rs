@@ -65,6 +65,12 @@ pub struct Summary {
     pub flaky: Vec<Record>,
     /// How many did.
     pub flaky_count: u64,
+    /// How many got another try after a failure, however that ended.
+    #[serde(default)]
+    pub tried_again: u64,
+    /// In how many the kernel killed a process for lack of memory.
+    #[serde(default)]
+    pub out_of_memory: u64,
     /// How many took the result of an equal row.
     pub cached: u64,
     /// Results by where their container came from.
@@ -130,6 +136,8 @@ struct Sums<'a> {
     slowest: Vec<Record>,
     flaky: Vec<Record>,
     flaky_count: u64,
+    tried_again: u64,
+    out_of_memory: u64,
     hosts: BTreeMap<String, HostRows>,
 }
 
@@ -153,6 +161,8 @@ impl<'a> Sums<'a> {
             slowest: Vec::new(),
             flaky: Vec::new(),
             flaky_count: 0,
+            tried_again: 0,
+            out_of_memory: 0,
             hosts: BTreeMap::new(),
         }
     }
@@ -168,6 +178,8 @@ impl<'a> Sums<'a> {
                 self.ungrouped += 1;
             }
         }
+        self.tried_again += u64::from(record.tried_again);
+        self.out_of_memory += u64::from(record.out_of_memory);
         self.flaky_count += u64::from(record.flaky);
         if record.flaky && self.flaky.len() < NAMED_MAX {
             self.flaky.push(record.clone());
@@ -211,6 +223,8 @@ impl<'a> Sums<'a> {
             slowest: self.slowest,
             flaky: self.flaky,
             flaky_count: self.flaky_count,
+            tried_again: self.tried_again,
+            out_of_memory: self.out_of_memory,
             cached: member.rows.counts.cached,
             containers: member.rows.counts.containers.clone(),
             hosts: with_suspects(self.hosts),

@@ -15,7 +15,7 @@ pub(crate) struct RetryArgs {
 
     /// Only this step, all instances of this matrix step, or those that match a pattern; and the steps that need them
     pub(crate) step: Option<String>,
-    /// Only steps and rows that ended in this way; may be repeated [default: all that did not pass]
+    /// Only steps and rows that ended in this way; may be repeated [default: all but failed rows]
     #[arg(long, value_enum, value_name = "HOW")]
     pub(crate) only: Vec<Only>,
 

@@ -148,6 +148,17 @@ fn notes(summary: &Summary, style: Style) -> String {
         let (k, lacking) = (estimate.k, counted_rows(keys - estimate.rows));
         notes.push(format!("pass@{k} leaves out {lacking} with too few scored repeats"));
     }
+    for (name, mean) in summary.scores.means.iter().filter(|(_, mean)| mean.count < counts.scored()) {
+        let name = printable_cell(name, NAME_CHARS_MAX);
+        let lacking = counted_rows(counts.scored() - mean.count);
+        notes.push(format!("the mean of {name} leaves out {lacking} without a number"));
+    }
+    if summary.tried_again > 0 {
+        notes.push(format!("{} had more than one try; the last one counts", counted_rows(summary.tried_again)));
+    }
+    if summary.out_of_memory > 0 {
+        notes.push(format!("in {} a process was killed for lack of memory", counted_rows(summary.out_of_memory)));
+    }
     for host in summary.hosts.iter().filter(|host| host.suspect) {
         let (name, infra, all) =
             (printable_cell(&host.host, NAME_CHARS_MAX), number(host.infra), number(host.attempts));

@@ -56,7 +56,8 @@ fn a_batch_ends_with_its_summary_and_its_rows_can_be_retried_and_compared() {
     assert!(ends_with(0, sandbox.longshore(&["show"])).contains("reused"));
 
     // The run passed, but a row did not.
-    ends_with(0, sandbox.with_docker(&["retry"]));
+    assert!(ends_with(2, sandbox.with_docker(&["retry"])).contains("--only failed"));
+    ends_with(0, sandbox.with_docker(&["retry", "--only", "failed"]));
     assert_eq!(column(&records(&sandbox), "attempts"), json!([1, 1, 1, 2]));
 
     let printed = ends_with(1, batch(&sandbox, &["--rows", "b,c,d", "--min-passed", "50%"], "3"));

@@ -42,6 +42,8 @@ pub struct Difference {
     pub undo: Undo,
     /// A commit also writes the copies of the image's files that resets have left. Whether it loses nothing of them.
     pub commits_exactly: bool,
+    /// Whether a directory of the image was put back. Unlike in a new container, such a directory can be renamed.
+    pub recreated_directory: bool,
     /// Where the host has the contents of the restored files, and their lengths.
     #[serde(skip)]
     sources: Vec<(PathBuf, u64)>,
@@ -200,6 +202,7 @@ impl Diff {
                 (Some(Found::File(source)), now) => self.compare_file(path, source, &now, &upper, prefix)?,
                 (Some(Found::Directory(before, layers)), Entry::Directory(now)) => {
                     self.difference.commits_exactly &= before.survives_commit();
+                    self.difference.recreated_directory |= now.opaque;
                     return self.enter(path, &before, now, layers).map(Some);
                 }
                 (Some(Found::Directory(before, layers)), now) => {

@@ -141,7 +141,7 @@ impl Container {
         self.files().clone_from(baseline);
         self.show_limits();
         self.phase = Phase::Idle;
-        Reset::Ready { commits_exactly }
+        Reset::Ready { commits_exactly, recreated_directory: false }
     }
 
     fn own_paths(&self) -> impl Iterator<Item = &str> {

@@ -38,7 +38,13 @@ pub async fn submit(fleet: Fleet, run: RunPlan, nth: usize, quiet: bool) {
     }
     if run.retried {
         settled(&fleet, &run).await;
-        post(&fleet, nth, run.tenant, &format!("/v1/runs/{}/retry", run.id), r#"{"only": []}"#).await;
+        // Only the second form covers failed rows.
+        let body = if run.id.0.as_u128().is_multiple_of(2) {
+            r#"{"only": []}"#
+        } else {
+            r#"{"only": ["failed", "infra", "missing"]}"#
+        };
+        post(&fleet, nth, run.tenant, &format!("/v1/runs/{}/retry", run.id), body).await;
     }
 }
 

@@ -28,6 +28,7 @@ fn record(number: u64, run: RunId) -> CacheRecord {
         engine: "e".into(),
         worker: "w".parse().unwrap(),
         sources: None,
+        tried_again: false,
     };
     CacheRecord {
         key: key(number),

@@ -69,7 +69,7 @@ async fn each_instance_has_all_rows_and_a_child_continues_each() {
 }
 
 #[tokio::test]
-async fn after_an_edit_of_three_rows_only_those_and_the_failed_ones_run() {
+async fn after_an_edit_of_three_rows_only_those_run() {
     let fleet = Fleet::new().worker("one", 1).start().await;
     // Its own keys: all tests share the Engines.
     let steps = format!(
@@ -97,8 +97,8 @@ async fn after_an_edit_of_three_rows_only_those_and_the_failed_ones_run() {
 
     let (before, mut ran) = (first.results("solve").await, second.results("solve").await);
     ran.retain(|record| before.iter().all(|old| old["values"] != record["values"]));
-    assert_eq!(column(&ran, "/key"), json!(["6", "4", "3", "1"]));
-    assert_eq!(second.step("solve").await.rows.unwrap().counts.cached, 3);
+    assert_eq!(column(&ran, "/key"), json!(["6", "3", "1"]));
+    assert_eq!(second.step("solve").await.rows.unwrap().counts.cached, 4);
     fleet.check_and_stop().await;
 }
 

@@ -62,6 +62,8 @@ pub enum Reset {
         /// Whether its snapshots are those of a new container. A commit writes the files that were put back, and keeps
         /// neither fractions of seconds nor most extended attributes.
         commits_exactly: bool,
+        /// Whether a directory of the image was put back. Unlike in a new container, such a directory can be renamed.
+        recreated_directory: bool,
     },
     /// It has other files.
     Unfit {

@@ -34,6 +34,8 @@ pub(crate) struct Spare {
     pub(crate) chain: Chain,
     /// Whether its snapshots are those of a new container.
     pub(crate) commits_exactly: bool,
+    /// Whether a reset has put a directory back. A row could notice that.
+    pub(crate) recreated_directory: bool,
 }
 
 /// Whether a container will serve the next sibling.
@@ -342,7 +344,7 @@ mod tests {
         let ParkedContainer { claim, made_with, chain, .. } = parked_of("parent");
         let fork =
             Fork { parent: Some(AttemptKey::of(&claim)), snapshot: SnapshotId("s".to_owned()), user: None, made_with };
-        Spare { fork, container: parked_of(step).container, chain, commits_exactly: true }
+        Spare { fork, container: parked_of(step).container, chain, commits_exactly: true, recreated_directory: false }
     }
 
     #[tokio::test(start_paused = true)]

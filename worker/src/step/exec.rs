@@ -71,8 +71,10 @@ pub(super) async fn exec<E: Engine>(context: &Context<E>, task: &mut Task) -> En
         Ok(running) => follow(context, task, running, Duration::ZERO, listeners).await,
         Err(EngineError::CannotStart { reason, exit: Some(exit) }) => {
             // A shell would fail with this exit status: the user's failure, and the log says why.
-            task.note(&format!("the command cannot be started: {reason}")).await;
-            End::of(Outcome::Failed { exit })
+            let reason = task.mask_text(&format!("the command cannot be started: {reason}"));
+            task.note(&reason).await;
+            // A row that has not started gave no answer, and an error before the command is not scored.
+            if task.job.spec.features.row.is_some() { End::error(reason) } else { End::of(Outcome::Failed { exit }) }
         }
         Err(EngineError::CannotStart { reason, exit: None }) if !task.job.spec.features.shape.is_empty() => {
             let end = End::wrong_shape(&task.mask_text(&reason));

@@ -155,6 +155,9 @@ async fn take_parked<E: Engine>(
         Waiting::Gone { because } => return Ok(Taken::Nothing { because: because.clone() }),
         Waiting::Spare(_) | Waiting::Retired(..) => unreachable!("a row's kind does not change"),
     };
+    if job.spec.features.row.as_ref().is_some_and(|row| row.from_snapshot) {
+        return Ok(Taken::without_container(evict_parked(context, &mut locked, Cause::Unfit, None).await));
+    }
     if let Some(because) = misfit(context, job, parked).await? {
         return Ok(Taken::without_container(evict_parked(context, &mut locked, Cause::Unfit, Some(because)).await));
     }

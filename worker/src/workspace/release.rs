@@ -113,8 +113,9 @@ pub(super) async fn make_ready<E: Engine>(context: &Context<E>, mut locked: Lock
             return;
         }
         Waiting::Spare(spare) => match context.engine.reset(&spare.container).await {
-            Ok(Reset::Ready { commits_exactly }) => {
+            Ok(Reset::Ready { commits_exactly, recreated_directory }) => {
                 spare.commits_exactly = commits_exactly;
+                spare.recreated_directory = recreated_directory;
                 return;
             }
             Ok(Reset::Unfit { why, because }) => {

@@ -82,7 +82,13 @@ impl Workspace {
 
     /// Lets it return to the files that it has now, for a sibling. Returns whether it can.
     pub(super) async fn set_baseline<E: Engine>(&mut self, context: &Context<E>, job: &Job, fork: Fork) -> bool {
-        let spare = Spare { fork, container: self.container.clone(), chain: self.chain, commits_exactly: true };
+        let spare = Spare {
+            fork,
+            container: self.container.clone(),
+            chain: self.chain,
+            commits_exactly: true,
+            recreated_directory: false,
+        };
         self.pass_on(context, job, Next::Reset(spare));
         if !matches!(self.next, Some(Next::Reset(_))) {
             return false;
@@ -120,6 +126,9 @@ impl Workspace {
 async fn fit<E: Engine>(context: &Context<E>, job: &Job, spare: &Spare) -> Result<(), ContainerUse> {
     if policy::may_be_committed(job) && !spare.commits_exactly {
         return Err(ContainerUse::FilesKept);
+    }
+    if job.spec.features.row.is_some() && spare.recreated_directory {
+        return Err(ContainerUse::Irreversible);
     }
     let fit = async {
         // A restart of the Engine ends all spare containers. Each would cost the step one of its attempts.

@@ -68,7 +68,8 @@ async fn after_a_change_in_the_parents_container_the_next_siblings_share_a_new_o
 }
 
 fn row(mut job: Job) -> Job {
-    job.spec.features.row = Some(Box::new(Row { key: job.step.to_string(), repeat: 1, json: "{}".to_owned() }));
+    job.spec.features.row =
+        Some(Box::new(Row { key: job.step.to_string(), repeat: 1, json: "{}".to_owned(), from_snapshot: false }));
     job
 }
 

@@ -1,4 +1,4 @@
-//! Cached results (P25): a step whose key has a cache record passes without a worker.
+//! Cached results (P25): a step whose key has a cache record gets its result without a worker.
 //!
 //! Records are not in memory. The core names the keys that it wants, and the driver answers from the store.
 
@@ -6,8 +6,8 @@ use longshore_pipeline::SnapshotRule;
 use longshore_protocol::RunId;
 
 use super::{Core, Decision};
-use crate::journal::{CacheChange, CacheKey, CacheRecord, Millis};
-use crate::state::{AttemptKey, Stage};
+use crate::journal::{CacheChange, CacheKey, CacheRecord, Millis, Verdict};
+use crate::state::{AttemptKey, Stage, is_of_row};
 
 /// A heartbeat that arrives so soon after a record was made may have been written before the commit.
 const LISTING_DELAY_MS: Millis = 2000;
@@ -44,7 +44,7 @@ impl Core {
         for (id, index) in self.equal.looked_up(key) {
             self.changed.insert((id, index));
             let Some(record) = record.filter(|record| self.is_hit(id, index, record, now)) else { continue };
-            if !self.accepts_sources(id, index, record, out) {
+            if record.shared.result.outcome.is_passed() && !self.accepts_sources(id, index, record, out) {
                 continue;
             }
             let attempt = self.follow(id, index, record.origin.clone(), record.log.clone(), now, out);
@@ -63,6 +63,12 @@ impl Core {
         let run = &self.state.runs[&id];
         let planned = run.planned(index);
         let has_children = run.steps[index].children > 0;
+        let has_failed = !record.shared.result.outcome.is_passed();
+        // No record has the files of a failure. If only the passes of such rows were hits, each run would raise the score.
+        let needs_failed_files = is_of_row(index) && run.hands_over_failed_files(index);
+        if needs_failed_files || (has_failed && run.retries_failure(index)) {
+            return false;
+        }
         let has_files = if planned.snapshot == SnapshotRule::Always || (has_children && planned.runs_once()) {
             self.has_snapshot(record) // nothing would rebuild it
         } else {
@@ -70,7 +76,7 @@ impl Core {
         };
         let expired = planned.cache_ttl_ms.is_some_and(|ttl| record.made_at_ms.saturating_add(ttl) <= now);
         let waits = run.cancelled_by(index).is_none() && run.cache_key(index).as_ref() == Some(&record.key);
-        waits && has_files && !expired
+        waits && (has_files || has_failed) && !expired
     }
 
     /// Whether a live worker has listed a record's snapshot, or cannot have done so yet.
@@ -86,24 +92,26 @@ impl Core {
             || self.slots.beside(&record.shared.engine).any(unlisted)
     }
 
-    /// An attempt's log is whole. If it passed under a cache key, the record of that key learns of it.
+    /// An attempt's log is whole. If it passed under a cache key, or is a row's final failure, the record of that key learns of it.
     pub(super) fn update_record(&self, key: AttemptKey, now: Millis, out: &mut Decision) {
         let (run, attempt) = (&self.state.runs[&key.run], self.state.attempt(key));
         let passed = attempt.result().is_some_and(|result| result.outcome.is_passed());
+        let is_result = passed || self.is_final_failure_of_row(key);
         // The user may have retried the step meanwhile, and other inputs give it another key.
         let step = &run.steps[key.step];
         let is_outdated =
             run.pipeline.is_extended && (step.last() != key.attempt || matches!(step.stage, Stage::Waiting { .. }));
-        let Some(cache_key) = run.cache_key(key.step).filter(|_| passed && !is_outdated) else { return };
+        let Some(cache_key) = run.cache_key(key.step).filter(|_| is_result && !is_outdated) else { return };
         let (origin, log) = (run.origin(key.run, key.step, attempt), self.state.attempt_id(key));
-        let change = match (self.shared_result(key), run.steps[key.step].rebuild_of) {
+        let change = match (self.result_for_key(key), run.steps[key.step].rebuild_of) {
             _ if attempt.follows.is_some() => CacheChange::Used(origin, log),
             (None, _) => return,
             (Some(shared), Some(of)) => {
                 let passed = run.steps[of].attempts.last().expect("only a step that passed is rebuilt");
                 CacheChange::Rebuilt(run.origin(key.run, of, passed), Box::new(shared))
             }
-            (Some(shared), None) => {
+            (Some(mut shared), None) => {
+                shared.result.cached = true;
                 let pushed =
                     shared.result.snapshot.as_ref().and_then(|id| self.fleet.transfers.get(id)?.pushed.clone());
                 CacheChange::Made(Box::new(CacheRecord {
@@ -117,5 +125,14 @@ impl Core {
             }
         };
         out.cache.push((cache_key, change));
+    }
+
+    /// Whether an attempt of a row has failed by its own fault, and its `retry` rule gives it no other.
+    fn is_final_failure_of_row(&self, key: AttemptKey) -> bool {
+        let attempt = self.state.attempt(key);
+        is_of_row(key.step)
+            && self.state.step(key.run, key.step).rebuild_of.is_none()
+            && attempt.verdict() == Some(Verdict::Failed)
+            && self.retry_cause(key.run, key.step, attempt).is_none()
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use longshore_pipeline::SnapshotRule;
 use longshore_protocol::capabilities::{Capabilities, Capability};
+use longshore_protocol::features::Row;
 use longshore_protocol::fit::MadeWith;
 use longshore_protocol::job::{Base, Handover, Job, StepSpec};
 use longshore_protocol::{RunId, Shard, WorkerId};
@@ -141,6 +142,13 @@ fn only_child_can_continue(run: &Run, parent: usize) -> bool {
     once && fits && !is_several && from.spec.pool == to.spec.pool
 }
 
+/// Whether a row's step leaves its parent's container alone. It takes that only where the same step of every row does.
+fn starts_from_snapshot(run: &Run, index: usize) -> bool {
+    run.parent(index).is_some_and(|parent| {
+        !is_of_row(parent) || run.graph.children[run.node(parent)] > 1 || handover_of(run, parent) != Handover::Live
+    })
+}
+
 /// The step with its packed sources, and what it took from other steps. The error is for people.
 pub(crate) fn spec_of(run: &Run, index: usize) -> Result<StepSpec, String> {
     let planned = run.planned(index);
@@ -155,7 +163,10 @@ pub(crate) fn spec_of(run: &Run, index: usize) -> Result<StepSpec, String> {
         spec.env.extend(env);
         spec.features.inputs = evaluated.inputs.to_vec();
     }
-    spec.features.row = run.rows.row_of(index).map(|open| Box::new(open.row.clone()));
+    spec.features.row = run
+        .rows
+        .row_of(index)
+        .map(|open| Box::new(Row { from_snapshot: starts_from_snapshot(run, index), ..open.row.clone() }));
     spec.features.builds_mut().for_each(|build| build.no_cache = run.pipeline.no_cache);
     let of_parent =
         run.parent(index).into_iter().flat_map(|parent| run.planned(parent).spec.features.shape.mount_points());

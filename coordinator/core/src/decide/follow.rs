@@ -9,7 +9,7 @@ use longshore_protocol::{Attempt, Outcome, RunId};
 
 use super::{Core, Decision};
 use crate::journal::{CacheKey, End, Entry, LogGap, Millis, Origin, SharedResult};
-use crate::state::AttemptKey;
+use crate::state::{AttemptKey, is_of_row};
 
 impl Core {
     /// Lets a ready step follow an equal one that is under way. Returns whether it does.
@@ -70,15 +70,24 @@ impl Core {
 
     /// What equal steps may take of an attempt: a pass or an exit code. Any other end depends on its limits or its host.
     pub(super) fn shared_result(&self, key: AttemptKey) -> Option<SharedResult> {
+        self.result_for_key(key).filter(|shared| match shared.result.outcome {
+            Outcome::Passed | Outcome::Failed { .. } => true,
+            // A row's key has its limits.
+            Outcome::TimedOut | Outcome::OomKilled | Outcome::Signaled { .. } => is_of_row(key.step),
+            Outcome::Error { .. } | Outcome::Cancelled { .. } | Outcome::Skipped { .. } | Outcome::Infra { .. } => {
+                false
+            }
+        })
+    }
+
+    /// An attempt's result as other steps would get it. `None` if it ran on other images than its cache key says.
+    pub(super) fn result_for_key(&self, key: AttemptKey) -> Option<SharedResult> {
         let attempt = self.state.attempt(key);
         let (result, worker) = (attempt.result()?, attempt.owner.clone()?);
         let run = &self.state.runs[&key.run];
         // A worker of 0.1.0 takes whatever its Engine has under the image's name.
         let on_image = run.build(key.step).is_some() || result.image == Some(run.resolved_image(key.step)?.image);
-        (on_image
-            && run.had_other_images(key.step, result)
-            && matches!(result.outcome, Outcome::Passed | Outcome::Failed { .. }))
-        .then(|| SharedResult {
+        (on_image && run.had_other_images(key.step, result)).then(|| SharedResult {
             result: AttemptResult {
                 cached: result.outcome.is_passed(),
                 parked: false,
@@ -92,6 +101,7 @@ impl Core {
             engine: self.state.workers[&worker].hello.engine.clone(),
             worker,
             sources: run.planned(key.step).seen_sources.clone(),
+            tried_again: run.was_tried_again(key.step),
         })
     }
 

@@ -6,7 +6,7 @@ use longshore_pipeline::RowSource;
 use longshore_protocol::{ExecutionId, Outcome, RunId};
 
 use super::{Core, Decision};
-use crate::journal::{Entry, Millis, NotPassed};
+use crate::journal::{Entry, Millis, NotPassed, Verdict};
 use crate::state::{Illegal, Run, State};
 
 /// Why a run cannot be retried.
@@ -20,6 +20,8 @@ pub enum NotRetried {
     AllPassed,
     /// No step ended as asked for, or each such step waits for one that did not pass and is not retried.
     Nothing,
+    /// Only failed rows are left, and those were not asked for.
+    RowsAreScored,
     /// A step would run again whose output another one has taken its rows from.
     RowsAreRead,
 }
@@ -58,8 +60,14 @@ impl Core {
             if asked.len() > before {
                 continue;
             }
+            let has_failed_rows = run
+                .rows
+                .sets
+                .iter()
+                .any(|(head, set)| (named.is_empty() || meant.contains(head)) && set.count(&[Verdict::Failed]) > 0);
             return match (chosen.is_empty(), run.users_steps().any(|step| is_wanted(run, step, &[]))) {
                 (false, _) => Ok(chosen.into_iter().map(|step| run.steps[step].execution).collect()),
+                (true, _) if has_failed_rows && !only.contains(&NotPassed::Failed) => Err(NotRetried::RowsAreScored),
                 (true, false) => Err(NotRetried::AllPassed),
                 (true, true) => Err(NotRetried::Nothing),
             };
@@ -75,6 +83,9 @@ impl Core {
         out: &mut Decision,
     ) {
         if let Ok(steps) = self.retryable(run, only, named) {
+            // In the journal, an empty list covers failed rows too.
+            let has_failed_rows = self.state.runs[&run].rows.sets.values().any(|set| set.count(&[Verdict::Failed]) > 0);
+            let only = if has_failed_rows { for_rows(only) } else { only };
             self.append(Entry::RetryAsked { run, only: only.to_vec(), steps }, now, out);
         }
     }
@@ -142,13 +153,25 @@ fn outcome_unless_passed(run: &Run, step: usize) -> Option<&Outcome> {
     run.steps[step].outcome.as_ref().filter(|outcome| !outcome.is_passed() && !run.is_excused(step))
 }
 
+/// Which rows a request covers. A failure is a row's result, so it must be asked for.
+fn for_rows(only: &[NotPassed]) -> &[NotPassed] {
+    if only.is_empty() { &[NotPassed::Infra, NotPassed::NotRun] } else { only }
+}
+
 /// Whether a step ended as asked for. A head also counts if one of its members did, or one of their rows.
 fn is_wanted(run: &Run, step: usize, only: &[NotPassed]) -> bool {
     let ended_so = |step: &usize| {
         outcome_unless_passed(run, *step).is_some_and(|it| only.is_empty() || only.iter().any(|only| only.covers(it)))
     };
     match run.rows.sets.get(&step) {
-        Some(set) => set.members.iter().any(ended_so) || set.count(&NotPassed::verdicts(only)) > 0,
+        Some(set) => {
+            // A missed `min_passed` changes only if failed rows run again.
+            let has_low_score = |member: usize| {
+                set.is_exhausted() && run.steps[member].outcome.as_ref().is_some_and(Outcome::is_users_failure)
+            };
+            set.members.iter().any(|member| ended_so(member) && !has_low_score(*member))
+                || set.count(&NotPassed::verdicts(for_rows(only))) > 0
+        }
         None => ended_so(&step),
     }
 }

@@ -77,7 +77,7 @@ impl Core {
     }
 
     /// Why a step whose attempt ended gets another one; `None` if it does not.
-    fn retry_cause(&self, id: RunId, index: usize, attempt: &AttemptState) -> Option<RetryCause> {
+    pub(super) fn retry_cause(&self, id: RunId, index: usize, attempt: &AttemptState) -> Option<RetryCause> {
         if self.state.runs[&id].sandbox(index).is_some() {
             return super::sandboxes::retry_cause(self.state.step(id, index), attempt);
         }
@@ -90,12 +90,14 @@ impl Core {
             (Some(InfraCause::HandedBack), _) => Some(RetryCause::HandedBack),
             (Some(InfraCause::GoVoid), _) => Some(RetryCause::GoVoid), // P18
             // Another attempt would find no files either, would write the same ones, or would wait as long.
-            (Some(InfraCause::Lineage | InfraCause::ReservedNames), _)
+            (Some(InfraCause::Lineage | InfraCause::ReservedNames | InfraCause::InvalidValues), _)
             | (_, Outcome::Infra { stage: InfraStage::Queue, .. }) => None,
             (_, Outcome::Infra { .. }) => {
                 let again = charged.infra < self.config.infra_retries && charged.lost < self.config.lost_max;
                 again.then_some(RetryCause::Infra)
             }
+            // P25: a cached failure has had its retries.
+            _ if attempt.result().is_some_and(|result| result.cached) => None,
             _ => {
                 let rule = self.state.runs[&id].users_rule(index);
                 let again = rule.is_some_and(|rule| rule.covers(&outcome) && charged.user < rule.max);

@@ -72,6 +72,9 @@ pub struct SharedResult {
     /// before format 12 have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sources: Option<BlobHash>,
+    /// Whether it is the result of a row that had failed before. Summaries say so, also after a hit.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub tried_again: bool,
 }
 
 /// Asks whether a cached snapshot can be [updated](longshore_protocol::sources::Update) to the sources of a step (P36).
@@ -96,7 +99,7 @@ pub struct CacheRecord {
     pub origin: Origin,
     /// When the record was made, in milliseconds since the Unix epoch.
     pub made_at_ms: u64,
-    /// The result: always a pass.
+    /// The result: a pass, or a row's own failure.
     pub shared: SharedResult,
     /// The newest whole copy of the log. So a record that is in use outlives the run that made it.
     pub log: AttemptId,
@@ -107,7 +110,7 @@ pub struct CacheRecord {
 /// What the core decided about the record of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CacheChange {
-    /// A step passed, and its log is whole. Replaces an earlier record.
+    /// A step passed or a row failed, and its log is whole. Replaces an earlier record.
     Made(Box<CacheRecord>),
     /// A step that reused this result has its own copy of the log now.
     Used(Origin, AttemptId),
@@ -125,6 +128,7 @@ impl CacheChange {
             Self::Used(origin, log) => Some(CacheRecord { log, ..record.filter(|record| record.origin == origin)? }),
             Self::Rebuilt(origin, mut shared) => {
                 let record = record.filter(|record| record.origin == origin)?;
+                shared.tried_again = record.shared.tried_again;
                 shared.result.output = record.shared.result.output;
                 // What the step handed out stays. The survey describes the snapshot, so it is the rebuild's.
                 let mut outputs = record.shared.result.outputs.clone().unwrap_or_default();

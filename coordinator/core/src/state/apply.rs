@@ -58,7 +58,7 @@ impl State {
                 *run,
                 *execution,
                 *attempt,
-                Follows { origin: origin.clone(), log: log.clone(), sources: None },
+                Follows { origin: origin.clone(), log: log.clone(), sources: None, tried_again: false },
                 at,
             ),
             Entry::Reused { run, execution, attempt, shared } => self.reused(*run, *execution, *attempt, shared, at),

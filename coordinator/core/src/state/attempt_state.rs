@@ -62,9 +62,10 @@ impl AttemptState {
         if let Some(End::Finished(result)) = &self.end { Some(result) } else { None }
     }
 
-    /// Whether its command was started. A result may overtake the event that says so (P9).
+    /// Whether its command was started, here or for the cache. A result may overtake the event that says so (P9).
     pub(crate) fn has_run(&self) -> bool {
-        self.started_at.is_some() || self.result().is_some_and(|it| it.usage.is_some() || it.phases.exec_ms > 0)
+        self.started_at.is_some()
+            || self.result().is_some_and(|it| it.cached || it.usage.is_some() || it.phases.exec_ms > 0)
     }
 
     /// Whether anybody writes its log.
@@ -92,4 +93,6 @@ pub(crate) struct Follows {
     pub(crate) log: AttemptId,
     /// Once it has the result: the hash of the sources that the snapshot was made with (P36).
     pub(crate) sources: Option<BlobHash>,
+    /// Once it has the result: whether that is of a row which had failed before.
+    pub(crate) tried_again: bool,
 }

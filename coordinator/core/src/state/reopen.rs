@@ -48,6 +48,7 @@ impl State {
         for index in reopened {
             run.reopen(index, at);
             if let Some(set) = run.rows.sets.get_mut(&index) {
+                set.retries_failures = only.contains(&NotPassed::Failed);
                 // All its rows ran after a step that runs again.
                 set.reopen(if behind.contains(&index) {
                     Verdict::VARIANTS.to_vec()

@@ -4,10 +4,10 @@ use longshore_pipeline::RowId;
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::{InfraStage, Outcome};
 
-use super::Run;
 use super::check::{Checked, ensure};
 use super::rows::RowSet;
-use crate::journal::{RowCounts, Verdict};
+use super::{AttemptState, Run, member_of};
+use crate::journal::{Earlier, RowCounts, Verdict};
 
 /// `33.3 % of 1000` must not miss 333 by a rounding error.
 const TOLERANCE: f64 = 1e-6;
@@ -28,10 +28,41 @@ impl Run {
         judge(counts, set.for_each.min_passed_percent)
     }
 
+    /// The result that a row's step had before the user retried the row.
+    pub(crate) fn earlier_result(&self, step: usize) -> Option<Earlier> {
+        let step = self.original(step);
+        let row = self.rows.row_of(step)?;
+        row.earlier[self.rows.set_of(step)?.place(member_of(step))]
+    }
+
+    /// Whether a row's step had failed, and the user has asked to run the failed rows again.
+    pub(crate) fn retries_failure(&self, step: usize) -> bool {
+        self.earlier_result(step).is_some_and(|earlier| earlier.counted.verdict == Verdict::Failed)
+            && self.rows.set_of(step).is_some_and(|set| set.retries_failures)
+    }
+
+    /// Whether a row's step, or an ancestor in its row, got another try after a failure. Faults of the fleet do not count.
+    pub(crate) fn was_tried_again(&self, step: usize) -> bool {
+        let lineage = std::iter::successors(Some(self.original(step)), |step| self.parent(*step));
+        lineage.take_while(|step| self.rows.row_of(*step).is_some()).any(|step| {
+            let Some((last, before)) = self.steps[step].attempts.split_last() else { return false };
+            self.earlier_result(step).is_some_and(|earlier| earlier.failed)
+                || before.iter().any(|attempt| attempt.verdict() == Some(Verdict::Failed))
+                || last.follows.as_ref().is_some_and(|follows| follows.tried_again)
+        })
+    }
+
     pub(super) fn member_may_settle(&self, member: usize, outcome: &Outcome) -> Checked {
         ensure(self.steps[member].outcome.is_none(), "the step is settled")?;
         ensure(self.rows.set_of(member).is_some_and(|set| set.open == 0), "a row of it is open")?;
         ensure(!outcome.is_passed() || self.outcome_of_rows(member).is_passed(), "its rows ended otherwise")
+    }
+}
+
+impl AttemptState {
+    /// How the attempt would count as a row's result. `None` while it has no outcome.
+    pub(crate) fn verdict(&self) -> Option<Verdict> {
+        self.outcome().map(|outcome| Verdict::of_row(&outcome, self.has_run()))
     }
 }
 

@@ -48,6 +48,8 @@ pub(crate) struct RowSet {
     pub(crate) open: u64,
     /// The rows that the user's last retry covers.
     pub(crate) retried: Vec<Verdict>,
+    /// Whether that retry has asked for the failed rows, so that their cached failures are no hits.
+    pub(crate) retries_failures: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -77,6 +79,7 @@ impl Rows {
                 checkpoint: Checkpoint::default(),
                 open: 0,
                 retried: Vec::new(),
+                retries_failures: false,
             });
             set.members.push(index);
             set.checkpoint.counts.push(RowCounts::default());
@@ -261,7 +264,7 @@ impl OpenRow {
         let OpenedRow { row, repeat, steps, cursor: _ } = opened;
         Self {
             id: opened.id(),
-            row: Row { key: row.key.clone(), repeat: *repeat, json: row.json.clone() },
+            row: Row { key: row.key.clone(), repeat: *repeat, json: row.json.clone(), from_snapshot: false },
             offset: row.offset,
             fields: short_fields(&row.json),
             hash: hash_of(&(&row.json, repeat)),

@@ -55,7 +55,11 @@ impl Run {
     /// Adds what was not known at submission.
     fn with_evaluation(&self, mut recipe: RecipeHash, step: usize) -> Option<RecipeHash> {
         if let Some(row) = self.rows.row_of(step) {
-            recipe = recipe.with(&row.hash);
+            // P25: if new limits repeated only the failures, they would raise the score of a model that samples.
+            let planned = self.planned(step);
+            let spec = &planned.spec;
+            let limits = (spec.timeout_ms, spec.resources, spec.features.disk_bytes, &planned.retry);
+            recipe = recipe.with(&row.hash).with(&hash_of(&limits));
         }
         if self.other_images(step).next().is_some() {
             recipe = recipe.with(&hash_of(&self.other_contents(step)?));
@@ -143,7 +147,9 @@ impl State {
     ) -> Checked {
         let (run, step) = self.of(run, execution)?;
         let current = Self::current(run, step, attempt)?;
-        current.follows.as_mut().ok_or("the attempt follows no other")?.sources.clone_from(&shared.sources);
+        let follows = current.follows.as_mut().ok_or("the attempt follows no other")?;
+        follows.sources.clone_from(&shared.sources);
+        follows.tried_again = shared.tried_again;
         current.end = Some(End::Finished(shared.result.clone()));
         current.ended_at = Some(at);
         run.steps[step].stage = Stage::Ended;

@@ -14,11 +14,9 @@ impl Core {
         let run = self.state.runs.get(&run)?;
         let step = run.steps.get(index)?;
         let (row, member) = (run.rows.row_of(index)?, member_of(index));
-        let earlier = row.earlier[run.rows.set_of(index)?.place(member)];
+        let earlier = run.earlier_result(index);
         let host = |attempt: &AttemptState| Some(self.state.workers.get(attempt.owner.as_ref()?)?.hello.host.clone());
-        let ended_as = |attempt: &AttemptState, verdict| {
-            attempt.outcome().is_some_and(|outcome| Verdict::of_row(&outcome, attempt.has_run()) == verdict)
-        };
+        let ended_as = |attempt: &AttemptState, verdict| attempt.verdict() == Some(verdict);
         let has_failed = step.attempts.iter().any(|attempt| ended_as(attempt, Verdict::Failed));
         Some(RowView {
             of: run.planned(member).name.clone(),
@@ -30,6 +28,7 @@ impl Core {
             host: step.attempts.last().and_then(host),
             earlier_attempts: earlier.map_or(0, |earlier| earlier.attempts),
             flaky: step.has_passed() && (has_failed || earlier.is_some_and(|earlier| earlier.failed)),
+            tried_again: run.was_tried_again(index),
             infra_hosts: step.attempts.iter().filter(|it| ended_as(it, Verdict::Infra)).filter_map(host).collect(),
             last_line: None,
             view: step_view(run, index),
@@ -44,13 +43,13 @@ impl RowView {
         let container = attempts.last().and_then(|attempt| attempt.container_use);
         let (verdict, cached, exec_ms) = (self.verdict?, self.view.cached, self.exec_ms());
         let has_failed = |attempt: &AttemptView| {
-            let has_run = attempt.started_at_ms.is_some();
+            let has_run = cached || attempt.started_at_ms.is_some();
             attempt.outcome.as_ref().is_some_and(|outcome| Verdict::of_row(outcome, has_run) == Verdict::Failed)
         };
         Some(Earlier {
             counted: Counted { verdict, cached, container, exec_ms },
             attempts: self.earlier_attempts.saturating_add(u32::try_from(attempts.len()).unwrap_or(u32::MAX)),
-            failed: self.flaky || attempts.iter().any(has_failed),
+            failed: self.flaky || self.tried_again || attempts.iter().any(has_failed),
         })
     }
 }

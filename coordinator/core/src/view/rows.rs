@@ -57,6 +57,9 @@ pub struct RowView {
     pub earlier_attempts: u32,
     /// Whether it passed after it had failed, by a `retry` rule or the user's retry.
     pub flaky: bool,
+    /// Whether the row got another try after a failure, however that ended. Absent before format 12.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub tried_again: bool,
     /// The hosts on which attempts of it ended as `infra`, once for each.
     pub infra_hosts: Vec<String>,
     /// If it did not pass: the last line that it printed, on stderr if there is one. Cut to 200 bytes.

@@ -143,7 +143,7 @@ fn an_error_before_the_command_is_no_wrong_answer() {
     assert_eq!((batch.verdicts(run, "s"), batch.verdicts(run, "t")), ("iif".into(), "iif".into()));
     assert_eq!(batch.core.run_outcome(run), Some(RunOutcome::Infra));
     batch.core.rows.edited.clear();
-    batch.does(|core| core.retry(run, &[]));
+    batch.does(|core| core.retry(run, &[NotPassed::Infra, NotPassed::Failed]));
     batch.finish(run, |_| Outcome::Passed);
     assert_eq!(batch.results(run, "s").iter().map(|row| row.flaky).collect::<Vec<_>>(), [false, false, true]);
 }
@@ -213,7 +213,8 @@ fn a_child_continues_its_row_before_new_rows_and_counts_as_its_parent_if_skipped
     batch.does(|core| core.retry(run, &[NotPassed::Infra]));
     assert_eq!(batch.finish(run, |_| Outcome::Passed), ["prepare", "answer#3", "check#3"]);
     assert_eq!(batch.core.run_outcome(run), Some(RunOutcome::Passed));
-    batch.does(|core| core.retry(run, &[]));
+    assert_eq!(batch.core.retryable(run, &[], &[]), Err(longshore_core::NotRetried::RowsAreScored));
+    batch.does(|core| core.retry(run, &[NotPassed::Failed]));
     assert_eq!(batch.finish(run, |_| Outcome::Passed), ["prepare", "answer#2", "check#2"]);
     assert_eq!(batch.verdicts(run, "check"), "pppppppp");
     let flaky: Vec<_> = batch.results(run, "answer").iter().map(|view| (view.flaky, view.earlier_attempts)).collect();
@@ -231,7 +232,7 @@ fn an_unscored_row_is_retried_and_counted_apart() {
 }
 
 #[test]
-fn p25_only_edited_and_failed_rows_run_again() {
+fn p25_only_edited_rows_run_again() {
     let file = "- {name: s, cache: true, for_each: {range: 4, repeat: 2}}";
     let mut batch = Batch::new();
     let run = batch.submit(file);
@@ -241,8 +242,26 @@ fn p25_only_edited_and_failed_rows_run_again() {
     let run = batch.submit(file);
     let mut ran = batch.finish(run, |_| Outcome::Passed);
     ran.sort();
-    assert_eq!(ran, ["s#2.2", "s#3", "s#3.2"]);
-    assert_eq!(batch.core.view(run, "s").rows.unwrap().counts.cached, 5);
+    assert_eq!(ran, ["s#3", "s#3.2"]);
+    assert_eq!(batch.core.view(run, "s").rows.unwrap().counts.cached, 6);
+    assert_eq!(batch.verdicts(run, "s"), "pppfpppp");
+}
+
+#[test]
+fn p25_a_failure_is_cached_with_its_limits_and_its_tries() {
+    let file = |timeout| format!("- {{name: s, cache: true, retry: 1, timeout: {timeout}, for_each: {{range: 4}}}}");
+    let mut batch = Batch::new();
+    let run = batch.submit(&file("5s"));
+    batch.finish(run, ending([("s#1", FAILED), ("s#2", Outcome::TimedOut), ("s#3", engine_failure())]));
+    let run = batch.submit(&file("5s"));
+    assert_eq!(batch.finish(run, |_| Outcome::Passed), ["s#3"]);
+    assert_eq!(batch.verdicts(run, "s"), "ffpp");
+    let tried_again: Vec<_> = batch.results(run, "s").iter().map(|row| row.tried_again).collect();
+    assert_eq!(tried_again, [true, true, false, false]);
+    batch.does(|core| core.retry(run, &[NotPassed::Failed]));
+    assert_eq!(batch.finish(run, |_| Outcome::Passed).len(), 2);
+    let run = batch.submit(&file("6s"));
+    assert_eq!(batch.finish(run, |_| Outcome::Passed).len(), 4);
 }
 
 #[test]
@@ -250,19 +269,19 @@ fn a_cancel_opens_no_more_rows_and_a_retry_goes_on() {
     let mut batch = Batch::new();
     let run = batch.submit("- {name: s, for_each: {range: 6, parallel: 2}}\n- {name: other, keep_going: true}");
     batch.jobs.retain(|job| job.step.as_str() != "other");
-    batch.step(|_| Outcome::Passed);
+    batch.step(|_| FAILED);
     let steps = vec![batch.core.view(run, "s").execution];
     batch.does(|core| core.input(&Input::CancelSteps { run, steps }));
     assert_eq!(
         (batch.core.outcome_text(run, "s"), batch.verdicts(run, "s")),
-        ("cancelled by the user".into(), "pcc".into())
+        ("cancelled by the user".into(), "fcc".into())
     );
     batch.does(|core| core.cancel(run));
     batch.jobs.clear();
     batch.does(|core| core.retry(run, &[]));
     let ran = batch.finish(run, |_| Outcome::Passed);
     assert_eq!(ran.iter().filter(|name| *name != "other").collect::<Vec<_>>(), ["s#2", "s#3", "s#4", "s#5", "s#6"]);
-    assert_eq!(batch.verdicts(run, "s"), "pppppp");
+    assert_eq!(batch.verdicts(run, "s"), "fppppp");
 }
 
 #[test]
@@ -300,12 +319,12 @@ fn rows_behind_a_step_that_runs_again_run_again_unless_it_gave_them() {
     let mut batch = Batch::new();
     let run = batch.submit(&format!("{first}\n- {{name: s, needs: [collect], for_each: {{range: 2}}}}"));
     batch.finish(run, ending([("first#1", FAILED)]));
-    batch.does(|core| core.retry(run, &[]));
+    batch.does(|core| core.retry(run, &[NotPassed::Failed]));
     assert_eq!(batch.finish(run, |_| Outcome::Passed), ["first#1", "collect", "s#1", "s#2"]);
 
     let run = batch.submit(&format!("{first}\n- {{name: s, for_each: {{step: collect, file: rows}}}}"));
     batch.finish(run, ending([("first#1", FAILED)]));
-    assert_eq!(batch.core.retryable(run, &[], &[]), Err(longshore_core::NotRetried::RowsAreRead));
+    assert_eq!(batch.core.retryable(run, &[NotPassed::Failed], &[]), Err(longshore_core::NotRetried::RowsAreRead));
 }
 
 #[test]

@@ -48,7 +48,7 @@ impl Supervisors {
         let supervised = self.require(container).await?;
         let originals = self.begun()?.files.dir(container.as_str()).join(ORIGINALS_FILE);
         match reset(&supervised, &originals).await {
-            Ok(commits_exactly) => Ok(Reset::Ready { commits_exactly }),
+            Ok(ready) => Ok(ready),
             Err(Failure::Unfit(why, because)) => Ok(Reset::Unfit { why, because }),
             Err(Failure::Engine(error)) => Err(error),
         }
@@ -101,8 +101,8 @@ fn no_layers(error: impl Into<Unfit>) -> Failure {
     }
 }
 
-/// Returns whether a commit would be exact. After an error, `originals` goes with the container.
-async fn reset(supervised: &Supervised, originals: &Path) -> Result<bool, Failure> {
+/// After an error, `originals` goes with the container.
+async fn reset(supervised: &Supervised, originals: &Path) -> Result<Reset, Failure> {
     let no_baseline = || Failure::Unfit(ContainerUse::NoLayers, "it has no baseline".to_owned());
     let notes = supervised.baseline.as_ref().ok_or_else(no_baseline)?;
     let mut difference = clean_and_compare(supervised, notes, Undo::default(), originals.to_owned()).await?;
@@ -111,7 +111,8 @@ async fn reset(supervised: &Supervised, originals: &Path) -> Result<bool, Failur
         difference = clean_and_compare(supervised, notes, difference.undo, originals.to_owned()).await?;
     }
     if difference.undo.is_empty() {
-        Ok(difference.commits_exactly)
+        let Difference { commits_exactly, recreated_directory, .. } = difference;
+        Ok(Reset::Ready { commits_exactly, recreated_directory })
     } else {
         Err(Failure::Unfit(ContainerUse::Irreversible, "its files still differ from the parent's".to_owned()))
     }

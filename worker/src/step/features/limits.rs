@@ -16,6 +16,7 @@ pub(in crate::step) async fn report(task: &mut Task, hit: Hit, end: End) -> End 
         (hit.disk, LimitKind::Disk, "the command wrote too much"),
     ];
     let (limits, mut last) = (Limits::of(&task.job.spec), None);
+    task.observed.hit_host_memory = hit.memory && limits.get(LimitKind::Memory).is_none();
     for (_, kind, what) in all.into_iter().filter(|(is_hit, ..)| *is_hit) {
         let text = match limits.get(kind) {
             Some(limit) => {

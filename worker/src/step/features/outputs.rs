@@ -9,6 +9,7 @@ use longshore_engine::clock::since_ms;
 use longshore_engine::scratch::CHUNK_BYTES;
 use longshore_engine::{Engine, EngineError, Extract, Extracted};
 use longshore_protocol::features::{OutputFiles, Outputs};
+use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::{InfraStage, Outcome};
 use tokio::time::{Instant, sleep};
 
@@ -56,10 +57,13 @@ async fn note_problems(task: &mut Task, mut problems: Vec<Problem>) -> Option<En
     let mut first = None;
     for problem in problems {
         // They name files, and the command chose those names.
-        let (Problem::Own(reason) | Problem::Infra(reason)) = &problem;
+        let (Problem::Own(reason) | Problem::Values(reason) | Problem::Infra(reason)) = &problem;
         let reason = task.mask_text(reason);
         let (note, end) = match problem {
-            Problem::Own(_) => (reason.clone(), End::error(reason)),
+            Problem::Values(_) if task.job.spec.features.row.is_some() => {
+                (reason.clone(), End::infra(InfraStage::Exec, InfraCause::InvalidValues.with(reason)))
+            }
+            Problem::Own(_) | Problem::Values(_) => (reason.clone(), End::error(reason)),
             Problem::Infra(_) => (format!("{NOT_STORED}: {reason}"), End::infra(InfraStage::Snapshot, reason)),
         };
         task.note(&note).await;

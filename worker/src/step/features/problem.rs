@@ -3,6 +3,8 @@
 pub(super) enum Problem {
     /// The step did something wrong.
     Own(String),
+    /// The step wrote values that cannot be used.
+    Values(String),
     /// The Engine, the disk or the store failed.
     Infra(String),
 }
@@ -13,6 +15,6 @@ impl Problem {
     }
 
     pub(super) fn is_own(&self) -> bool {
-        matches!(self, Self::Own(_))
+        matches!(self, Self::Own(_) | Self::Values(_))
     }
 }

@@ -23,7 +23,7 @@ pub(super) async fn read<E: Engine>(context: &Context<E>, task: &Task) -> Result
     if !task.job.spec.features.values {
         return Ok(BTreeMap::new());
     }
-    let refused = |why: String| Problem::Own(format!("the file ${VALUES_VARIABLE} is refused: {why}"));
+    let refused = |why: String| Problem::Values(format!("the file ${VALUES_VARIABLE} is refused: {why}"));
     let read = || context.engine.read_file(task.workspace.container(), StepFile::Values, VALUES_BYTES_MAX);
     let file = context.retrying("read_values", read).await;
     let Some(file) = file.map_err(Problem::infra)? else {

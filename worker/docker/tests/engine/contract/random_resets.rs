@@ -134,7 +134,10 @@ async fn a_reset_says_whether_a_commit_would_lose_something_of_the_image() {
         let row = Row::new(&bench, &snapshot).await;
         assert_eq!(bench.run_in(&row.container, &format!("cd /w; {change}")).await.code(), 0);
         for _ in 0..2 {
-            assert_eq!(bench.engine.reset(&row.container).await.unwrap(), Reset::Ready { commits_exactly: is_exact });
+            assert_eq!(
+                bench.engine.reset(&row.container).await.unwrap(),
+                Reset::Ready { commits_exactly: is_exact, recreated_directory: change.contains("rm -r") }
+            );
         }
         let committed = bench.snapshot();
         bench.engine.commit(&row.container, &committed).await.unwrap();

@@ -16,7 +16,7 @@ use crate::contract::snapshots::{SHOW_OWN_PATHS, WRITE_OWN_PATHS};
 
 const PARENT: &str = "mkdir -p /p/sub /p/empty; echo parent > /p/sub/f";
 
-const READY: Reset = Reset::Ready { commits_exactly: true };
+const READY: Reset = Reset::Ready { commits_exactly: true, recreated_directory: false };
 
 /// Runs a rule on the fake and on Docker.
 macro_rules! on_both {
@@ -225,7 +225,9 @@ async fn only_a_container_from_the_snapshot_is_reset<E: Engine>(bench: Bench<E>,
         let mut seen = Vec::new();
         for _ in 0..3 {
             let ran = bench.run_in(&restored, &format!("{look}; {change}")).await;
-            assert_eq!((ran.code(), bench.engine.reset(&restored).await.unwrap()), (0, READY), "{change}: {ran:?}");
+            assert_eq!(ran.code(), 0, "{change}: {ran:?}");
+            let reset = bench.engine.reset(&restored).await.unwrap();
+            assert!(matches!(reset, Reset::Ready { commits_exactly: true, .. }), "{change}: {reset:?}");
             seen.push(ran.text());
         }
         assert!(seen[0].starts_with("parent\n") && seen.iter().all(|text| *text == seen[0]), "{change}: {seen:?}");

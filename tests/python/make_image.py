@@ -16,11 +16,11 @@ def shell(script, folder):
 
 
 @functools.cache
-def image_with_make():
-    """Busybox with this machine's make and git."""
-    name = "longshore-test/make-and-git:latest"
+def image_with_make(base=BUSYBOX):
+    """The base with this machine's make and git."""
+    name = f"{base.removesuffix(':latest')}-make-and-git:latest"
     script = f"""
-        container=$(docker create {BUSYBOX} true); docker export $container | tar x; docker rm $container
+        container=$(docker create {base} true); docker export $container | tar x; docker rm $container
         for program in $(command -v make) $(command -v git); do
             cp $program bin/
             for library in $(ldd $program | grep -o '/[^ ]*'); do install -D $library .$library; done

@@ -1,0 +1,23 @@
+"""Somebody who evaluates a data set. `scripts/test-scores.sh` sets the variables."""
+
+import json
+
+import pytest
+from harness import Longshore
+
+
+class Evaluator(Longshore):
+    def rows(self, rows, **keys):
+        """Writes a data file, and returns the keys of a step that runs for each of its rows."""
+        (self.home / "rows.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))
+        return {"for_each": {"file": "rows.jsonl", "min_passed": "0%"} | keys}
+
+    def column(self, name):
+        return [record[name] for record in self.results("s")]
+
+
+@pytest.fixture
+def user(tmp_path):
+    own = Evaluator(tmp_path)
+    yield own
+    own.stop()

@@ -1,0 +1,98 @@
+"""Neither the cache, a retry nor a broken harness changes a score, and summaries say what they leave out."""
+
+import csv
+import json
+import subprocess
+
+import pytest
+from harness import TIMEOUT_S, until
+
+pytestmark = pytest.mark.short
+
+# Each try of a row draws another sample.
+SAMPLE = 'echo "sample=s$(cat /proc/sys/kernel/random/uuid)" >>$LONGSHORE_OUTPUT'
+THREE = [{"id": n} for n in (1, 2, 3)]
+
+
+def test_the_cache_keeps_wrong_answers_and_counts_second_tries(user):
+    step = user.rows(THREE) | {"cache": True, "run": f"{SAMPLE}; test $LONGSHORE_ROW_KEY = 1"}
+    user.run(step)
+    samples = user.column("values")
+    user.run(step)
+    assert (user.column("values"), user.column("verdict")) == (samples, ["passed", "failed", "failed"])
+    assert "more than one try" not in user.ok("results")
+    user.ok("retry", "--only", "failed")
+    user.run(step)
+    assert [sample in samples for sample in user.column("values")] == [True, False, False]
+    assert user.column("cached") == [True] * 3
+    assert "2 rows had more than one try" in user.ok("results")
+    user.ok("replay")
+
+
+def test_a_retry_after_term_only_goes_on(user):
+    script = f"{SAMPLE}; if [ $LONGSHORE_ROW_KEY = 3 ]; then mkfifo /never; cat /never; fi; false"
+    file = user.file(user.rows(THREE, parallel=1) | {"run": script})
+    finished = []
+    for command in [["run", file], ["retry"]]:
+        process = subprocess.Popen([user.binary, *command], env=user.env, cwd=user.home)
+        user.processes.append(process)
+        until("the last row runs", lambda: user.call("why", "last", "s#3")[1].startswith("s#3  running"))
+        process.terminate()
+        process.wait(TIMEOUT_S)
+        assert user.column("verdict") == ["failed", "failed", "cancelled"]
+        finished.append(user.results("s")[:2])
+    assert finished[0] == finished[1]
+
+
+def test_a_fault_of_the_harness_is_no_wrong_answer(user):
+    two_lines = r"printf 'answer=one\ntwo\n' >>$LONGSHORE_OUTPUT"
+    commands = [
+        ("missing", ""),
+        ("/etc/passwd", ""),
+        ("sh", two_lines),
+        ("sh", "missing"),
+        ("sh", f"{two_lines}; false"),
+    ]
+    rows = [{"program": program, "script": script} for program, script in commands]
+    user.run(user.rows(rows) | {"command": ["${{ row.program }}", "-c", "${{ row.script }}"]})
+    assert user.column("verdict") == ["infra", "infra", "infra", "failed", "failed"]
+    assert user.column("attempts") == [1] * 5
+
+
+def test_a_child_that_was_killed_for_memory_is_counted(user):
+    script = "if [ $LONGSHORE_ROW_KEY = 2 ]; then dd if=/dev/zero of=/dev/null bs=200M count=1 || true; fi"
+    user.run(user.rows(THREE, parallel=1) | {"resources": {"memory": "32MiB"}, "run": script})
+    assert "in 1 row a process was killed for lack of memory" in user.ok("results")
+    assert user.column("out_of_memory") == [False, True, False]
+
+
+def test_a_mean_says_which_rows_it_leaves_out(user):
+    rows = [{"line": line} for line in ("score=1", "score=nan", "")]
+    user.run(user.rows(rows) | {"env": {"LINE": "${{ row.line }}"}, "run": "echo $LINE >>$LONGSHORE_OUTPUT"})
+    assert "the mean of score leaves out 2 rows without a number" in user.ok("results")
+
+
+def test_only_the_same_rows_are_compared(user):
+    def run(rows, **keys):
+        return user.run(user.rows(rows, **keys) | {"run": "grep -q 1 $LONGSHORE_ROW"}).id
+
+    without_key = run(THREE)
+    run(THREE[:2])
+    assert "1 still failing" in user.ok("results", "--against", without_key)
+    run(THREE[::-1])
+    assert "give both a `key`" in user.refused("results", "--against", without_key)
+    with_key = run(THREE, key="id")
+    run([{"id": 10}], key="id")
+    assert "nothing to compare" in user.refused("results", "--against", with_key)
+
+
+def test_an_export_has_every_field(user):
+    rows = [
+        {"prompt": f'"{n}",\n' * 20_000, "tests": [n, {"a": None}]} | {f"f{k}": k for k in range(40)} for n in range(4)
+    ]
+    user.run(user.rows(rows, repeat=2) | {"run": "true"})
+    twice = [row for row in rows for _ in range(2)]
+    assert user.column("fields") == twice
+    table = csv.DictReader(user.ok("results", "--format", "csv").splitlines(keepends=True))
+    read = [(line["fields.prompt"], json.loads(line["fields.tests"])) for line in table]
+    assert read == [(row["prompt"], row["tests"]) for row in twice]
