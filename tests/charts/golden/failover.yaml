@@ -34,7 +34,7 @@ spec:
         app.kubernetes.io/component: worker
         longshore/pool: default
       annotations:
-        checksum/secret: d9a1d751f0308a1f50cceeaaa843d7dc42538b0ca8ac43fc31d62ebbdf6af741
+        checksum/secret: 9b6275d170539da908a93c072bc5683e9623377c870ce258cbc0e89a17d74b3b
         prometheus.io/scrape: 'true'
         prometheus.io/path: /metrics
         prometheus.io/port: '9464'
@@ -365,7 +365,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: coordinator
       annotations:
-        checksum/secret: d9a1d751f0308a1f50cceeaaa843d7dc42538b0ca8ac43fc31d62ebbdf6af741
+        checksum/secret: 9b6275d170539da908a93c072bc5683e9623377c870ce258cbc0e89a17d74b3b
     spec:
       serviceAccountName: fleet-longshore
       automountServiceAccountToken: false

@@ -34,7 +34,7 @@ spec:
         app.kubernetes.io/component: worker
         longshore/pool: default
       annotations:
-        checksum/secret: 99592a02381167a0d164ba39418e82a209f6b2791c60cf28f05d4f2d242a63c8
+        checksum/secret: 52071a23261ba307463ca4f02c145abf65d7760b2add5a772eaa446ed0865ac1
         prometheus.io/scrape: 'true'
         prometheus.io/path: /metrics
         prometheus.io/port: '9464'
@@ -330,7 +330,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: coordinator
       annotations:
-        checksum/secret: 99592a02381167a0d164ba39418e82a209f6b2791c60cf28f05d4f2d242a63c8
+        checksum/secret: 52071a23261ba307463ca4f02c145abf65d7760b2add5a772eaa446ed0865ac1
     spec:
       serviceAccountName: fleet-longshore
       automountServiceAccountToken: false

@@ -34,7 +34,7 @@ spec:
         app.kubernetes.io/component: worker
         longshore/pool: default
       annotations:
-        checksum/secret: b51b88debeb8b97166f1692ffd294dfd2b508a2355c33f34bba27f834df5875f
+        checksum/secret: e56493a57dad9555d2009d1e9c483ba3ddcfb00d8ed64e9f17241d09aff36d78
         prometheus.io/scrape: 'true'
         prometheus.io/path: /metrics
         prometheus.io/port: '9464'
@@ -342,7 +342,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: coordinator
       annotations:
-        checksum/secret: b51b88debeb8b97166f1692ffd294dfd2b508a2355c33f34bba27f834df5875f
+        checksum/secret: e56493a57dad9555d2009d1e9c483ba3ddcfb00d8ed64e9f17241d09aff36d78
     spec:
       serviceAccountName: fleet-longshore
       automountServiceAccountToken: false
