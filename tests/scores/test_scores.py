@@ -29,6 +29,15 @@ def test_the_cache_keeps_wrong_answers_and_counts_second_tries(user):
     user.ok("replay")
 
 
+def test_a_cached_answer_gives_its_test_the_same_verdict(user):
+    script = "echo $LONGSHORE_ROW_KEY >/answer; test $LONGSHORE_ROW_KEY != 3"
+    answer = user.rows(THREE) | {"name": "answer", "cache": True, "run": script}
+    for is_cached in [False, True]:
+        user.run(answer, {"from": "answer", "run": "grep 1 /answer"})
+        assert [record["cached"] for record in user.results("answer")] == [is_cached] * 3
+        assert user.column("verdict") == ["passed", "failed", "failed"]
+
+
 def test_a_retry_after_term_only_goes_on(user):
     script = f"{SAMPLE}; if [ $LONGSHORE_ROW_KEY = 3 ]; then mkfifo /never; cat /never; fi; false"
     file = user.file(user.rows(THREE, parallel=1) | {"run": script})
