@@ -1,7 +1,7 @@
 # The commands for developers. Each says what it installs first, can be repeated, and leaves nothing running.
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-long test-all test-chaos test-fleet test-web test-security test-sandboxes test-harnesses test-forge test-scores fuzz test-charts test-cluster test-dashboards test-platforms test-kernel test-compose test-packages package test-sim test-released bench lint fmt clean-services
+.PHONY: help build demo test test-long test-all test-chaos test-fleet test-web test-security test-sandboxes test-harnesses test-forge test-scores test-hosts fuzz test-charts test-cluster test-dashboards test-platforms test-kernel test-compose test-packages package test-sim test-released bench lint fmt clean-services
 
 help: ## this list
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -45,6 +45,9 @@ test-forge: ## repositories, with a real Gitea and by GitHub's published API; RO
 
 test-scores: ## the scores of evaluations, and rows compared with plain Docker; ROWS=short as in CI
 	@scripts/test-scores.sh $(ROWS)
+
+test-hosts: ## power cuts, full disks, busy registries and other trouble of hosts
+	@scripts/test-hosts.sh
 
 fuzz: ## ten minutes of libFuzzer for each of our parsers; FOR=60 TARGETS=proxy,rows runs less
 	@scripts/fuzz.sh $(or $(FOR),600) $(TARGETS)

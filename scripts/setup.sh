@@ -20,6 +20,7 @@
 #   setup.sh forge   what demo needs, postgres, Chromium, Gitea, what GitHub has published, and the Python packages of
 #                    tests/forge. Needs gitea in the PATH, or micromamba
 #   setup.sh scores  what demo needs, git, and the Python packages of tests/scores
+#   setup.sh hosts   what demo needs, git, openssl, mke2fs, an image registry, and the Python packages of tests/hosts
 #   setup.sh fuzz    a C++ compiler for libFuzzer
 #   setup.sh charts, setup.sh dashboards
 #                    what demo needs, postgres, prometheus, the Python packages of that suite, and helm and moto for charts
@@ -76,12 +77,12 @@ have bzip2          | bzip2
 have curl           | curl
 END
     if [[ $1 =~ ^(test|chaos|fleet|forge|charts|dashboards|compose)$ ]]; then echo 'have_postgres       | postgresql'; fi
-    if [[ $1 =~ ^(test|fleet|bench|compose)$ ]]; then echo 'have docker-registry| docker-registry'; fi
-    if [[ $1 =~ ^(test|chaos|fleet|bench|web|security|sandboxes|forge|scores|charts|dashboards)$ ]]; then echo 'python_venv         | python3-venv'; fi
+    if [[ $1 =~ ^(test|fleet|bench|hosts|compose)$ ]]; then echo 'have docker-registry| docker-registry'; fi
+    if [[ $1 =~ ^(test|chaos|fleet|bench|web|security|sandboxes|forge|scores|hosts|charts|dashboards)$ ]]; then echo 'python_venv         | python3-venv'; fi
     if [[ $1 =~ ^(bench|web|forge)$ ]]; then echo 'have chromium       | chromium fonts-dejavu-core'; fi
     if [[ $1 =~ ^(bench|web)$ ]]; then echo 'have nginx          | nginx'; fi
-    if [[ $1 =~ ^(test|bench|web|security|forge|charts)$ ]]; then echo 'have openssl        | openssl'; fi
-    if [[ $1 =~ ^(test|chaos|bench|web|security|sandboxes|forge|scores)$ ]]; then echo 'have git            | git'; fi
+    if [[ $1 =~ ^(test|bench|web|security|forge|hosts|charts)$ ]]; then echo 'have openssl        | openssl'; fi
+    if [[ $1 =~ ^(test|chaos|bench|web|security|sandboxes|forge|scores|hosts)$ ]]; then echo 'have git            | git'; fi
     if [[ $1 =~ ^(charts|dashboards|compose)$ ]]; then echo 'have prometheus     | prometheus'; fi
     if [ "$1" = forge ]; then echo 'have git-lfs        | git-lfs'; fi
     if [[ $1 =~ ^(forge|compose)$ ]]; then echo 'have ssh            | openssh-client'; fi
@@ -90,7 +91,7 @@ END
     if [ "$1" = kernel ]; then printf '%s\n' 'have qemu-system-x86_64 | qemu-system-x86' 'have mke2fs | e2fsprogs'; fi
     if [ "$1" = test ]; then echo 'have pgbouncer      | pgbouncer'; fi
     if [[ $1 =~ ^(chaos|bench|sandboxes)$ ]]; then echo 'have pgrep          | procps'; fi
-    if [ "$1" = security ]; then echo 'have mke2fs         | e2fsprogs'; fi
+    if [[ $1 =~ ^(security|hosts)$ ]]; then echo 'have mke2fs         | e2fsprogs'; fi
     if [[ $1 =~ ^(test|security|sandboxes)$ ]]; then echo 'have runsc          | runsc'; fi
     if [[ $1 =~ ^(bench|security|forge)$ ]]; then echo 'have npm            | npm'; fi
     if [[ $1 =~ ^(chaos|bench|security|sandboxes|scores)$ ]]; then cat <<'END'
@@ -410,7 +411,7 @@ take_turn "setup-${1:-}"
 # A daemon that a package starts may have inherited the lock.
 trap end_turn EXIT
 case ${1:-} in
-    demo | test | bench | chaos | fleet | web | security | sandboxes | forge | scores | charts | dashboards | compose | packages | kernel)
+    demo | test | bench | chaos | fleet | web | security | sandboxes | forge | scores | hosts | charts | dashboards | compose | packages | kernel)
         # shellcheck disable=SC2046  # a list of package names
         install_packages $(needs "$1" | missing_packages)
         if [ "$1" = test ]; then install_nextest; install_human_eval; fi
@@ -418,7 +419,7 @@ case ${1:-} in
         if [ "$1" = fleet ]; then install_moto; install_crane; download_ci_packages; fi
         if [[ $1 =~ ^(bench|web)$ ]]; then install_python_packages web; fi
         if [ "$1" = web ]; then install_nextest; download_surefire; fi
-        if [[ $1 =~ ^(security|forge|scores|charts|dashboards)$ ]]; then install_python_packages "$1"; fi
+        if [[ $1 =~ ^(security|forge|scores|hosts|charts|dashboards)$ ]]; then install_python_packages "$1"; fi
         if [[ $1 =~ ^(bench|forge)$ ]]; then install_gitea; fi
         if [ "$1" = forge ]; then download_github; fi
         if [ "$1" = security ]; then install_human_eval; fi

@@ -34,6 +34,7 @@ all() {
 - security    test-security
 - forge       test-forge
 - scores      test-scores
+- hosts       test-hosts
 - sandboxes   test-sandboxes
 - harnesses   test-harnesses
 - dashboards  test-dashboards

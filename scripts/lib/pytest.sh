@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# For the suites in Python: tests/web, tests/security, tests/sandboxes, tests/forge, tests/scores, tests/charts, tests/dashboards. Sourced after common.sh and session.sh.
+# For the suites in Python: tests/web, tests/security, tests/sandboxes, tests/forge, tests/scores, tests/hosts, tests/charts, tests/dashboards. Sourced after common.sh and session.sh.
 
 services=''
 

@@ -1,0 +1,11 @@
+#!/usr/bin/env bash
+# Tests that the trouble of a host does not reach users, with RabbitMQ and two Docker Engines. Arguments go to pytest.
+set -euo pipefail
+# shellcheck source=scripts/lib/common.sh
+. "$(dirname "$0")/lib/common.sh"
+# shellcheck source=scripts/lib/session.sh
+. "$(dirname "$0")/lib/session.sh"
+# shellcheck source=scripts/lib/pytest.sh
+. "$(dirname "$0")/lib/pytest.sh"
+
+run_pytest hosts rabbitmq,docker-1,docker-2 "$@"
