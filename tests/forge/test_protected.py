@@ -193,3 +193,23 @@ def test_a_required_step_waits_with_its_file_after_a_change_of_the_base(fleet, a
     app.api("PATCH", f"/pulls/{number}", {"base": "main"})
     nth_status(app, commit, 4)
     assert not merges(app, number)
+
+
+@pytest.mark.parametrize(("first", "second"), [("false", "true"), ("true", "false")])
+def test_a_step_that_the_next_run_lacks_follows_its_file(app, first, second):
+    app.push(to="other")
+    protect(app, f"{PULL} / s?program={first}?")
+    choose = f"""[ $BASE = main ] && p={second} || p={first}; echo 'all=["'$p'"]' >>$LONGSHORE_OUTPUT"""
+    steps = [
+        {"name": "choose", "env": {"BASE": "${{ event.base }}"}, "run": choose},
+        {"matrix": {"program": "${{ steps.choose.all }}"}, "run": "${{ matrix.program }}"},
+    ]
+    commit = app.push({CI: pipeline("pull_request", *steps, statuses="steps")}, to="change")
+    number = app.open_pull(app, "change", into="other")
+    verdicts = {"true": "success", "false": "failure"}
+    assert app.status(commit, PULL)["status"] == verdicts[first]
+    app.api("PATCH", f"/pulls/{number}", {"base": "main"})
+    nth_status(app, commit, 4)
+    shown = [status["status"] for status in app.history(commit, f"{PULL} / s[program={first}]")]
+    assert shown == [verdicts[first], "pending", verdicts[second]]
+    assert merges(app, number) == (second == "true")

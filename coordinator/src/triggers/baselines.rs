@@ -5,13 +5,12 @@ use std::cmp::Reverse;
 use longshore_core::journal::Entry;
 use longshore_core::view::{RunOutcome, RunSummary};
 use longshore_pipeline::{Baseline, EventName, Patterns};
-use longshore_protocol::StepName;
 
 use super::problem::Problem;
 use super::rules::evidence::passed_steps;
 use super::watcher::Watcher;
+use crate::repositories::Trigger;
 use crate::repositories::labels::{self, BRANCH, COMMIT, EVENT, FILE, PULL_REQUEST, REPOSITORY};
-use crate::repositories::{Status, Trigger};
 use crate::store::runs::RunFilter;
 
 /// Runs that one search reads. Repeats of older commits may stand before the newest event's run.
@@ -59,21 +58,6 @@ impl Watcher<'_> {
         };
         let changed = self.upstream.changed(&format!("{commit}..{}", trigger.commit)).await?;
         Ok(changed.is_none_or(|changed| changed.iter().any(|path| paths.matches(path))))
-    }
-
-    /// The steps to which an earlier run of the trigger's pull request has given statuses of their own on this commit.
-    pub(super) async fn steps_reported(&self, trigger: &Trigger, context: &str) -> Result<Vec<StepName>, Problem> {
-        let Some(pull) = &trigger.pull else { return Ok(Vec::new()) };
-        let filter = RunFilter::labelled([
-            (COMMIT, &*trigger.commit),
-            (REPOSITORY, self.repository.label()),
-            (PULL_REQUEST, &pull.number.to_string()),
-            (labels::STATUS, context),
-            (labels::STEP_STATUSES, "true"),
-        ]);
-        let Some(run) = self.api.store.list_runs(&filter, 1).await?.pop() else { return Ok(Vec::new()) };
-        let steps = self.api.store.run(run.run).await?.into_iter().flat_map(|state| state.view.steps);
-        Ok(steps.take(Status::STEPS_MAX).map(|view| view.step).collect())
     }
 
     async fn runs_of_ref(&self, trigger: &Trigger, file: &str) -> Result<Vec<RunSummary>, Problem> {

@@ -1,5 +1,7 @@
 //! Loads and saves the [claims](super::rules::claims) to a commit's status.
 
+use std::collections::BTreeMap;
+
 use longshore_core::journal::Millis;
 use longshore_protocol::process::wall_ms;
 
@@ -7,7 +9,7 @@ use super::problem::Problem;
 use super::reporter::Reporter;
 use super::rules::claims::Claims;
 use crate::repositories::labels::{self, COMMIT, REPOSITORY};
-use crate::repositories::{Status, Tip};
+use crate::repositories::{Status, Tip, range};
 use crate::store::documents::{Document, DocumentChanges, Kind};
 use crate::store::runs::RunFilter;
 
@@ -25,10 +27,10 @@ impl Reporter<'_> {
             return Ok(status.clone());
         }
         let context = blake3::hash(status.context.as_bytes()).to_hex();
-        let id = format!("{}{}/{}", self.repository.prefix(), status.commit, &context[..32]);
+        let id = self.prefix_of_claims(&status.commit) + &context[..32];
         let mut claims = match self.api.store.read(Kind::StatusClaims, &id).await? {
             Some(claims) => claims,
-            None => self.claims_of_earlier_release(status).await?,
+            None => self.claims_of_earlier_release(&status.commit).await?.remove(&status.context).unwrap_or_default(),
         };
         let others = claims.references().filter(|reference| *reference != status.origin.reference);
         for reference in others.map(str::to_owned).collect::<Vec<_>>() {
@@ -42,23 +44,39 @@ impl Reporter<'_> {
         Ok(shown)
     }
 
-    /// Runs from before format 12 have left no claims.
-    async fn claims_of_earlier_release(&self, status: &Status) -> Result<Claims, Problem> {
-        let filter = RunFilter::labelled([(COMMIT, &*status.commit), (REPOSITORY, self.repository.label())]);
+    /// For the status of a file: the statuses that its steps [inherit](Claims::inherit).
+    pub(super) async fn inherited_by_steps(&self, status: &Status) -> Result<Vec<Status>, Problem> {
+        if status.step.is_some() {
+            return Ok(Vec::new());
+        }
+        let prefix = self.prefix_of_claims(&status.commit);
+        let stored: Vec<Claims> = self.api.store.read_all(range(Kind::StatusClaims, &prefix, u32::MAX)).await?;
+        let mut all = self.claims_of_earlier_release(&status.commit).await?;
+        all.extend(stored.into_iter().filter_map(|claims| Some((claims.context()?.to_owned(), claims))));
+        Ok(all.values().filter_map(|claims| claims.inherit(status)).collect())
+    }
+
+    fn prefix_of_claims(&self, commit: &str) -> String {
+        format!("{}{commit}/", self.repository.prefix())
+    }
+
+    /// Runs from before format 12 have stored no claims. Returns theirs, by the names of the statuses.
+    async fn claims_of_earlier_release(&self, commit: &str) -> Result<BTreeMap<String, Claims>, Problem> {
+        let filter = RunFilter::labelled([(COMMIT, commit), (REPOSITORY, self.repository.label())]);
         let runs = self.api.store.list_runs(&filter, RUNS_MAX).await?;
-        let mut claims = Claims::default();
+        let mut all = BTreeMap::<String, Claims>::new();
         for run in runs.iter().rev().filter(|run| labels::order_of(run) == 0) {
-            let claim = match &status.step {
-                None => Status::of_run(run, run.outcome, &[]),
-                Some(step) => {
-                    let view = self.api.store.step(run.run, step).await?;
-                    view.and_then(|view| Status::of_step(run, &view, view.outcome.as_ref(), false))
-                }
-            };
-            if let Some(claim) = claim.filter(|claim| claim.context == status.context) {
-                claims.add(claim);
+            let mut statuses = vec![Status::of_run(run, run.outcome, &[])];
+            if run.labels.contains_key(labels::STEP_STATUSES)
+                && let Some(state) = self.api.store.run(run.run).await?
+            {
+                let steps = state.view.steps.iter().take(Status::STEPS_MAX);
+                statuses.extend(steps.map(|step| Status::of_step(run, step, step.outcome.as_ref(), false)));
+            }
+            for status in statuses.into_iter().flatten() {
+                all.entry(status.context.clone()).or_default().add(status);
             }
         }
-        Ok(claims)
+        Ok(all)
     }
 }

@@ -91,7 +91,7 @@ impl Watcher<'_> {
         let prefix = Trigger::waiting_prefix(&self.repository.id, &tip.object);
         let waiting: Vec<Trigger> = self.api.store.read_all(range(Kind::WaitingTrigger, &prefix, u32::MAX)).await?;
         for old in waiting.into_iter().filter(|old| old.reference == name) {
-            self.conclude(old, Conclusion::Withdrawn, changes).await?;
+            self.conclude(old, Conclusion::Withdrawn, changes);
         }
         Ok(())
     }

@@ -84,7 +84,14 @@ impl Reporter<'_> {
     }
 
     async fn send(&self, id: String, status: &Status) -> Result<(), Problem> {
-        let mut changes = DocumentChanges::from([((Kind::DueStatus, id), None)]);
+        for inherited in self.inherited_by_steps(status).await? {
+            self.report(&inherited, DocumentChanges::new()).await?;
+        }
+        self.report(status, DocumentChanges::from([((Kind::DueStatus, id), None)])).await
+    }
+
+    /// Tells the forge of a status, and then saves `changes`.
+    async fn report(&self, status: &Status, mut changes: DocumentChanges) -> Result<(), Problem> {
         let status = &self.combine(status, &mut changes).await?;
         let (repository, commit) = (&self.repository.id, short(&status.commit));
         match self.upstream.report(status, &self.api.link(&status.page), &self.summaries(status).await).await {

@@ -11,7 +11,7 @@ use super::refs::short;
 use super::rules::event::{self, Conclusion, Decision, Facts};
 use super::watcher::Watcher;
 use crate::git::{Commit, GitError};
-use crate::repositories::{ForgeKind, State, Topic, Trigger, range};
+use crate::repositories::{ForgeKind, Topic, Trigger, range};
 use crate::store::documents::{Document, DocumentChanges, Kind};
 
 impl Watcher<'_> {
@@ -50,7 +50,7 @@ impl Watcher<'_> {
             Err(Problem::Git(GitError::Failed(reason) | GitError::TooLarge(reason))) => Conclusion::Dismissed(reason),
             concluded => concluded?,
         };
-        self.conclude(trigger, conclusion, &mut changes).await?;
+        self.conclude(trigger, conclusion, &mut changes);
         Ok(self.api.save(changes).await?)
     }
 
@@ -105,22 +105,9 @@ impl Watcher<'_> {
     }
 
     /// Adds the trigger in its next state to `changes`, with the statuses that follow.
-    pub(super) async fn conclude(
-        &mut self,
-        mut trigger: Trigger,
-        conclusion: Conclusion,
-        changes: &mut DocumentChanges,
-    ) -> Result<(), Problem> {
+    pub(super) fn conclude(&mut self, mut trigger: Trigger, conclusion: Conclusion, changes: &mut DocumentChanges) {
         let id = &self.repository.id;
-        let mut statuses = Vec::new();
-        for status in event::conclude(id, &mut trigger, conclusion) {
-            // After a change of the base, a required step must not stay green while its file waits or is refused.
-            if status.state != State::Skipped {
-                let steps = self.steps_reported(&trigger, &status.context).await?;
-                statuses.extend(steps.iter().map(|step| status.clone().for_step(step)));
-            }
-            statuses.push(status);
-        }
+        let statuses = event::conclude(id, &mut trigger, conclusion);
         let order = self.next_order(changes);
         for (n, status) in statuses.into_iter().enumerate().filter(|_| self.repository.forge != ForgeKind::Git) {
             changes.extend(status.queue_for_event(id, order, n, wall_ms()));
@@ -128,7 +115,6 @@ impl Watcher<'_> {
         // Nothing would take it off the list of approvals if its pull request has moved on already.
         trigger.refused &= self.tips.get(&trigger.reference).is_some_and(|tip| tip.object == trigger.commit);
         trigger.save(id, changes);
-        Ok(())
     }
 
     /// A number above all earlier ones of this repository. The stored counter keeps that true when the clock is set

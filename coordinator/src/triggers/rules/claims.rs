@@ -1,6 +1,8 @@
 //! A forge keeps one status for each commit and name, and the last one wins. But two branches or pull requests at one
 //! commit may run different steps. So the result of each is a *claim*, and the commit shows the worst of them.
 
+use std::cmp::Ordering;
+
 use serde::{Deserialize, Serialize};
 
 use crate::repositories::{State, Status};
@@ -18,6 +20,11 @@ pub(crate) struct Claims {
 }
 
 impl Claims {
+    /// The name of the status.
+    pub(crate) fn context(&self) -> Option<&str> {
+        self.claims.last().map(|claim| claim.context.as_str())
+    }
+
     pub(crate) fn references(&self) -> impl Iterator<Item = &str> {
         self.claims.iter().map(|claim| claim.origin.reference.as_str())
     }
@@ -29,6 +36,26 @@ impl Claims {
             matches!(claim.state, State::Passed | State::Failed) && claim.run.is_some() && !claim.origin.is_stranger
         };
         self.claims.retain(|claim| claim.origin.reference != reference || has_verdict(claim));
+    }
+
+    /// If these are the claims to a step of `file`, and the step's status is left from an earlier event of the same
+    /// ref, the status that replaces it. A forge cannot delete a status. So the step shows the state of its file until
+    /// the new run reports on the step, and for good if that run lacks it.
+    pub(crate) fn inherit(&self, file: &Status) -> Option<Status> {
+        let claim = self.claims.iter().find(|claim| claim.origin.reference == file.origin.reference)?;
+        let is_step_of_file = claim.context.strip_prefix(&file.context)?.starts_with(" / ");
+        let mut inherited = Status { context: claim.context.clone(), ..file.clone() };
+        if file.state == State::Passed {
+            inherited.state = State::Skipped;
+            "Not a step of the newest run, which has passed".clone_into(&mut inherited.description);
+        }
+        let is_outdated = match claim.origin.order.cmp(&file.origin.order) {
+            Ordering::Less => true,
+            // An inherited status names no step.
+            Ordering::Equal => claim.step.is_none() && (claim.state != inherited.state || claim.key != inherited.key),
+            Ordering::Greater => false,
+        };
+        (is_step_of_file && is_outdated).then_some(inherited)
     }
 
     /// Records a status, unless a later event of its ref has replaced its run. Returns what the commit is to show.
