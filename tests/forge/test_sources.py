@@ -213,6 +213,17 @@ def test_a_debug_session_of_a_hit_has_the_sources_of_its_run(project):
     assert "a2\na1\n" in project.user.ok("debug", "last", "build", "--", "cat", "a.c", "a.o")
 
 
+def test_a_debug_session_of_a_hit_without_children_has_no_old_sources(project):
+    project.build["cache"] = {"key": "build"}
+    project.children = []
+    project.run()
+    assert project.run() == ["build"]
+    assert "a1\n" in project.user.ok("debug", "last", "build", "--", "cat", "a.o")
+    project.write({"a.c": "a2\n"})
+    assert project.run() == ["build"]
+    assert "a2\n" in project.user.ok("debug", "last", "build", "--", "cat", "a.c")
+
+
 def large_tree(dice):
     """6 MB, so that its base is staged."""
     return {f"d{n // 10}/f{n}": dice.randbytes(5000).hex() for n in range(600)}

@@ -48,7 +48,7 @@ def alone(image):
     return {it: shell(f"{run} {shlex.quote(it)} >&2 && echo passed || echo failed", ROOT).strip() for it in PROGRAMS}
 
 
-@pytest.mark.parametrize("killed", [False, True], ids=["undisturbed", "killed"])
+@pytest.mark.parametrize("killed", ["nobody", "worker", "coordinator"])
 @pytest.mark.parametrize("cache", [False, True], ids=["uncached", "cached"])
 @pytest.mark.parametrize("hosts", [1, 2])
 @pytest.mark.parametrize("slots", [1, 4])
@@ -57,7 +57,7 @@ def test_a_row_ends_as_it_does_alone(user, image, alone, slots, hosts, cache, ki
     print(f"SEED={seed}")
     rows = [{"id": n, "program": program} for n, program in enumerate(PROGRAMS * 2 + [RENAME] * 4)]
     user.env["LONGSHORE_TOKEN"] = ADMIN
-    user.coordinator()
+    [coordinator] = user.coordinator().processes
 
     def start(host):
         return user.worker(ADMIN, "--slots", slots, "--docker", [ENGINE, OTHER_ENGINE][host], state=f"worker{host}")
@@ -68,14 +68,27 @@ def test_a_row_ends_as_it_does_alone(user, image, alone, slots, hosts, cache, ki
     for is_first in [True, False] if cache else [True]:
         random.Random(seed).shuffle(rows)
         user.ok("submit", user.file(prepare, step | user.rows(rows, key="id")))
-        if killed and is_first:
+        if killed != "nobody" and is_first:
             until("a row has its result", lambda: '"verdict"' in user.ok("results", "--format", "jsonl"))
-            workers[0].kill()
-            workers[0].wait()
-            start(0)
+            victim = workers[0] if killed == "worker" else coordinator
+            victim.kill()
+            victim.wait()
+            if killed == "worker":
+                start(0)
+            else:
+                user.coordinator(listen=user.url.removeprefix("http://"))
         user.ok("watch", "last")
         expected = [alone[row["program"]] for row in rows]
         assert user.column("verdict") == expected
         [summary] = user.json("results")
         assert summary["scores"]["pass_rate"]["rate"] == pytest.approx(expected.count("passed") / len(rows))
         assert summary["cached"] == (0 if is_first else len(rows))
+
+
+@pytest.mark.parametrize("cache", [False, True], ids=["uncached", "cached"])
+def test_the_second_step_of_a_row_ends_as_it_does_alone(user, image, alone, cache):
+    rows = user.rows([{"program": program} for program in PROGRAMS])
+    answer = rows | {"name": "answer", "image": image, "cache": cache, "run": PREPARE}
+    for _ in range(2):
+        user.run(answer, {"from": "answer", "workdir": "/w", "command": ["sh", "-ec", "${{ row.program }}"]})
+        assert user.column("verdict") == [alone[program] for program in PROGRAMS]

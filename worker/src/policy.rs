@@ -13,7 +13,7 @@
 //! |---|---|---|
 //! | has no child, or caches only its result | `Nothing` | no |
 //! | has one child, which fits the container, is in the same pool and has no `retry` | `Live` | only when needed |
-//! | has any other child (a placeholder too) or several, or has services or GPUs, or is exclusive or approved | `Snapshot` | at once |
+//! | has any other child (a placeholder or a row's step too) or several, or has services or GPUs, or is exclusive or approved | `Snapshot` | at once |
 //! | caches its files, or has `snapshot: always` | `Cached`, `Always` | at once |
 //!
 //! These hold if the step ended in order. A container in which something may still run, or whose attempt was abandoned,
@@ -117,8 +117,9 @@ pub(crate) fn fate(facts: &Facts<'_>) -> Fate {
     let serves_a_child = match facts.handover {
         Handover::Nothing | Handover::Always => false,
         Handover::Live => true,
-        // The child is likely to commit too, which writes the container's whole layer again.
-        Handover::Snapshot | Handover::Cached { .. } => !facts.chain.is_heavy(&facts.costs),
+        // The child is likely to commit too, which writes the container's whole layer again. A row's child starts from
+        // the snapshot.
+        Handover::Snapshot | Handover::Cached { .. } => !facts.is_row && !facts.chain.is_heavy(&facts.costs),
     };
     // Not with secrets: the command may have copied them into files that nobody asked to keep. A session on a row
     // starts from its parent's files.
@@ -177,7 +178,7 @@ pub(crate) fn limit(kind: Kind, config: &Config, needs_disk: bool, is_stopping: 
 }
 
 /// Whether a step may leave its container to a sibling, unless it is committed after all. A row does so through the child
-/// that continues in it.
+/// that continues in it, which only coordinators up to 0.3.0 ask for.
 pub(crate) fn leaves_container_to_sibling(job: &Job) -> bool {
     let features = &job.spec.features;
     let is_passed_on = job.handover == Handover::Live && features.row.is_some() && !job.hands_over_failed;

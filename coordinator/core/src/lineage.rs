@@ -17,6 +17,9 @@ pub fn lineage(id: RunId, step: ExecutionId, entries: &[(Millis, Entry)]) -> Res
     let mut ancestors: Vec<usize> = std::iter::successors(run.parent(index), |step| run.parent(*step)).collect();
     ancestors.reverse();
     let mut step = past_step(run, index)?;
+    if run.has_uncompared_sources(index) {
+        step.snapshot = None;
+    }
     // P36: a hit with other sources is opened like a child of itself, which gets the update and nothing else.
     if let Some(survey) = run.survey_of_outdated_files(index) {
         ancestors.push(index);
@@ -47,7 +50,8 @@ pub fn kept_files(
 ) -> Result<(String, Option<KeptFiles>), String> {
     let state = replayed(entries)?;
     let (run, index) = find(&state, id, step)?;
-    let is_usable = !run.has_ephemeral_files(index) && run.survey_of_outdated_files(index).is_none();
+    let has_other_sources = run.has_uncompared_sources(index) || run.survey_of_outdated_files(index).is_some();
+    let is_usable = !run.has_ephemeral_files(index) && !has_other_sources;
     let files = run.available_files(index).filter(|_| is_usable).and_then(|files| {
         let made_by = AttemptId { run: id, execution: files.execution, attempt: files.attempt };
         let (snapshot, engine) = (files.snapshot.clone()?, files.engine.clone());

@@ -28,7 +28,7 @@ pub struct Row {
     /// The row: a JSON object on one line, at most [`ROW_BYTES_MAX`].
     pub json: String,
     /// Whether it must not continue in its parent's own container, because other rows could not either. A snapshot's
-    /// files have other inodes and times, and its directories cannot be renamed.
+    /// files have other inodes and times, and its directories cannot be renamed. Coordinators set it since 0.4.0.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub from_snapshot: bool,
 }

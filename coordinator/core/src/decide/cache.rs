@@ -69,7 +69,9 @@ impl Core {
         if needs_failed_files || (has_failed && run.retries_failure(index)) {
             return false;
         }
-        let has_files = if planned.snapshot == SnapshotRule::Always || (has_children && planned.runs_once()) {
+        // A row keeps its result without its snapshot: an eviction would otherwise repeat only the passes.
+        let keeps_snapshot = planned.snapshot == SnapshotRule::Always && !is_of_row(index);
+        let has_files = if keeps_snapshot || (has_children && planned.runs_once()) {
             self.has_snapshot(record) // nothing would rebuild it
         } else {
             !has_children || record.shared.result.snapshot.is_some()
@@ -128,7 +130,7 @@ impl Core {
     }
 
     /// Whether an attempt of a row has failed by its own fault, and its `retry` rule gives it no other.
-    fn is_final_failure_of_row(&self, key: AttemptKey) -> bool {
+    pub(super) fn is_final_failure_of_row(&self, key: AttemptKey) -> bool {
         let attempt = self.state.attempt(key);
         is_of_row(key.step)
             && self.state.step(key.run, key.step).rebuild_of.is_none()

@@ -335,7 +335,9 @@ impl Core {
         self.stop_waiting(key.run, key.step);
         self.stop_following(key);
         let attempt = self.state.attempt(key);
-        if !attempt.result().is_some_and(|result| result.outcome.is_passed()) {
+        let makes_record =
+            attempt.result().is_some_and(|result| result.outcome.is_passed() || self.is_final_failure_of_row(key));
+        if !makes_record {
             self.equal.close(key);
         }
         if let (Some(accepted), Some(demand)) = (attempt.accepted_at, self.demand_key(key.run, key.step)) {

@@ -133,20 +133,12 @@ fn only_child_can_continue(run: &Run, parent: usize) -> bool {
     let mut children = run.children_of(parent).filter(|child| run.steps[*child].stage != Stage::Settled);
     let Some(child) = children.next() else { return false };
     let (from, to) = (run.planned(parent), run.planned(child));
-    // A row with a network may be unscored, and a rebuild of its parent would be another answer.
-    let may_repeat = to.retry.max > 0 || (is_of_row(child) && to.spec.has_network());
-    let once = !may_repeat || run.steps[child].rebuild_of.is_some();
+    let once = to.retry.max == 0 || run.steps[child].rebuild_of.is_some();
     let misfit = MadeWith::of(&run.tenant, &from.spec).misfit(&run.tenant, &to.spec);
     let fits = from.spec.features.shares_containers() && misfit.is_none();
-    let is_several = to.is_placeholder() || run.rows.head_of(child).is_some();
-    once && fits && !is_several && from.spec.pool == to.spec.pool
-}
-
-/// Whether a row's step leaves its parent's container alone. It takes that only where the same step of every row does.
-fn starts_from_snapshot(run: &Run, index: usize) -> bool {
-    run.parent(index).is_some_and(|parent| {
-        !is_of_row(parent) || run.graph.children[run.node(parent)] > 1 || handover_of(run, parent) != Handover::Live
-    })
+    // A row's step would get a snapshot after a cache hit or an eviction, and must not end differently for that.
+    let needs_snapshot = to.is_placeholder() || run.rows.head_of(child).is_some() || is_of_row(child);
+    once && fits && !needs_snapshot && from.spec.pool == to.spec.pool
 }
 
 /// The step with its packed sources, and what it took from other steps. The error is for people.
@@ -163,10 +155,7 @@ pub(crate) fn spec_of(run: &Run, index: usize) -> Result<StepSpec, String> {
         spec.env.extend(env);
         spec.features.inputs = evaluated.inputs.to_vec();
     }
-    spec.features.row = run
-        .rows
-        .row_of(index)
-        .map(|open| Box::new(Row { from_snapshot: starts_from_snapshot(run, index), ..open.row.clone() }));
+    spec.features.row = run.rows.row_of(index).map(|open| Box::new(Row { from_snapshot: true, ..open.row.clone() }));
     spec.features.builds_mut().for_each(|build| build.no_cache = run.pipeline.no_cache);
     let of_parent =
         run.parent(index).into_iter().flat_map(|parent| run.planned(parent).spec.features.shape.mount_points());

@@ -23,13 +23,13 @@ impl Core {
     ) -> bool {
         let Some(leader) = self.equal.running(key) else { return false };
         // P36: whether the leader's snapshot can be updated is known only at its end, and its failure may be due to its sources.
-        let sources = &self.state.runs[&id].planned(index).seen_sources;
-        if sources.is_some() && *sources != self.state.runs[&leader.run].planned(leader.step).seen_sources {
+        let sources = self.state.runs[&id].required_sources(index);
+        if sources.is_some() && sources != self.state.runs[&leader.run].required_sources(leader.step) {
             return false;
         }
         let attempt = self.state.attempt(leader);
         let origin = self.state.runs[&leader.run].origin(leader.run, leader.step, attempt);
-        // One that has passed leads until its log is whole and its record is made.
+        // An attempt with a result for the cache leads until its log is whole and its record is made.
         let shared = self.shared_result(leader);
         let goes_on = attempt.end.is_none() && self.attempt_cancelled_by(leader).is_none();
         let run = &self.state.runs[&id];

@@ -60,11 +60,7 @@ impl Core {
             if asked.len() > before {
                 continue;
             }
-            let has_failed_rows = run
-                .rows
-                .sets
-                .iter()
-                .any(|(head, set)| (named.is_empty() || meant.contains(head)) && set.count(&[Verdict::Failed]) > 0);
+            let has_failed_rows = heads_with_failed_rows(run).any(|head| named.is_empty() || meant.contains(&head));
             return match (chosen.is_empty(), run.users_steps().any(|step| is_wanted(run, step, &[]))) {
                 (false, _) => Ok(chosen.into_iter().map(|step| run.steps[step].execution).collect()),
                 (true, _) if has_failed_rows && !only.contains(&NotPassed::Failed) => Err(NotRetried::RowsAreScored),
@@ -84,7 +80,7 @@ impl Core {
     ) {
         if let Ok(steps) = self.retryable(run, only, named) {
             // In the journal, an empty list covers failed rows too.
-            let has_failed_rows = self.state.runs[&run].rows.sets.values().any(|set| set.count(&[Verdict::Failed]) > 0);
+            let has_failed_rows = heads_with_failed_rows(&self.state.runs[&run]).next().is_some();
             let only = if has_failed_rows { for_rows(only) } else { only };
             self.append(Entry::RetryAsked { run, only: only.to_vec(), steps }, now, out);
         }
@@ -151,6 +147,10 @@ fn allowed_failures_below(run: &Run, chosen: &[usize]) -> Vec<usize> {
 
 fn outcome_unless_passed(run: &Run, step: usize) -> Option<&Outcome> {
     run.steps[step].outcome.as_ref().filter(|outcome| !outcome.is_passed() && !run.is_excused(step))
+}
+
+fn heads_with_failed_rows(run: &Run) -> impl Iterator<Item = usize> {
+    run.rows.sets.iter().filter(|(_, set)| set.count(&[Verdict::Failed]) > 0).map(|(head, _)| *head)
 }
 
 /// Which rows a request covers. A failure is a row's result, so it must be asked for.

@@ -33,8 +33,8 @@ impl Core {
         out: &mut Decision,
     ) -> bool {
         let run = &self.state.runs[&id];
-        let own = &run.planned(index).seen_sources;
-        if own.is_none() || *own == record.shared.sources {
+        let own = run.required_sources(index);
+        if own.is_none() || own == record.shared.sources.as_ref() {
             return true;
         }
         let check = match (self.survey_to_compare(run, index, record), self.sources_checks.get(&(id, index))) {

@@ -18,7 +18,7 @@ pub(crate) struct EqualSteps {
     missed: BTreeMap<CacheKey, Steps>,
     /// INVARIANT: the exact reverse of `looking` and `missed`.
     waiting: BTreeMap<(RunId, usize), CacheKey>,
-    /// The newest attempt of each key, from its dispatch until it has failed or its record is made.
+    /// The newest attempt of each key, from its dispatch until its record is made, or it has ended without one.
     running: BTreeMap<CacheKey, AttemptKey>,
     /// The key of each attempt, for the same time.
     keys: BTreeMap<AttemptKey, CacheKey>,

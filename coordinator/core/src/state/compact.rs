@@ -59,8 +59,8 @@ pub(crate) struct Common {
     /// With an empty command text: see [`CompactStep::whole_spec`].
     pub(crate) spec: StepSpec,
     pub(crate) sources: Vec<SourceDir>,
-    /// The hash of its ancestors' sources and its own. Set only if a snapshot with its cache key may have other sources, and
-    /// somebody uses its files (P36).
+    /// The hash of its ancestors' sources and its own. Set only if a snapshot with its cache key may have other
+    /// sources (P36).
     pub(crate) seen_sources: Option<BlobHash>,
     pub(crate) retry: Retry,
     pub(crate) has_cache_key: bool,

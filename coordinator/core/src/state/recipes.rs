@@ -1,6 +1,6 @@
 //! The recipes of a run's cached steps: their keys, without the image.
 
-use longshore_pipeline::{Pipeline, PlannedStep, SnapshotRule, SourceDir};
+use longshore_pipeline::{Pipeline, PlannedStep, SourceDir};
 use longshore_protocol::BlobHash;
 use longshore_protocol::cache::{Recipe, RecipeHash};
 
@@ -44,10 +44,9 @@ pub(super) fn of_steps(tenant: &str, pipeline: &Pipeline, graph: &Graph) -> Vec<
         let parent = graph.parent[index].and_then(|parent| all[parent].as_ref());
         let has_children = graph.children[index] > 0;
         let own = wanted[index].then(|| inherit(tenant, step, parent, has_children));
-        let files_are_used = has_children || step.snapshot == SnapshotRule::Always;
         let identity = own.as_ref().filter(|_| step.is_cached()).map(|own| CacheIdentity {
             recipe: Some(Box::new(own.recipe.clone())),
-            seen_sources: (own.omits_sources && files_are_used).then(|| own.sources.clone()),
+            seen_sources: own.omits_sources.then(|| own.sources.clone()),
         });
         identities.push(identity.unwrap_or_default());
         all.push(own);

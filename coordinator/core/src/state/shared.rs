@@ -59,7 +59,9 @@ impl Run {
             let planned = self.planned(step);
             let spec = &planned.spec;
             let limits = (spec.timeout_ms, spec.resources, spec.features.disk_bytes, &planned.retry);
-            recipe = recipe.with(&row.hash).with(&hash_of(&limits));
+            // A new child or new sources can make the files of a pass useless, and must not repeat only the passes.
+            let files = (self.caches_files(step), self.required_sources(step));
+            recipe = recipe.with(&row.hash).with(&hash_of(&(limits, files)));
         }
         if self.other_images(step).next().is_some() {
             recipe = recipe.with(&hash_of(&self.other_contents(step)?));
@@ -83,7 +85,7 @@ impl Run {
         let any_age = planned.cache_ttl_ms.is_none() && !self.pipeline.no_cache;
         // A worker that finds files has no outputs and values to report.
         (any_age && !self.pipeline.is_extended && self.resolved_image(step).is_none()).then(|| {
-            match &planned.seen_sources {
+            match self.required_sources(step) {
                 // P36: without a record nothing says which sources a snapshot has, so its name must.
                 Some(sources) => SnapshotId::cached(&recipe.with(sources)),
                 None => SnapshotId::cached(recipe),

@@ -1,6 +1,6 @@
 //! Which cached snapshots of a run were made with other sources, and what jobs must say about that (P36).
 
-use longshore_pipeline::SourceDir;
+use longshore_pipeline::{SnapshotRule, SourceDir};
 use longshore_protocol::capabilities::{Capabilities, Capability};
 use longshore_protocol::features::{EarlierUpdate, TrackedSources};
 use longshore_protocol::job::Source;
@@ -14,7 +14,7 @@ impl Run {
     pub(crate) fn tracked_sources(&self, step: usize) -> Option<Box<TrackedSources>> {
         let update = self.pending_update(step).cloned();
         let overwritten: Vec<_> = self.overwritten_updates(step).collect();
-        let survey = self.planned(step).seen_sources.is_some() && self.can_compare_sources(step);
+        let survey = self.required_sources(step).is_some() && self.can_compare_sources(step);
         let completes_parent = self.completes_parent(step);
         if update.is_none() && !completes_parent && overwritten.is_empty() && !survey {
             return None;
@@ -51,9 +51,27 @@ impl Run {
         self.sources_newest_first(step).all(|source| source.manifest.is_some())
     }
 
+    /// The hash of the sources that a step's cached snapshot must have or be updated to. `None` if the cache key
+    /// determines them, or if the run does not use the step's files.
+    pub(crate) fn required_sources(&self, step: usize) -> Option<&BlobHash> {
+        let planned = self.planned(step);
+        let files_are_used = self.graph.children[self.node(step)] > 0 || planned.snapshot == SnapshotRule::Always;
+        planned.seen_sources.as_ref().filter(|_| files_are_used)
+    }
+
+    /// Whether a step is a hit whose snapshot may have other sources, which nobody has compared because the run does
+    /// not use its files. Such a snapshot must not be shown as the step's.
+    pub(crate) fn has_uncompared_sources(&self, step: usize) -> bool {
+        let Some(own) = &self.planned(step).seen_sources else { return false };
+        let Some(last) = self.steps[step].attempts.last() else { return false };
+        let is_hit = last.result().is_some_and(|result| result.cached);
+        let of_hit = last.follows.as_ref().and_then(|follows| follows.sources.as_ref());
+        is_hit && of_hit != Some(own) && self.required_sources(step).is_none()
+    }
+
     /// The hash of the sources with which a step's result was made, if its cache key does not determine them.
     pub(super) fn sources_of_result(&self, step: usize) -> Option<&BlobHash> {
-        let own = self.planned(step).seen_sources.as_ref()?;
+        let own = self.required_sources(step)?;
         self.steps[step].attempts.last()?.follows.as_ref().map_or(Some(own), |follows| follows.sources.as_ref())
     }
 
@@ -82,7 +100,7 @@ impl Run {
 
     /// The survey in a step's result, if that result is a hit with other sources.
     fn outdated_survey(&self, step: usize) -> Option<&Blob> {
-        if self.sources_of_result(step)? == self.planned(step).seen_sources.as_ref()? {
+        if self.sources_of_result(step)? == self.required_sources(step)? {
             return None;
         }
         self.steps[step].attempts.last()?.result()?.outputs.as_ref()?.survey.as_ref()

@@ -309,7 +309,8 @@ impl<'a> Timeline<'a> {
             NotPassed::NotRun => "missing",
         };
         let which = match only {
-            [] => "it".to_owned(),
+            // The second is how a plain retry is journalled in a run with failed rows.
+            [] | [NotPassed::Infra, NotPassed::NotRun] => "it".to_owned(),
             only => format!("the {} steps and those that need them", list(only.iter().map(word))),
         };
         self.add(at, About::Asked, format!("the user retried {which}; earlier retries no longer count"));

@@ -170,14 +170,23 @@ fn a_row_expires_only_if_no_row_gets_a_worker() {
 }
 
 #[test]
-fn the_files_of_a_row_are_committed_for_a_child_that_may_be_unscored() {
-    for (network, handover) in [("none", Handover::Live), ("bridge", Handover::Snapshot)] {
-        let mut batch = Batch::new();
-        batch.submit(&format!(
-            "- {{name: s, for_each: {{range: 1}}, network: {network}}}\n- {{name: t, from: s, network: {network}}}"
-        ));
-        assert_eq!(batch.jobs[0].handover, handover);
-    }
+fn the_child_of_a_row_always_starts_from_a_snapshot() {
+    let mut batch = Batch::new();
+    let run = batch.submit("- {name: s, for_each: {range: 1}, network: none}\n- {name: t, from: s, network: none}");
+    batch.finish(run, |_| Outcome::Passed);
+    assert_eq!(batch.ran[0].handover, Handover::Snapshot);
+    assert!(batch.ran[1].spec.features.row.as_ref().unwrap().from_snapshot);
+}
+
+#[test]
+fn p25_a_new_child_repeats_the_cached_failures_with_the_passes() {
+    let answer = "- {name: s, cache: true, for_each: {range: 2}}";
+    let mut batch = Batch::new();
+    let run = batch.submit(answer);
+    batch.finish(run, ending([("s#1", FAILED)]));
+    let run = batch.submit(&format!("{answer}\n- {{name: t, from: s}}"));
+    batch.finish(run, |_| Outcome::Passed);
+    assert_eq!(batch.verdicts(run, "s"), "pp");
 }
 
 #[test]
