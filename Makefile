@@ -46,8 +46,8 @@ test-forge: ## repositories, with a real Gitea and by GitHub's published API; RO
 test-scores: ## the scores of evaluations, and rows compared with plain Docker; ROWS=short as in CI
 	@scripts/test-scores.sh $(ROWS)
 
-test-hosts: ## power cuts, full disks, busy registries and other trouble of hosts
-	@scripts/test-hosts.sh
+test-hosts: ## power cuts, full disks, busy registries and other trouble of hosts; ROWS=short as in CI
+	@scripts/test-hosts.sh $(ROWS)
 
 fuzz: ## ten minutes of libFuzzer for each of our parsers; FOR=60 TARGETS=proxy,rows runs less
 	@scripts/fuzz.sh $(or $(FOR),600) $(TARGETS)

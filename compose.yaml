@@ -34,6 +34,7 @@ x-worker: &worker
     LONGSHORE_MAX_LIMITS:
     LONGSHORE_NETWORK_ALLOW:
     LONGSHORE_NETWORK_DENY:
+    LONGSHORE_PULL:
   # The drain, and 25 s to hand back steps and remove containers.
   stop_grace_period: 85s
   restart: unless-stopped

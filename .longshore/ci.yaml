@@ -28,6 +28,7 @@ steps:
       suite:
         test: {make: test}
         web-short: {make: test-web ROWS=short}
+        hosts-short: {make: test-hosts ROWS=short}
         fleet-short: {make: test-fleet ROWS=short}
         scores-short: {make: test-scores ROWS=short}
         forge-short: {make: test-forge ROWS=short}

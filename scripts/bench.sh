@@ -15,8 +15,9 @@ set -euo pipefail
 . "$(dirname "$0")/lib/session.sh"
 cd "$root"
 
-# Those that are measured, and one that SWE-ReX needs and does not name. pip chooses the versions of all others.
-packages='celery==5.7.0 docker==7.2.0 sqlalchemy==2.1.9 e2b==2.68.0 swe-rex==1.4.0 aiohttp'
+# Those that are measured, one that SWE-ReX needs and does not name, and one that writes Parquet.
+# pip chooses the versions of all others.
+packages='celery==5.7.0 docker==7.2.0 sqlalchemy==2.1.9 e2b==2.68.0 swe-rex==1.4.0 aiohttp pyarrow==27.0.0'
 
 bench=$target/bench
 services=$bench/services

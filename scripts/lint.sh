@@ -82,7 +82,7 @@ cargo fmt --all --check
 cargo clippy --workspace --all-targets --locked -- -D warnings
 # The one crate that is another without the simulator's feature.
 cargo clippy --package longshore-protocol --all-targets --locked -- -D warnings
-shellcheck -x -a scripts/*.sh .ci/run ./*/tests/*/make.sh tests/web/*/record.sh
+shellcheck -x -a scripts/*.sh .ci/run ./*/tests/*/make.sh tests/web/*/record.sh coordinator/src/sandboxes/scripts/*.sh
 biome ci --error-on-warnings
 ruff check --quiet
 ruff format --check --quiet

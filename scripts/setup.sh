@@ -20,7 +20,9 @@
 #   setup.sh forge   what demo needs, postgres, Chromium, Gitea, what GitHub has published, and the Python packages of
 #                    tests/forge. Needs gitea in the PATH, or micromamba
 #   setup.sh scores  what demo needs, git, and the Python packages of tests/scores
-#   setup.sh hosts   what demo needs, git, openssl, mke2fs, an image registry, and the Python packages of tests/hosts
+#   setup.sh data-libraries
+#                    pandas, pyarrow, datasets and human-eval, for the long form of tests/scores
+#   setup.sh hosts   what demo needs, git, openssl, mke2fs, faketime, node, an image registry, and the Python packages of tests/hosts
 #   setup.sh fuzz    a C++ compiler for libFuzzer
 #   setup.sh charts, setup.sh dashboards
 #                    what demo needs, postgres, prometheus, the Python packages of that suite, and helm and moto for charts
@@ -86,6 +88,7 @@ END
     if [[ $1 =~ ^(charts|dashboards|compose)$ ]]; then echo 'have prometheus     | prometheus'; fi
     if [ "$1" = forge ]; then echo 'have git-lfs        | git-lfs'; fi
     if [[ $1 =~ ^(forge|compose)$ ]]; then echo 'have ssh            | openssh-client'; fi
+    if [ "$1" = hosts ]; then printf '%s\n' 'have faketime | faketime' 'have node | nodejs'; fi
     if [ "$1" = packages ]; then echo 'have systemd-analyze| systemd'; fi
     if [ "$1" = web ]; then printf '%s\n' 'have mvn | maven' 'have javac | default-jdk-headless'; fi
     if [ "$1" = kernel ]; then printf '%s\n' 'have qemu-system-x86_64 | qemu-system-x86' 'have mke2fs | e2fsprogs'; fi
@@ -446,6 +449,7 @@ case ${1:-} in
         install_packages $(echo 'have g++ | g++' | missing_packages)
         ;;
     human-eval) install_human_eval all ;;
+    data-libraries) install_python_packages scores libraries ;;
     package) install_cargo_deb ;;
     lint)
         # shellcheck disable=SC2046

@@ -17,6 +17,7 @@ short() {
 - lint             lint
 - test             test
 1 web-short        test-web ROWS=short
+1 hosts-short      test-hosts ROWS=short
 2 fleet-short      test-fleet ROWS=short
 2 scores-short     test-scores ROWS=short
 3 forge-short      test-forge ROWS=short
@@ -107,7 +108,7 @@ interrupt() {
 # Mostly downloads, which need not wait for their suites. If one fails, its suite tries again and says so.
 install_ahead() {
     local profile
-    for profile in test charts sandboxes web forge fleet scores; do scripts/setup.sh "$profile"; done
+    for profile in test charts sandboxes web forge fleet scores hosts; do scripts/setup.sh "$profile"; done
 }
 
 # Once more at the end, which is all that some CI systems keep of a long log.

@@ -139,6 +139,8 @@ pools:
     networkDeny: []
     # Runs steps under this runtime of the Engine, such as `runsc`: see `docs/guides/untrusted.md`. Empty: the Engine's own.
     runtime: ""
+    # When to pull the images of steps that set no `pull`: `missing`, `always`, or an age such as `12h`. Empty: `missing`.
+    pull: ""
     # The pool's nodes. Each needs a Docker Engine.
     nodeSelector: {}
     # The taints that its workers tolerate.
@@ -156,6 +158,11 @@ pools:
 worker:
   # The port of a worker's metrics and probes.
   metricsPort: 9464
+  caCert:
+    # A Secret with CA certificates in PEM that all steps and sandboxes trust. A worker reads it when it starts.
+    existingSecret: ""
+    # The key of the certificates in that Secret.
+    existingSecretKey: ca.crt
   docker:
     # The Engine's socket on the node, not a link to it. Workers mount its directory, because a restarted Engine makes
     # a new socket. Write access to it means root on the node, so use dedicated nodes.

@@ -13,6 +13,7 @@ use crate::blobs::Bucket;
 use crate::error::CoordinatorError;
 use crate::history::History;
 use crate::repositories::RepositoryConfig;
+use crate::reserve::Reserve;
 use crate::retention::{Retention, SharedCleanup};
 use crate::sandboxes::SandboxConfig;
 use crate::secrets::SecretSource;
@@ -42,6 +43,8 @@ pub struct Config {
     pub bucket: Option<Bucket>,
     /// What is deleted, and when. `None`: nothing.
     pub retention: Option<Retention>,
+    /// Disk space that is set aside for the cleanup of a full disk. It needs a `retention`.
+    pub reserve: Option<Reserve>,
     /// The runs of the machine, if this store is one of theirs. Then they share blobs, cache records and pins, and the
     /// API shows them all.
     pub history: Option<History>,
@@ -89,6 +92,7 @@ impl Config {
             blob_dir,
             bucket: None,
             retention: None,
+            reserve: None,
             history: None,
             shared_cleanup: None,
             blob_bytes_max: BLOB_BYTES_MAX,

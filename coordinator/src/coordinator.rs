@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::middleware::from_fn;
+use axum::middleware::{from_fn, from_fn_with_state};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use longshore_protocol::Epoch;
@@ -29,6 +29,7 @@ use crate::driver::feed::Feed;
 use crate::driver::request::{REQUESTS_MAX, Request};
 use crate::driver::{self, Shared, TermError};
 use crate::error::CoordinatorError;
+use crate::full_disk::{FullDisk, refuse_while_paused};
 use crate::logs::chunks::ChunkFiles;
 use crate::retention::{Collector, OwnRuns};
 use crate::sandboxes::Sandboxes;
@@ -51,6 +52,7 @@ pub struct Coordinator {
     driver: Shared,
     api: ApiState,
     collector: Option<Arc<Collector>>,
+    disk: Arc<FullDisk>,
     sandboxes: Option<Arc<Sandboxes>>,
     upstream: Option<Arc<dyn Upstream>>,
     commands: mpsc::Receiver<Request>,
@@ -72,6 +74,7 @@ impl Coordinator {
 
     async fn bind_and_open(mut config: Config, broker: Arc<dyn Broker>) -> Result<Self, CoordinatorError> {
         let listener = bind(&config).await?;
+        let disk = FullDisk::before_start(config.reserve.take()).await;
         let blobs = Blobs::open(&config.blob_dir, config.bucket.clone(), config.blob_bytes_max).await?;
         let (id, store) = config.state.open(&config.blob_dir, config.bucket.as_ref()).await?;
         if let (Some(id), Some(retention), None) = (id, &mut config.retention, &config.history)
@@ -108,6 +111,7 @@ impl Coordinator {
             lease,
             deliver_webhooks,
             strict_workers,
+            paused: disk.paused(),
             workers,
         };
         let collector = config.retention.map(|retention| {
@@ -136,7 +140,20 @@ impl Coordinator {
             .with_metrics(config.metrics);
         let holder = config.advertise.unwrap_or_else(|| format!("process {}", std::process::id()));
         let sandboxes = config.sandboxes.map(|settings| Arc::new(Sandboxes::new(settings, api.clone())));
-        Ok(Self { driver, api, collector, sandboxes, upstream, commands, leading, listener, tls, holder, closing })
+        Ok(Self {
+            driver,
+            api,
+            collector,
+            disk,
+            sandboxes,
+            upstream,
+            commands,
+            leading,
+            listener,
+            tls,
+            holder,
+            closing,
+        })
     }
 
     /// The HTTP API and the page, which can also be called in process. Requests that change something wait until this
@@ -144,6 +161,7 @@ impl Coordinator {
     pub fn router(&self) -> Router {
         let state = Arc::new(self.api.clone());
         let own = api::router(Arc::clone(&state)).merge(page::router(state));
+        let own = own.layer(from_fn_with_state(Arc::clone(&self.disk), refuse_while_paused));
         match &self.sandboxes {
             Some(sandboxes) => e2b::before(own, Arc::clone(sandboxes)),
             None => own,
@@ -175,7 +193,11 @@ impl Coordinator {
             .map(|listener| process::spawn(serve(listener, self.tls.take(), router, self.closing.clone())));
         let upkeep = process::spawn(drain_metrics(self.api.metrics(), self.closing.clone()));
         let cleanup = self.collector.take().map(|collector| {
-            process::spawn(self.closing.clone().run_until_cancelled_owned(async move { collector.run().await }))
+            let watching = Arc::clone(&self.disk).watch(Arc::clone(&collector), self.leading()).boxed();
+            let both = async move {
+                futures_util::future::join(collector.run(), watching).await;
+            };
+            process::spawn(self.closing.clone().run_until_cancelled_owned(both))
         });
         let sandboxes =
             self.sandboxes.take().map(|it| process::spawn(self.closing.clone().run_until_cancelled_owned(it.run())));
@@ -200,6 +222,9 @@ impl Coordinator {
             let taken = self.driver.store.take_epoch(&self.holder).await;
             // Only the first failure is an error in the log: on a full disk, repeating it would make things worse.
             let failed_before = std::mem::replace(&mut failing, taken.is_err());
+            if failing {
+                self.disk.after_store_failed().await;
+            }
             match taken {
                 Ok(Some(epoch)) => self.lead(epoch, shutdown).await?,
                 Ok(None) => tracing::debug!("standby: another coordinator leads"),
@@ -214,14 +239,14 @@ impl Coordinator {
     /// Leads for one term. `Ok` also if the epoch was lost: then this coordinator is a standby again.
     async fn lead(&mut self, epoch: Epoch, shutdown: &CancellationToken) -> Result<(), CoordinatorError> {
         tracing::info!(%epoch, "leading");
-        metrics::gauge!("longshore_leader").set(1.0);
         self.leading.send_replace(true);
+        self.disk.set_leader_gauge(true);
         let led = driver::lead(self.driver.clone(), epoch, &mut self.commands, shutdown).await;
         self.leading.send_replace(false);
         self.driver.feed.hide_all();
         // Their senders got an error when `leading` became false, so a later term must not execute them.
         while self.commands.try_recv().is_ok() {}
-        metrics::gauge!("longshore_leader").set(0.0);
+        self.disk.set_leader_gauge(false);
         match led {
             Ok(()) => {
                 if let Err(error) = self.driver.store.release_epoch(epoch).await {
@@ -232,6 +257,7 @@ impl Coordinator {
             Err(TermError::Store(error)) => {
                 // Memory may be ahead of the store, so the next term starts from what the store has.
                 tracing::error!(%error, %epoch, "no longer leading");
+                self.disk.after_store_failed().await;
                 shutdown.run_until_cancelled(tokio::time::sleep(RENEW)).await;
                 Ok(())
             }

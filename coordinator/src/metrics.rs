@@ -77,7 +77,7 @@ pub const METRICS: &[MetricDoc] = &[
     counter(
         "longshore_retries_total",
         "Retries, by cause.",
-        &[("cause", &["infra", "gone", "user", "lineage", "handed_back", "go_void"])],
+        &[("cause", &["infra", "gone", "user", "lineage", "handed_back", "go_void", "rate_limited"])],
     ),
     counter(
         "longshore_lefts_lost_total",
@@ -115,7 +115,7 @@ pub const METRICS: &[MetricDoc] = &[
     histogram("longshore_store_commit_seconds", "Time of one transaction, including its fsync.", &[]),
     histogram("longshore_store_batch_inputs", "Inputs processed in one transaction.", &[]),
     gauge("longshore_outbox_rows", "Messages that the broker has not confirmed yet (P3).", &[]),
-    gauge("longshore_leader", "1 while this process leads, 0 while it is a standby (P21).", &[]),
+    gauge("longshore_leader", "1 while this process leads, 0 while it is a standby (P21) or its disk is full.", &[]),
     gauge("longshore_broker_connected", "1 while the broker is connected.", &[]),
 ];
 
@@ -163,6 +163,7 @@ pub(crate) fn entry_saved(entry: &Entry) {
                 RetryCause::Lineage => "lineage",
                 RetryCause::HandedBack => "handed_back",
                 RetryCause::GoVoid => "go_void",
+                RetryCause::RateLimited => "rate_limited",
             };
             metrics::counter!("longshore_retries_total", "cause" => cause).increment(1);
         }
@@ -200,6 +201,7 @@ pub(crate) fn entry_saved(entry: &Entry) {
         | Entry::SnapshotDropped { .. }
         | Entry::Transferred { .. }
         | Entry::ImageResolved { .. }
+        | Entry::ClockJumped { .. }
         | Entry::Followed { .. }
         | Entry::Detached { .. }
         | Entry::RowsPrepared { .. }

@@ -95,6 +95,7 @@ fn lasting_executions(entries: &[Entry]) -> BTreeSet<ExecutionId> {
             | Entry::FilesLost { .. }
             | Entry::Transferred { .. }
             | Entry::ImageResolved { .. }
+            | Entry::ClockJumped { .. }
             | Entry::Reused { .. }
             | Entry::Followed { .. }
             | Entry::Detached { .. }

@@ -39,6 +39,9 @@ use crate::cli::{Cli, Output};
 use crate::failure::Failure;
 
 fn main() -> ExitCode {
+    if let Some(exit_code) = longshore_coordinator::rows::decode_parquet_if_asked() {
+        return exit_code;
+    }
     if let Some(commit) = option_env!("BUILT_FROM_COMMIT") {
         version::set_commit(commit);
     }

@@ -88,6 +88,7 @@ impl<'a> Recipe<'a> {
 fn deciding(features: &Features) -> Features {
     let mut features = Features { build: None, ..features.clone() }; // the build counts as the image
     features.fresh = false;
+    features.pull = None; // the key has the image's content
     features.disk_bytes = None;
     features.shape.shm_bytes = None;
     features.shape.ulimits.clear();

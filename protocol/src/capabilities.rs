@@ -39,6 +39,8 @@ pub enum Capability {
     RenamedSecrets,
     /// It applies the deltas of sources, and updates the sources in a cached snapshot. Since 0.4.0.
     SourceUpdates,
+    /// It follows a pull policy. Since 0.4.0.
+    Pull,
     /// A name from a later version. No worker of this one has it.
     #[serde(other)]
     Unknown,
@@ -59,6 +61,7 @@ impl Capability {
             Self::Reports => "`reports`",
             Self::RenamedSecrets => "a secret with `env`",
             Self::SourceUpdates => "sources that are sent as changes to earlier ones",
+            Self::Pull => "`pull`",
             Self::Unknown => "something of a later version",
         }
     }
@@ -183,7 +186,7 @@ mod tests {
         let own = Capabilities::of_this_version();
         assert_eq!(
             serde_json::to_string(&own).unwrap(),
-            r#"["transfers","features","chained_builds","rows","fresh","gpus","guards","sandboxes","reports","renamed_secrets","source_updates"]"#
+            r#"["transfers","features","chained_builds","rows","fresh","gpus","guards","sandboxes","reports","renamed_secrets","source_updates","pull"]"#
         );
         assert!(own.covers(read(r#"["chained_builds"]"#)));
         assert!(!own.covers(read(r#"["chained_builds", "teleport"]"#)));

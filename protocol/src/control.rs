@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{AttemptId, Epoch, ExecutionId, Incarnation, RunId, WorkerId};
 use crate::outcome::CancelledBy;
 use crate::output::Offsets;
+use crate::pull::ImageRules;
 use crate::secret::SecretsAnswer;
 use crate::snapshot::SnapshotId;
 use crate::transfer::{Fetch, Push};
@@ -118,8 +119,11 @@ pub enum Control {
         run: RunId,
         /// As the user wrote it.
         reference: String,
-        /// Whether to pull the image if the Engine lacks it.
+        /// Whether to pull the image if the Engine lacks it, or has a copy that `images` does not accept.
         pull: bool,
+        /// Which copy of the image the run accepts. Workers before 0.4.0 ignore this.
+        #[serde(default, skip_serializing_if = "ImageRules::is_empty")]
+        images: ImageRules,
     },
     /// No run needs these of the [`evictable`](crate::heartbeat::Heartbeat::evictable) snapshots (P27). The worker removes
     /// them in this order, until its disk is below the low mark.

@@ -16,6 +16,7 @@ use crate::ids::{EngineId, Incarnation, PoolName, RunId, WorkerId};
 use crate::observed::Observed;
 use crate::outcome::Outcome;
 use crate::output::Offsets;
+use crate::pull::PullPolicy;
 use crate::reuse::ContainerUse;
 use crate::secret::PublicKey;
 use crate::snapshot::SnapshotId;
@@ -66,6 +67,15 @@ pub enum Event {
         reference: String,
         /// Its content on the sender's Engine; `None` if the Engine cannot get it.
         image: Option<ImageHash>,
+        /// The image's digest in its registry, if it was pulled from there.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        digest: Option<String>,
+        /// The image's id on the sender's Engine.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        id: Option<String>,
+        /// Whether the registry refused the pull with status 429.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        rate_limited: bool,
     },
 }
 
@@ -97,6 +107,9 @@ pub struct Hello {
     /// How long its containers live without it, in seconds (P17). Workers before 0.3.0 do not say.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub orphan_secs: Option<u64>,
+    /// The worker's pull policy for steps that set none. Workers before 0.4.0 have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pull: Option<PullPolicy>,
     /// The attempts that it adopted from its last incarnation, and those that had ended but were not settled.
     pub records: Vec<AttemptRecord>,
 }
@@ -161,6 +174,9 @@ pub struct AttemptResult {
     /// What its [other images](crate::features::Features::other_images) were on its Engine. Older workers send none.
     #[serde(default, skip_serializing_if = "ImageContents::is_empty")]
     pub other_images: ImageContents,
+    /// The image whose pull a registry refused with status 429, as the job names it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rate_limited_image: Option<Box<str>>,
     /// The files and values that it handed out, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outputs: Option<Box<Outputs>>,
@@ -189,6 +205,7 @@ impl AttemptResult {
             usage: None,
             image: None,
             other_images: ImageContents::new(),
+            rate_limited_image: None,
             outputs: None,
             container_use: None,
             observed: None,

@@ -9,6 +9,7 @@ use crate::capabilities::Capabilities;
 use crate::capacity::Capacity;
 use crate::event::AttemptRecord;
 use crate::ids::{AttemptId, EngineId, Epoch, Incarnation, PoolName, WorkerId};
+use crate::pull::PullPolicy;
 use crate::secret::PublicKey;
 use crate::snapshot::SnapshotId;
 
@@ -92,6 +93,9 @@ pub struct Heartbeat {
     /// Likewise.
     #[serde(default, skip_serializing_if = "Capacity::is_unknown")]
     pub capacity: Capacity,
+    /// Repeats [`Hello::pull`](crate::event::Hello::pull).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pull: Option<PullPolicy>,
     /// Attempts that wait until others leave memory, processors or devices.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub needs_room: Vec<AttemptId>,

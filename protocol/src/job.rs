@@ -9,6 +9,7 @@ use crate::capacity::{Size, millicpus};
 use crate::features::{Build, Features};
 use crate::hashes::{Blob, BlobHash, ImageHash};
 use crate::ids::{Attempt, Epoch, ExecutionId, PoolName, RunId, Shard, StepName};
+use crate::pull::ImageRules;
 pub use crate::resources::Resources;
 use crate::snapshot::SnapshotId;
 
@@ -45,6 +46,9 @@ pub struct Job {
     /// What its run needs of a worker, if that is more than the pool's second queue stands for (P28).
     #[serde(default, skip_serializing_if = "Capabilities::is_empty")]
     pub needs: Capabilities,
+    /// How the worker gets the step's images. Workers before 0.4.0 ignore this.
+    #[serde(default, skip_serializing_if = "ImageRules::is_empty")]
+    pub images: ImageRules,
     /// When the coordinator dispatched it, ms since the Unix epoch, for the latency from queue to start.
     pub dispatched_at_ms: u64,
 }

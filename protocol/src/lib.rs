@@ -13,6 +13,7 @@
 //! 1. [`ids`], [`hashes`], [`snapshot`]: the names of runs, attempts, workers, images and snapshots. [`outcome`]: how
 //!    an attempt ended. [`features`]: what a step has beside its command. [`secret`]: how secrets are sealed.
 //!    [`dockerfile`]: the images that a build starts from. [`capabilities`]: what a worker can do.
+//!    [`pull`]: when images are pulled.
 //! 2. The messages: [`job`], [`output`], [`event`], [`heartbeat`], [`control`], [`transfer`]. Beside them [`cache`],
 //!    the keys of cached snapshots; [`fit`], whether a container serves a step; and [`lease`], how much of a lease an
 //!    exclusive step may use (P18). [`debug`] is what a debug session sends over HTTP. [`sources`] compares manifests.
@@ -50,6 +51,7 @@ pub mod output;
 pub mod pass;
 pub mod policy;
 pub mod process;
+pub mod pull;
 mod resources;
 pub mod reuse;
 pub mod secret;

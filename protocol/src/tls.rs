@@ -32,6 +32,22 @@ pub fn authorities(pem: &[u8]) -> io::Result<RootCertStore> {
     Ok(roots)
 }
 
+/// The certificates in a PEM file, in DER. Other sections, such as private keys, are left out.
+pub fn certificates_in(pem: &[u8]) -> io::Result<Vec<Vec<u8>>> {
+    let mut certificates = Vec::new();
+    for certificate in CertificateDer::pem_slice_iter(pem) {
+        let certificate = certificate.map_err(io::Error::other)?;
+        certificates.push(certificate.to_vec());
+        RootCertStore::empty().add(certificate).map_err(io::Error::other)?;
+    }
+    Ok(certificates)
+}
+
+/// The CA certificates that this host trusts, in DER.
+pub fn system_certificates() -> Vec<Vec<u8>> {
+    rustls_native_certs::load_native_certs().certs.iter().map(|certificate| certificate.to_vec()).collect()
+}
+
 pub(crate) fn trusting(roots: RootCertStore) -> ClientConfig {
     let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
     let config = config.with_safe_default_protocol_versions().expect("ring has the default versions");

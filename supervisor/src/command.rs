@@ -10,6 +10,7 @@ use longshore_supervisor::wire::{
 };
 use rustix::io::Errno;
 
+use crate::authorities;
 use crate::cgroup::Groups;
 use crate::clock;
 use crate::directory::Owner;
@@ -110,6 +111,7 @@ pub(crate) const STREAMS: [Stream; 2] = [Stream::Stdout, Stream::Stderr];
 
 impl Command {
     pub(crate) fn start(start: &StartCommand, groups: &Groups, link: &Link) -> Result<Self, CannotStart> {
+        let start = &*authorities::trust(start, link.path())?;
         let plan = prepare::prepare(start)?;
         let provided = Some(Provided::new(start, Owner { uid: plan.uid, gid: plan.gid })?);
         let io = |error: std::io::Error| CannotStart {

@@ -16,6 +16,7 @@
 pub mod attributes;
 pub mod calls;
 pub mod extraction;
+pub mod full_disk;
 pub mod injection;
 pub mod mask;
 pub mod overlay;

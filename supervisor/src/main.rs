@@ -7,6 +7,7 @@
 //! service.
 //! There is one thread, for ever: when a step has filled the process table, nothing here needs a new entry to end it.
 
+mod authorities;
 mod cgroup;
 mod clean;
 mod clock;
@@ -37,6 +38,7 @@ mod watch;
 use std::process::ExitCode;
 
 use longshore_supervisor::wire::ORPHAN_MS_DEFAULT;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use supervisor::{End, Supervisor};
 
 /// Wrong arguments (`EX_USAGE`).
@@ -45,6 +47,9 @@ const EXIT_USAGE: u8 = 64;
 const EXIT_SYSTEM: u8 = 71;
 /// P17: the container ended because it had no worker (`EX_TEMPFAIL`).
 const EXIT_ORPHANED: u8 = 75;
+
+/// The hard limit of open files may be a billion, and some programs loop over every possible descriptor.
+const OPEN_FILES_RAISED_MAX: u64 = 1024 * 1024;
 
 fn main() -> ExitCode {
     if std::env::args_os().nth(1).is_some_and(|first| first == "probe") {
@@ -64,6 +69,7 @@ fn main() -> ExitCode {
         return ExitCode::from(EXIT_USAGE);
     }
     sys::hide();
+    raise_open_files();
     // New files get the modes that are asked for, less what Docker's default masks.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
     match sys::close_on_exec_all().and_then(|()| Supervisor::new(socket.into(), orphan_ms)) {
@@ -75,6 +81,17 @@ fn main() -> ExitCode {
             eprintln!("longshore-supervisor: {error}");
             ExitCode::from(EXIT_SYSTEM)
         }
+    }
+}
+
+/// Docker 29 gives a container a soft limit of 1,024 open files, and earlier Engines give it the hard limit. A sandbox
+/// needs several files for each process. Commands inherit the raised limit, so a step behaves alike on every Engine. A
+/// step's own `nofile` stays, because it sets both limits.
+fn raise_open_files() {
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let raised = maximum.unwrap_or(u64::MAX).min(OPEN_FILES_RAISED_MAX);
+    if current.is_some_and(|current| current < raised) {
+        let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(raised), maximum }); // most steps need no more
     }
 }
 

@@ -69,6 +69,7 @@ impl Probe {
             version: "0".to_owned(),
             host: "probe".to_owned(),
             orphan_secs: None,
+            pull: None,
             records: Vec::new(),
         };
         probe.report(Event::Hello(hello)).await?;
@@ -119,6 +120,7 @@ impl Probe {
             key: None,
             needs_room: Vec::new(),
             needs_secrets: Vec::new(),
+            pull: None,
             disk_full: false,
             token_refused: false,
             draining: false,

@@ -157,6 +157,7 @@ def test_a_fleet_with_tls_strict_workers_and_limits(database, install, site, tmp
     pool = value_set("untrusted")["pools"][0] | {"name": "default", "runtime": "", "maxLimits": {"pids": 32}}
     values = {"auth": {"strictWorkers": True}, "tls": {"existingSecret": "tls"}, "pools": [pool]}
     values |= {"database": {"url": database}, "coordinator": {"replicas": 2}}
+    values |= {"worker": {"caCert": {"existingSecret": "tls"}}}
     rendering = render(MINIMAL, site, values)
     service = rendering.one("StatefulSet")["metadata"]["name"]
     openssl("ca")

@@ -1,6 +1,7 @@
 """A checkout equals a clone."""
 
 import hashlib
+import json
 import os
 import random
 import re
@@ -16,6 +17,7 @@ import pytest
 from clones import CI, LFS, LISTING, home_of, push_and_compare, seen, started, use_lfs
 from fleet import pipeline
 from gitea import Gitea, Repository
+from harness import ROOT
 
 
 def link(repository, path, commit):
@@ -51,6 +53,18 @@ def test_attributes_convert_files_also_if_only_the_attributes_change(fleet, app)
     push_and_compare(fleet, app, LISTING | files | {".gitattributes": rules, "a.ps1": "é\n".encode("utf-16-le")})
     changed = rewritten(fleet, app, {"d/.gitattributes": "*.bat eol=lf\n*.txt eol=crlf\n"})
     assert changed == {"d/.gitattributes", "d/b.bat", "d/b.txt"}
+
+
+def test_rows_are_read_from_parquet_shards_in_lfs(fleet, app):
+    use_lfs(app)
+    shard = (ROOT / "tests/scores/tasks.parquet").read_bytes()
+    files = {".gitattributes": f"*.parquet {LFS}\n", "data/0.parquet": shard, "data/1.parquet": shard}
+    step = {"for_each": {"file": "data", "key": "id", "samples": True}, "run": "true"}
+    file = started(fleet, app.view, app.push(files | {CI: pipeline("push", step)}))
+    assert file["run"], file["messages"]
+    fleet.settled(file["run"])
+    records = map(json.loads, fleet.get(f"/v1/runs/{file['run']}/results").text.splitlines())
+    assert [it["key"] for it in records if it["verdict"] == "passed"] == ["a#1", "b#1", "a#2", "b#2"]
 
 
 def test_random_commits_equal_their_clones(fleet, app):

@@ -2,10 +2,11 @@
 
 import os
 import subprocess
+import uuid
 
 import pytest
 import requests
-from e2b import Sandbox
+from e2b import Sandbox, Template
 from harness import ADMIN, ENGINE, TIMEOUT_S, Longshore
 
 BASE = "longshore-test/sandbox:latest"
@@ -14,12 +15,30 @@ SECOND_ENGINE = os.environ["LONGSHORE_TEST_DOCKER_2"]
 
 def containers(name):
     """Those of the first Engine that have this in their names."""
-    command = ["docker", "--host", ENGINE, "ps", "--all", "--quiet", "--filter", f"name={name}"]
-    return subprocess.run(command, check=True, capture_output=True, text=True).stdout.split()
+    return docker("ps", "--all", "--quiet", "--filter", f"name={name}").split()
 
 
 def out(sandbox, command, **how):
     return sandbox.commands.run(command, **how).stdout.strip()
+
+
+def build(template, **how):
+    """Builds a template under a new name, and returns that name."""
+    name = uuid.uuid4().hex
+    Template.build(template, name, on_build_logs=print, **how)
+    return name
+
+
+def docker(*arguments):
+    command = ["docker", "--host", ENGINE, *map(str, arguments)]
+    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
+
+
+def docker_build(directory):
+    """Returns the name of the image."""
+    image = f"longshore-test/oracle:{uuid.uuid4().hex}"
+    docker("build", "--network", "none", "--tag", image, directory)
+    return image
 
 
 def inside(sandbox, method, path, headers=None, **rest):

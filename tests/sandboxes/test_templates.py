@@ -1,9 +1,7 @@
 """What sandboxes start from."""
 
-import uuid
-
 import pytest
-from conftest import BASE, out
+from conftest import BASE, build, out
 from e2b import BuildException, SandboxException, Template
 from harness import ADMIN
 
@@ -13,12 +11,6 @@ WORKDIR /srv
 COPY given.txt /srv/
 RUN cat /proc/sys/kernel/random/uuid >/srv/built
 """
-
-
-def build(template):
-    name = uuid.uuid4().hex
-    Template.build(template, name)
-    return name
 
 
 @pytest.mark.short

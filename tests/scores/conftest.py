@@ -12,6 +12,15 @@ class Evaluator(Longshore):
         (self.home / "rows.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))
         return {"for_each": {"file": "rows.jsonl", "min_passed": "0%"} | keys}
 
+    def read(self, file, **keys):
+        """The rows of a data file, from the export of a step that is skipped."""
+        step = {"for_each": {"file": file} | keys, "when": "${{ false }}", "run": "true"}
+        self.ok(*(["submit", "--watch"] if self.url else ["run"]), self.file(step))
+        return self.column("fields")
+
+    def refusal(self, file, **keys):
+        return self.refused("run", self.file({"for_each": {"file": file} | keys, "run": "true"}))
+
     def column(self, name):
         return [record[name] for record in self.results("s")]
 

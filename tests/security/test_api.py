@@ -183,7 +183,7 @@ TOO_MUCH = {
     "services": (listed("services", "{name: sN, image: i}", 1000), None, "the limit is 16"),
     "caches": (listed("caches", "{key: kN, path: /N}", 1000), None, "the limit is 16"),
     "rows": (lambda: step("for_each: {range: 99999999999}"), None, "more than 10000000 rows"),
-    "a row": (rows(), lambda: gzip.compress(b"x" * 10**8, 1) * 10, "more than 1048576 bytes"),
+    "a row": (rows(), lambda: gzip.compress(b"x" * 10**8, 1) * 10, "more than 64 MiB"),
     "a row's depth": (rows(), lambda: gzip.compress(b'{"a":' * 100_000), "more than 100 levels"),
     "a row's key": (rows(", key: k"), lambda: gzip.compress(b'{"k": "' + b"x" * 1000 + b'"}'), "the limit is 256"),
     "expansion": (rows(), lambda: gzip.compress((b'{"a": "' + b"x" * 999_990 + b'"}\n') * 30) * 100, "500 times"),

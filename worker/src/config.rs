@@ -12,6 +12,7 @@ use longshore_engine::HostCache;
 use longshore_protocol::http::{for_address, is_loopback};
 use longshore_protocol::job::StepSpec;
 use longshore_protocol::link::Socket;
+use longshore_protocol::pull::PullPolicy;
 use longshore_protocol::secret::SecretValue;
 use longshore_protocol::{PoolName, WorkerId};
 use metrics_exporter_prometheus::PrometheusHandle;
@@ -149,6 +150,13 @@ pub struct Config {
     pub orphan: Duration,
     /// For a new worker of one run: see [`WorkerSetup::findings`](longshore_engine::WorkerSetup::findings).
     pub findings: Option<PathBuf>,
+    /// The pull policy for steps that set none. With `None`, missing images are pulled, and the worker gives runs no
+    /// reason to pin theirs (P24).
+    pub pull: Option<PullPolicy>,
+    /// Holds the time of each image's last pull.
+    pub pull_times_dir: PathBuf,
+    /// The operator's CA certificates in DER, which all steps and sandboxes trust.
+    pub ca_certificates: Vec<Vec<u8>>,
     /// How long running steps may finish when the worker is stopped, before they are handed back.
     pub drain: Duration,
     /// How long a stopping worker commits parked containers; zero if no worker will need them.
@@ -161,6 +169,7 @@ impl Config {
     /// The defaults: pool `default`, one slot, no HTTP server, an id created by the worker, as many parked containers
     /// as slots.
     pub fn new(prefix: impl Into<String>, state_dir: impl Into<PathBuf>, blobs: BlobSource) -> Self {
+        let state_dir = state_dir.into();
         Self {
             prefix: prefix.into(),
             pool: PoolName::default(),
@@ -168,7 +177,8 @@ impl Config {
             memory_bytes: None,
             millicpus: None,
             gpus: Vec::new(),
-            state_dir: state_dir.into(),
+            pull_times_dir: state_dir.join("pulls"),
+            state_dir,
             heartbeat: HEARTBEAT,
             lease: LEASE,
             blobs,
@@ -181,6 +191,8 @@ impl Config {
             metrics_render: None,
             starts_before: 0,
             findings: None,
+            pull: None,
+            ca_certificates: Vec::new(),
             worker_id: None,
             spool_bytes_max: SPOOL_BYTES_MAX,
             spools_bytes_max: None,

@@ -42,6 +42,7 @@ pub(crate) const EVICTIONS: &str = "longshore_worker_evictions_total";
 pub(crate) const DISK_FULL: &str = "longshore_worker_disk_full";
 pub(crate) const TOKEN_REFUSED: &str = "longshore_worker_token_refused";
 pub(crate) const DISK_BYTES: &str = "longshore_worker_disk_bytes";
+pub(crate) const DISK_INODES: &str = "longshore_worker_disk_inodes";
 pub(crate) const SOURCES: &str = "longshore_worker_source_cache_total";
 pub(crate) const SOURCE_BYTES: &str = "longshore_worker_source_cache_bytes";
 
@@ -257,6 +258,12 @@ pub const METRICS: &[MetricDoc] = &[
         name: DISK_BYTES,
         kind: MetricKind::Gauge,
         help: "The disk of the Engine's data; both 0 if the worker cannot see it.",
+        labels: &[("state", &["used", "free"])],
+    },
+    MetricDoc {
+        name: DISK_INODES,
+        kind: MetricKind::Gauge,
+        help: "The inodes of that disk; both 0 if the worker cannot see it, or if it has no limit on them.",
         labels: &[("state", &["used", "free"])],
     },
     MetricDoc {

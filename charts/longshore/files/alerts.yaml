@@ -40,8 +40,10 @@ groups:
       - alert: LongshoreDiskFilling
         # The default of --disk-high. Above it the worker evicts snapshots, so it fires only if that does not help.
         expr: >-
-          sum by (instance) (longshore_worker_disk_bytes{state="used"})
+          (sum by (instance) (longshore_worker_disk_bytes{state="used"})
           / sum by (instance) (longshore_worker_disk_bytes) > 0.9
+          or sum by (instance) (longshore_worker_disk_inodes{state="used"})
+          / sum by (instance) (longshore_worker_disk_inodes) > 0.9)
           unless on (instance) longshore_worker_disk_full == 1
         for: 15m
         labels: {severity: warning}

@@ -35,6 +35,7 @@ longshore/pool: {{ quote .pool.name }}
 {{- $containerdRoot := dig "containerdRoot" "/var/lib/containerd" $worker.docker }}
 {{- if or (not $worker.docker.dataRoot) (eq $containerdRoot (toString $worker.docker.dataRoot)) }}{{ $containerdRoot = "" }}{{ end }}
 {{- $ca := include "longshore.caKey" $root }}
+{{- $stepCa := dig "caCert" "existingSecret" "" $worker }}
 {{- $logins := include "longshore.registrySecret" $root -}}
 metadata:
   labels: {{- include "longshore.pool.labels" . | nindent 4 }}
@@ -89,6 +90,12 @@ spec:
         {{- end }}
         {{- with $pool.runtime }}
         - --runtime={{ . }}
+        {{- end }}
+        {{- with $pool.pull }}
+        - --pull={{ . }}
+        {{- end }}
+        {{- if $stepCa }}
+        - --ca-cert=/etc/longshore-step-ca/ca.crt
         {{- end }}
         {{- with $worker.registry.repository }}
         - --registry={{ . }}
@@ -148,9 +155,22 @@ spec:
           mountPath: /etc/longshore/docker
           readOnly: true
         {{- end }}
+        {{- if $stepCa }}
+        - name: step-ca
+          mountPath: /etc/longshore-step-ca
+          readOnly: true
+        {{- end }}
         {{- if $ca }}{{ include "longshore.ca.mount" $root | nindent 8 }}{{ end }}
   volumes:
     {{- if $ca }}{{ include "longshore.ca.volume" $root | nindent 4 }}{{ end }}
+    {{- with $stepCa }}
+    - name: step-ca
+      secret:
+        secretName: {{ quote . }}
+        items:
+          - key: {{ dig "caCert" "existingSecretKey" "ca.crt" $worker | quote }}
+            path: ca.crt
+    {{- end }}
     - name: docker
       hostPath: {path: {{ dir $worker.docker.socket }}, type: Directory}
     - name: state

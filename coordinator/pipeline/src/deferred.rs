@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::expression::{CLOSE, OPEN};
 use super::matrix::Values;
 use super::row_limits::Limit;
-use super::row_value::uses_row;
+use super::row_value::{used_paths, uses_row};
 use super::tokens::{Token, tokens};
 
 /// The coordinator's one writer evaluates expressions, and their cost grows with their length.
@@ -125,6 +125,11 @@ impl Deferred {
         let axes = self.matrix.iter().flat_map(|matrix| matrix.axes.values());
         let computed = axes.filter_map(|axis| if let Axis::Computed(code) = axis { Some(code.as_str()) } else { None });
         self.condition.as_deref().into_iter().chain(templates.flat_map(Template::codes)).chain(computed)
+    }
+
+    /// The parts of a row that its expressions may read, each as the names that lead to it.
+    pub fn row_paths(&self) -> impl Iterator<Item = Vec<String>> {
+        self.codes().flat_map(used_paths)
     }
 }
 

@@ -129,7 +129,7 @@ pub(super) fn text_of(value: &Value) -> Result<String, Failure> {
         ValueKind::Bool => Ok(value.is_true().to_string()),
         ValueKind::String | ValueKind::Number => Ok(value.to_string()),
         kind => {
-            let json = RowValue::json_of(value).map(str::to_owned);
+            let json = RowValue::json_of(value).is_some().then(|| value.to_string());
             json.ok_or_else(|| Failure::Other(format!("is a {kind}, not a text")))
         }
     }

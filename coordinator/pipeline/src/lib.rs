@@ -29,11 +29,13 @@ mod diagnostic;
 mod expression;
 mod features;
 mod file;
+mod json_members;
 mod labels;
 mod limits;
 mod matrix;
 mod members;
 mod model;
+mod non_finite;
 mod normalize;
 mod operators;
 mod policy;
@@ -57,7 +59,9 @@ mod warnings;
 
 pub use deferred::{Axis, ComputedMatrix, Deferred, Known, Part, Template};
 pub use diagnostic::{Diagnostic, PipelineErrors};
+pub use features::pull::pull_policy;
 pub use file::json_schema;
+pub use json_members::{json_items, json_members};
 pub use labels::{check_labels, label_value};
 pub use limits::{FILE_BYTES_MAX, STEPS_MAX, TEXT_BYTES_MAX, TIMEOUT_MS_MAX};
 pub use longshore_protocol::Blob;
@@ -65,13 +69,14 @@ pub use matrix::{Values, instance_dir, instance_target};
 pub use model::{
     CacheRule, Concurrency, Parent, Pipeline, PlannedInput, PlannedStep, RunGroup, SnapshotRule, SourceDir, When,
 };
+pub use non_finite::NonFinite;
 pub use normalize::{find_name, normalized};
 pub use policy::{StepBreach, breaches, locate, parse_policy};
 pub use retry::{Retry, RetryOn};
 pub use row_limits::Limit;
 pub use rows::{
-    ForEach, RANGE_FIELD, REPEAT_MAX, ROW_KEY_BYTES_MAX, ROWS_MAX, RowData, RowId, RowLimits, RowLine, RowSource,
-    check_row_key,
+    Entries, FileLayout, ForEach, RANGE_FIELD, REPEAT_MAX, ROW_KEY_BYTES_MAX, ROWS_MAX, RowData, RowId, RowLimits,
+    RowLine, RowSource, SampleCounts, check_row_key,
 };
 pub use scope::{Instance, Scope, StepResult};
 pub use select::select_names;

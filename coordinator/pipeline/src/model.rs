@@ -249,6 +249,12 @@ impl Pipeline {
         self.has_keys_of_core() || !Capabilities::of_second_queue().covers(self.needs())
     }
 
+    /// Whether it has something that a coordinator of 0.3.0 would ignore or misread.
+    pub fn is_beyond_third_release(&self) -> bool {
+        self.steps.iter().filter_map(|step| step.for_each.as_deref()).any(ForEach::is_beyond_third_release)
+            || self.steps.iter().any(|step| step.spec.features.pull.is_some())
+    }
+
     /// Those of 0.3.0 that no worker needs to know.
     fn has_keys_of_core(&self) -> bool {
         self.steps.iter().any(|step| step.allow_failure || step.approval.is_some())

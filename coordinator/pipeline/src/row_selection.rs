@@ -1,10 +1,11 @@
 //! The rows of a whole pipeline: which of them run, and the blobs that hold them.
 
+use indexmap::IndexSet;
 use longshore_protocol::Blob;
 
 use super::features::for_each::check_selection;
 use super::model::Pipeline;
-use super::rows::RowData;
+use super::rows::{RowData, RowSource};
 
 impl Pipeline {
     /// Lets each step with `for_each` run only the rows with these keys, if any are given, and only the first `limit` of
@@ -20,6 +21,17 @@ impl Pipeline {
             (for_each.limit, for_each.only_keys) = (limit, keys.to_vec());
         }
         Ok(())
+    }
+
+    /// What the submitter has assumed about its data files, for their author. Call it after the rows are read.
+    pub fn row_assumptions(&self) -> Vec<String> {
+        let mut all = IndexSet::new();
+        for for_each in self.steps.iter().filter_map(|step| step.for_each.as_deref()) {
+            if let (RowSource::File { path }, Some(data)) = (&for_each.source, &for_each.data) {
+                all.extend(data.assumptions.iter().map(|assumption| format!("{path}: {assumption}")));
+            }
+        }
+        all.into_iter().collect()
     }
 
     /// The blobs with the rows that the submitter has read. Several steps may have the same.

@@ -4,10 +4,12 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use indexmap::IndexMap;
+use longshore_protocol::features::ROW_BYTES_MAX;
 use minijinja::Value;
 use minijinja::value::{Enumerator, Object, ObjectRepr};
 use serde_json::value::RawValue;
 
+use super::non_finite::NonFinite;
 use super::tokens::Token::{Quoted, Sign, Word};
 use super::tokens::{Token, tokens};
 
@@ -31,6 +33,10 @@ pub(super) struct RowValue {
 
 impl RowValue {
     pub(super) fn of_row(json: &str) -> Result<Value, String> {
+        // Each value that is looked into takes memory in the coordinator. No small row has more of them.
+        if json.matches(',').nth(ROW_BYTES_MAX).is_some() {
+            return Err("templates name more than a million values of the row; read it from $LONGSHORE_ROW".to_owned());
+        }
         match serde_json::from_str::<&RawValue>(json) {
             Ok(raw) if raw.get().starts_with('{') => Ok(Self::of(raw, 0)),
             Ok(_) => Err("the row is not a JSON object".to_owned()),
@@ -92,7 +98,7 @@ impl Object for RowValue {
     }
 
     fn render(self: &Arc<Self>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.json)
+        f.write_str(&NonFinite::restore(&self.json))
     }
 }
 
@@ -112,7 +118,12 @@ pub(super) fn named_fields(code: &str) -> Vec<String> {
     uses(code).into_iter().filter(|used| !used.path.is_empty()).map(|used| used.path.join(".")).collect()
 }
 
-/// Those without which it fails.
+/// The names that follow each `row` in an expression. An empty path stands for the whole row.
+pub(super) fn used_paths(code: &str) -> Vec<Vec<String>> {
+    if code.contains(ROW) { uses(code).into_iter().map(|used| used.path).collect() } else { Vec::new() }
+}
+
+/// The fields without which an expression fails.
 pub(super) fn required_fields(code: &str) -> Vec<String> {
     // Then its author has thought of rows that differ, and any part may be evaluated only for some.
     let is_test =

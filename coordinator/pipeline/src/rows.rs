@@ -29,6 +29,9 @@ pub struct ForEach {
     /// The field that identifies a row. `None`: its number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
+    /// What the pipeline says about the file's layout.
+    #[serde(default, skip_serializing_if = "FileLayout::is_default")]
+    pub layout: FileLayout,
     /// How often each row runs, 1 to [`REPEAT_MAX`].
     pub repeat: u32,
     /// How many rows may be open at once. `None`: as many as the pool can take.
@@ -53,7 +56,41 @@ pub struct ForEach {
     pub data: Option<RowData>,
 }
 
+/// What the content of a data file cannot always tell. The default leaves everything to the reader.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct FileLayout {
+    /// Whether rows with the same key are samples of one task.
+    pub samples: bool,
+    /// The names of a table's columns. Empty: its header has them.
+    pub columns: Vec<String>,
+    /// Set if the file is one JSON object.
+    pub entries: Option<Entries>,
+}
+
+impl FileLayout {
+    /// Whether the pipeline says nothing about the layout.
+    pub fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// What the entries are of a data file that is one JSON object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Entries {
+    /// Each entry is a row, under the name of its task.
+    Rows,
+    /// Each entry is a column, as pandas writes by default.
+    Columns,
+}
+
 impl ForEach {
+    /// Whether a coordinator of 0.3.0 would misread these rows.
+    pub fn is_beyond_third_release(&self) -> bool {
+        !self.layout.is_default() || self.data.as_ref().is_some_and(|data| data.has_extended_rows)
+    }
+
     /// Checks the number of its rows, which does not count their repeats.
     pub fn check_count(&self, count: u64) -> Result<(), String> {
         match (count.saturating_mul(self.repeat.into()), self.repeat) {
@@ -113,9 +150,48 @@ pub struct RowData {
     /// anyway.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by_image: Option<Blob>,
+    /// Set if the rows are samples of tasks. A row's key is then its task's key, `#`, and its number within the task.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub samples: Option<SampleCounts>,
+    /// Whether a row is larger than a job can carry, or has `NaN` or `Infinity`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_extended_rows: bool,
+    /// Whether the file names its rows, so that they have keys without a `key`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_named_rows: bool,
+    /// For the file's author: what the reader has assumed about the file, such as which line is the header.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub assumptions: Vec<String>,
+}
+
+/// How the rows of a step are divided among tasks. Repeats are not counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SampleCounts {
+    /// How many tasks there are.
+    pub tasks: u64,
+    /// The fewest samples that a task has.
+    pub fewest: u32,
+    /// The most samples that a task has.
+    pub most: u32,
 }
 
 impl RowData {
+    /// Most [`assumptions`](Self::assumptions). Each view of the step has them.
+    pub const ASSUMPTIONS_MAX: usize = 4;
+
+    /// Ordinary rows that run in the order of their numbers.
+    pub fn new(count: u64, lines: Blob) -> Self {
+        Self {
+            count,
+            lines,
+            by_image: None,
+            samples: None,
+            has_extended_rows: false,
+            has_named_rows: false,
+            assumptions: Vec::new(),
+        }
+    }
+
     /// The lines in the order in which they run.
     pub fn in_running_order(&self) -> &Blob {
         self.by_image.as_ref().unwrap_or(&self.lines)

@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use longshore_protocol::job::Network;
 use unicode_width::UnicodeWidthStr;
 
+use super::features::pull;
 use super::members::heads_of;
 use super::model::{Parent, Pipeline, PlannedStep, SnapshotRule, When};
 use super::row_limits::Limit;
@@ -186,6 +187,9 @@ fn for_each(rows: &ForEach) -> Vec<String> {
         RowSource::Output { step, path } => format!("for each row of {path} from {step}"),
     }];
     words.extend(rows.key.as_ref().map(|key| format!("key {key}")));
+    words.extend(rows.layout.samples.then(|| "samples".to_owned()));
+    words.extend((!rows.layout.columns.is_empty()).then(|| format!("columns {}", rows.layout.columns.join(" "))));
+    words.extend(rows.layout.entries.map(|entries| format!("entries are {entries:?}").to_lowercase()));
     words.extend((!rows.only_keys.is_empty()).then(|| format!("only {}", rows.only_keys.join(" "))));
     words.extend(rows.limit.map(|limit| format!("first {limit}")));
     words.extend((rows.repeat > 1).then(|| format!("repeat {}", rows.repeat)));
@@ -216,6 +220,7 @@ fn features(step: &PlannedStep) -> Vec<String> {
     list("caches", features.shape.caches.iter().map(|cache| &*cache.path).collect());
     words.extend(features.entrypoint.then(|| "entrypoint".to_owned()));
     words.extend(features.shape.sudo.then(|| "sudo".to_owned()));
+    words.extend(features.pull.map(|policy| format!("pull {}", pull::text(policy))));
     words.extend(features.fresh.then(|| "fresh".to_owned()));
     words
 }

@@ -57,7 +57,8 @@ pub(crate) async fn forward(State(state): State<Arc<ApiState>>, request: Request
     };
     match sent {
         Ok(answer) => {
-            let is_submit = matches!(parts.uri.path(), "/v1/runs" | "/v2/runs" | "/v3/runs" | "/v1/pipelines");
+            let is_submit =
+                matches!(parts.uri.path(), "/v1/runs" | "/v2/runs" | "/v3/runs" | "/v4/runs" | "/v1/pipelines");
             if let Some(caller) = parts.extensions.get::<Caller>().filter(|_| is_submit && answer.status().is_success())
             {
                 state.uploads.release_all(&caller.grant.tenant);

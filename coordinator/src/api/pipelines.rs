@@ -127,7 +127,11 @@ impl ApiState {
         })
         .await?;
         check_reserved(&planned.pipeline)?;
-        planned.warnings.into_iter().for_each(|warning| warnings.add(warning));
+        planned
+            .warnings
+            .into_iter()
+            .chain(planned.pipeline.row_assumptions())
+            .for_each(|warning| warnings.add(warning));
         let tenant = ticket.tenant.clone();
         let submitted =
             self.submit_planned(ticket, (planned.pipeline, sources), (FILE_NAME, &text), request_hash).await;

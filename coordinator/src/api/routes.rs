@@ -82,6 +82,7 @@ fn of_runs() -> Vec<Route> {
             "The same. A coordinator that would ignore the keys of 0.2.0 lacks this route",
         ),
         submit("/v3/runs", "submitRunV3", "The same for the keys of 0.3.0"),
+        submit("/v4/runs", "submitRunV4", "The same for the keys of 0.4.0"),
         Route::new(Method::GET, "/v1/runs", &[Read], runs::list)
             .named("listRuns", "List runs, newest first")
             .query::<runs::Wanted>()

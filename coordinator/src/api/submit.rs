@@ -154,7 +154,7 @@ impl ApiState {
 }
 
 /// The id of a key's document. Each tenant has its own keys.
-fn key_id(tenant: &str, key: &[u8]) -> Result<String, ApiError> {
+pub(crate) fn key_id(tenant: &str, key: &[u8]) -> Result<String, ApiError> {
     if !(1..=KEY_BYTES_MAX).contains(&key.len()) {
         return Err(ApiError::BadRequest(format!("an Idempotency-Key has 1 to {KEY_BYTES_MAX} bytes")));
     }

@@ -24,7 +24,7 @@ use crate::repositories::SecretRule;
 use crate::retention::KeptSnapshot;
 use crate::webhooks::{Delivery, Webhook, WebhookEvent};
 
-pub(super) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
 /// The largest JSON body. The texts of a pipeline have at most 32 MiB, and JSON may double them.
 pub(super) const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -56,7 +56,9 @@ pub struct SubmitRequest {
 impl SubmitRequest {
     /// The oldest route that takes it. A coordinator that would ignore some of its keys lacks that route.
     pub fn path(&self) -> &'static str {
-        if self.pipeline.is_beyond_second_release() {
+        if self.pipeline.is_beyond_third_release() {
+            "/v4/runs"
+        } else if self.pipeline.is_beyond_second_release() {
             "/v3/runs"
         } else if self.pipeline.is_extended() || !self.pipeline.labels.is_empty() {
             "/v2/runs"

@@ -28,19 +28,13 @@ impl Incoming {
         Ok((incoming, file))
     }
 
-    /// Gives the file its final name without waiting for the disk. After a crash of the host it may be damaged.
-    pub(crate) async fn rename(self, mut file: File, place: &Path) -> io::Result<()> {
-        file.flush().await?;
-        tokio::fs::create_dir_all(place.parent().unwrap_or(place)).await?;
-        tokio::fs::rename(&self.0, place).await
-    }
-
     /// Gives the file its final name. When this returns, the file, its name and its directory are on disk.
     pub(crate) async fn place(self, mut file: File, place: &Path) -> io::Result<()> {
         file.flush().await?;
         file.sync_all().await?;
-        self.rename(file, place).await?;
         let parent = place.parent().unwrap_or(place);
+        tokio::fs::create_dir_all(parent).await?;
+        tokio::fs::rename(&self.0, place).await?;
         File::open(parent).await?.sync_all().await?;
         // The parent directory may be new too.
         File::open(parent.parent().unwrap_or(parent)).await?.sync_all().await

@@ -75,7 +75,7 @@ impl BlobError {
 /// What an upload is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BlobKind {
-    /// Nothing can rebuild it, so it is on disk before it is confirmed.
+    /// Nothing can rebuild it, so it may use the room that layers leave free.
     Source,
     /// Part of a snapshot. Readers check its hash, and a damaged one is pushed again (P23).
     Layer,

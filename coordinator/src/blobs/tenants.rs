@@ -22,7 +22,8 @@ impl Blobs {
         if is_marked { self.renew(hash).await } else { Ok(None) }
     }
 
-    /// The tenant has shown the content. If a crash loses the mark, the tenant is asked for it again.
+    /// The tenant has shown the content. The mark is on the disk afterwards, because nobody could show a step's outputs
+    /// a second time.
     pub async fn add_tenant(&self, tenant: &str, hash: &BlobHash) -> Result<(), BlobError> {
         let name = mark(hash, tenant);
         if let Some(bucket) = &self.bucket {
@@ -31,7 +32,11 @@ impl Blobs {
         let file = self.dir.join(name);
         let create = move || match file.parent() {
             // It may be another user's, of a coordinator that shares the directory.
-            Some(folder) if !file.exists() => fs::create_dir_all(folder).and_then(|()| File::create(file).map(drop)),
+            Some(folder) if !file.exists() => {
+                fs::create_dir_all(folder)?;
+                File::create(&file)?;
+                File::open(folder)?.sync_all()
+            }
             _ => Ok(()),
         };
         Ok(blocking(create).await?)

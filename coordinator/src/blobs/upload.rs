@@ -1,6 +1,7 @@
 //! Stores uploads, in constant memory. A blob gets its name once it is complete.
 
 use std::fmt::Display;
+use std::io;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _};
@@ -12,6 +13,7 @@ use tokio::task::JoinHandle;
 
 use super::listed::name;
 use super::{BlobError, BlobKind, Blobs, Incoming, PIECE_BYTES, dir};
+use crate::reserve::Room;
 
 /// Each time so much of a layer has arrived, the disk's room is checked and the disk begins to write.
 const CHECK_EVERY_BYTES: u64 = 16 * 1024 * 1024;
@@ -24,10 +26,16 @@ struct Received {
 }
 
 impl Blobs {
-    /// Fails if a layer of this size would take the disk's reserve. A coordinator with a full disk could not even clean up.
+    /// Fails if a layer of this size would take the room that the journal, logs and sources need.
     pub async fn check_room_for_layer(&self, bytes: u64) -> Result<(), BlobError> {
         let dir = self.dir.clone();
         blocking(move || dir::has_room(&dir, bytes)).await?.then_some(()).ok_or(BlobError::NoRoom)
+    }
+
+    /// Whether the blobs are on a disk that is nearly full.
+    pub async fn is_disk_low(&self) -> bool {
+        let dir = self.dir.clone();
+        self.bucket.is_none() && blocking(move || Room::at(&dir)).await.is_some_and(Room::is_low)
     }
 
     /// Fails if no blob may be so large.
@@ -59,7 +67,7 @@ impl Blobs {
         if received.hash != *hash {
             return Err(BlobError::Mismatch { wanted: hash.clone(), found: received.hash });
         }
-        self.put_received(kind, received).await
+        self.put_received(received).await
     }
 
     /// Stores a file that this process has written and hashed, as a [source](BlobKind::Source). All work on the
@@ -87,7 +95,7 @@ impl Blobs {
         }
         let received = self.receive(kind, bytes).await?;
         let hash = received.hash.clone();
-        self.put_received(kind, received).await.map(|()| hash)
+        self.put_received(received).await.map(|()| hash)
     }
 
     async fn receive<E: Display>(
@@ -96,7 +104,8 @@ impl Blobs {
         mut bytes: impl Stream<Item = Result<Bytes, E>> + Unpin,
     ) -> Result<Received, BlobError> {
         let (incoming, mut file) = Incoming::create(&self.dir).await?;
-        let (mut hasher, mut syncing) = (blake3::Hasher::new(), None);
+        let mut hasher = blake3::Hasher::new();
+        let mut syncing: Option<JoinHandle<io::Result<()>>> = None;
         while let Some(chunk) = bytes.next().await {
             let chunk = chunk.map_err(|error| BlobError::CutOff(error.to_string()))?;
             let checks = hasher.count() / CHECK_EVERY_BYTES;
@@ -106,14 +115,20 @@ impl Blobs {
                 self.check_room_for_layer(CHECK_EVERY_BYTES).await?;
 
                 if self.bucket.is_none() && syncing.as_ref().is_none_or(JoinHandle::is_finished) {
+                    if let Some(synced) = syncing.take() {
+                        synced.await.map_err(io::Error::other)??;
+                    }
                     syncing = Some(spawn(write_back(file.try_clone().await?)));
                 }
             }
         }
+        if let Some(synced) = syncing {
+            synced.await.map_err(io::Error::other)??;
+        }
         Ok(Received { incoming, file, hash: BlobHash::finish(&hasher) })
     }
 
-    async fn put_received(&self, kind: BlobKind, received: Received) -> Result<(), BlobError> {
+    async fn put_received(&self, received: Received) -> Result<(), BlobError> {
         let Received { incoming, mut file, hash } = received;
         if self.renew(&hash).await?.is_some() {
             return Ok(());
@@ -124,17 +139,14 @@ impl Blobs {
                 file.rewind().await?;
                 bucket.write(&name(&hash), &mut BufReader::with_capacity(PIECE_BYTES, file)).await?;
             }
-            None if kind == BlobKind::Layer => incoming.rename(file, &self.dir.join(name(&hash))).await?,
             None => incoming.place(file, &self.dir.join(name(&hash))).await?,
         }
         Ok(())
     }
 }
 
-/// Nobody waits for this: a layer need not survive a crash. But whoever syncs the disk next would wait for all of it,
-/// and an Engine does that for each new container.
-async fn write_back(file: File) {
-    if let Err(error) = file.sync_data().await {
-        tracing::warn!(%error, "cannot write a layer to the disk");
-    }
+/// Writes what has arrived of a layer while more arrives, so that the last sync is short. The caller must check the result:
+/// the kernel reports a failed write only once.
+async fn write_back(file: File) -> io::Result<()> {
+    file.sync_data().await
 }

@@ -69,5 +69,7 @@ pub(crate) struct Shared {
     pub(crate) lease: Duration,
     pub(crate) deliver_webhooks: bool,
     pub(crate) strict_workers: bool,
+    /// While the disk is full, a new term leaves the messages of workers in the broker.
+    pub(crate) paused: watch::Receiver<bool>,
     pub(crate) workers: watch::Sender<Vec<WorkerView>>,
 }

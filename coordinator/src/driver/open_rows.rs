@@ -85,6 +85,7 @@ fn keeps_something(entry: &Entry) -> bool {
     let result = match entry {
         Entry::Ended { end: End::Finished(result), .. } => result,
         Entry::Reused { shared, .. } => &shared.result,
+        Entry::RowOpened { opened, .. } => return opened.row.file.is_some(),
         Entry::Transferred { transfer, .. } => return transfer.snapshot.is_image(),
         _ => return false,
     };

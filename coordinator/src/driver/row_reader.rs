@@ -14,7 +14,7 @@ use super::Shared;
 use super::inputs::TaskResult;
 use super::tasks::TaskHandles;
 use crate::blobs::BlobError;
-use crate::rows::{self, PrepareError, StoredLine};
+use crate::rows::{self, PrepareError};
 use crate::store::StoreError;
 use crate::store::results::{ResultQuery, RowCursor, RowState, Rows};
 
@@ -53,16 +53,19 @@ pub(super) struct RowReader {
     /// The rows that were prepared last. The lock lets one step at a time use the disk for that, and the instances of a
     /// matrix share the result.
     prepared: Arc<Mutex<Option<(RunId, RowsQuestion, RowData)>>>,
+    /// Held by the one task that has a large row in memory.
+    large_rows: Arc<Mutex<()>>,
 }
 
 impl RowReader {
     /// Starts a task for a question. Call this once the batch is saved: a retry reads results that may be in it.
-    pub(super) fn start(&self, RowsWanted { by, question }: RowsWanted, shared: &Shared, tasks: &TaskHandles) {
+    pub(super) fn start(&self, wanted: RowsWanted, shared: &Shared, tasks: &TaskHandles) {
+        let by = wanted.by;
         let (reader, shared, writer) = (self.clone(), shared.clone(), tasks.reports.clone());
         tasks.tracker.spawn(tasks.stop.clone().run_until_cancelled_owned(async move {
             let mut tries = 1;
             let answer = loop {
-                match reader.answer(&shared, by.run, &question).await {
+                match reader.answer(&shared, &wanted).await {
                     Ok(answer) => break answer,
                     Err(error) if error.may_pass() && tries < TRIES => {
                         tracing::warn!(%error, run = %by.run, "cannot read rows; trying again");
@@ -80,7 +83,10 @@ impl RowReader {
         }));
     }
 
-    async fn answer(&self, shared: &Shared, run: RunId, question: &RowsQuestion) -> Result<RowsAnswer, ReadError> {
+    async fn answer(&self, shared: &Shared, wanted: &RowsWanted) -> Result<RowsAnswer, ReadError> {
+        let RowsWanted { by, question, used_paths } = wanted;
+        let run = by.run;
+        let rows_in = |blob| StepRows { shared, blob, used_paths, large_rows: &self.large_rows };
         match question {
             RowsQuestion::Prepare { for_each, outputs } => {
                 let mut last = self.prepared.lock().await;
@@ -94,25 +100,35 @@ impl RowReader {
                 }
             }
             RowsQuestion::Next { blob, offset, limit } => {
-                Ok(RowsAnswer::Next(read(shared, blob, *offset, *limit).await?))
+                Ok(RowsAnswer::Next(rows_in(blob).read(*offset, *limit).await?))
             }
             RowsQuestion::Retried { blob, members, verdicts, after, limit } => {
                 let ids = covered(shared, run, (members, verdicts), *after, *limit).await?;
-                retried(shared, run, blob, members, ids).await
+                retried(&rows_in(blob), run, members, ids).await
             }
         }
     }
 }
 
-async fn read(shared: &Shared, blob: &BlobHash, offset: u64, limit: usize) -> Result<Vec<StoredRow>, BlobError> {
-    let stored = |StoredLine { offset, end, line }| StoredRow {
-        number: line.number,
-        key: line.key,
-        json: line.row.get().to_owned(),
-        offset,
-        end,
-    };
-    Ok(rows::read_lines(&shared.blobs, blob, offset, limit, PAGE_BYTES).await?.into_iter().map(stored).collect())
+/// Reads the stored rows of one step.
+struct StepRows<'a> {
+    shared: &'a Shared,
+    blob: &'a BlobHash,
+    used_paths: &'a BTreeSet<Vec<String>>,
+    large_rows: &'a Mutex<()>,
+}
+
+impl StepRows<'_> {
+    async fn read(&self, offset: u64, limit: usize) -> Result<Vec<StoredRow>, BlobError> {
+        let blobs = &self.shared.blobs;
+        let (lines, _turn) =
+            rows::read_lines_in_turn(blobs, self.blob, offset, limit, PAGE_BYTES, self.large_rows).await?;
+        let mut page = Vec::with_capacity(lines.len());
+        for line in lines {
+            page.push(rows::for_core(blobs, line, self.used_paths).await?);
+        }
+        Ok(page)
+    }
 }
 
 /// The first rows of which any member has one of the verdicts.
@@ -136,9 +152,8 @@ async fn covered(
 }
 
 async fn retried(
-    shared: &Shared,
+    stored: &StepRows<'_>,
     run: RunId,
-    blob: &BlobHash,
     members: &[StepName],
     ids: Vec<RowId>,
 ) -> Result<RowsAnswer, ReadError> {
@@ -146,15 +161,15 @@ async fn retried(
     for id in ids {
         let (mut earlier, mut offset) = (Vec::new(), 0);
         for member in members {
-            let view = shared.store.result(run, member, id).await?.ok_or(ReadError::Missing)?.view;
+            let view = stored.shared.store.result(run, member, id).await?.ok_or(ReadError::Missing)?.view;
             earlier.push(view.as_earlier().ok_or(ReadError::Missing)?);
             offset = view.offset;
         }
-        let row = read(shared, blob, offset, 1).await?.pop().filter(|row| row.number == id.number);
+        let row = stored.read(offset, 1).await?.pop().filter(|row| row.number == id.number);
         let row = row.ok_or(ReadError::Missing)?;
-        bytes += row.json.len();
+        bytes += row.end - row.offset;
         rows.push((row, id.repeat, earlier));
-        if bytes >= PAGE_BYTES {
+        if bytes >= PAGE_BYTES as u64 {
             break;
         }
     }

@@ -106,7 +106,9 @@ async fn consume_and_tick(
     connected: mpsc::Sender<[Consumer; 3]>,
     tick_returned: watch::Receiver<u64>,
 ) {
-    if begins.await.is_ok() {
+    let mut paused = shared.paused.clone();
+    // Without ticks, no lease ends during a pause (P8).
+    if begins.await.is_ok() && paused.wait_for(|paused| !*paused).await.is_ok() {
         consume(&*shared.broker, &shared.topology, RENEW, &connected).await;
         lease_clock::send_ticks(shared, epoch, tick_returned).await;
     }

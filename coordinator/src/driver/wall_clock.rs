@@ -4,6 +4,8 @@ use longshore_core::journal::Millis;
 use longshore_protocol::process::wall_ms;
 use tokio::time::Instant;
 
+use crate::clock_jumps::JUMP_MS_MIN;
+
 /// The host's clock, except that it never goes back. If somebody sets the host's clock back, time continues from the
 /// last value. So the core, which compares times, sees no time twice, and its timers do not wait until the host's clock
 /// has caught up.
@@ -11,12 +13,14 @@ use tokio::time::Instant;
 pub(super) struct WallClock {
     shown: Millis,
     at: Instant,
+    /// The time that the clock has skipped since the last call of `take_jump`.
+    skipped_ms: u64,
 }
 
 impl WallClock {
     /// Continues after the newest time in the journal.
     pub(super) fn after(newest: Millis) -> Self {
-        Self { shown: newest, at: Instant::now() }
+        Self { shown: newest.max(wall_ms()), at: Instant::now(), skipped_ms: 0 }
     }
 
     /// The current time, never less than an earlier answer.
@@ -24,9 +28,15 @@ impl WallClock {
         let passed = u64::try_from(self.at.elapsed().as_millis()).unwrap_or(u64::MAX);
         let (continued, host) = (self.shown.saturating_add(passed), wall_ms());
         if host > continued {
-            *self = Self { shown: host, at: Instant::now() };
+            let jump = Some(host - continued).filter(|jump| *jump >= JUMP_MS_MIN).unwrap_or(0);
+            *self = Self { shown: host, at: Instant::now(), skipped_ms: self.skipped_ms + jump };
         }
         host.max(continued)
+    }
+
+    /// How far the answers of [`now`](Self::now) have jumped ahead since the last call, if they have.
+    pub(super) fn take_jump(&mut self) -> Option<u64> {
+        Some(std::mem::take(&mut self.skipped_ms)).filter(|skipped| *skipped > 0)
     }
 }
 

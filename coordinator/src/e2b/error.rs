@@ -72,7 +72,10 @@ impl Refusal {
 
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
-        (self.status, Json(self.json())).into_response()
+        // A request for a sandbox has used most of its timeout before it gets 429. The SDK's own retry would end in a
+        // timeout, and hide the 429 on which a harness waits for room.
+        let no_retry = (self.status == StatusCode::TOO_MANY_REQUESTS).then_some([("should-retry", "false")]);
+        (self.status, no_retry, Json(self.json())).into_response()
     }
 }
 
@@ -90,6 +93,7 @@ impl From<SandboxError> for Refusal {
             | SandboxError::FilesLost(_)
             | SandboxError::NotFound(_) => StatusCode::NOT_FOUND,
             SandboxError::Invalid(_) => StatusCode::BAD_REQUEST,
+            SandboxError::Abandoned => StatusCode::REQUEST_TIMEOUT,
             SandboxError::NoRoom(_) => StatusCode::TOO_MANY_REQUESTS,
             SandboxError::Inside(ref failure) => match failure.cause {
                 Cause::Invalid => StatusCode::BAD_REQUEST,

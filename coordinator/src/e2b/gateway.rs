@@ -12,7 +12,7 @@ use tower::ServiceExt as _;
 
 use super::error::Refusal;
 use super::inside::{self, Address};
-use super::{key, link};
+use super::{domain, key, link};
 use crate::api::forwarder::FORWARDED;
 use crate::api::origin::protect;
 use crate::api::types::{E2B_API_PATH, E2B_SANDBOX_PATH};
@@ -53,12 +53,13 @@ async fn route(State(gateway): State<Arc<Gateway>>, request: Request, next: Next
 
 fn target(host: &str, path: &str, domain: Option<&str>) -> Option<Target> {
     let name = |host: &str| host.split(':').next().unwrap_or_default().to_ascii_lowercase();
-    let label = domain.and_then(|domain| Some(name(host).strip_suffix(&name(domain))?.strip_suffix('.')?.to_owned()));
+    let suffix = format!(".{}", name(domain.unwrap_or(domain::LOCAL)));
+    let label = name(host).strip_suffix(&suffix).map(str::to_owned);
     let is_below =
         |prefix: &str| path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
     let worker = path.strip_prefix("/v1/workers/").and_then(|rest| rest.strip_suffix("/link"));
     Some(match (label.as_deref(), label.as_deref().and_then(Address::of_label)) {
-        (Some("api"), _) => Target::Api(""),
+        (Some("api"), _) if domain.is_some() => Target::Api(""),
         (_, Some(address)) => Target::Inside("", Some(address)),
         _ if is_below(E2B_SANDBOX_PATH) => Target::Inside(E2B_SANDBOX_PATH, None),
         _ if is_below(E2B_API_PATH) => Target::Api(E2B_API_PATH),

@@ -3,12 +3,16 @@
 //! The [`gateway`] tells its requests from our own. Those to its API are about [`sandboxes`] and [`templates`], and carry a
 //! [`key`]. Those for the [`inside`] of one sandbox carry its token: [`process`] and [`filesystem`] are [`rpc`]s, [`files`]
 //! passes contents, and [`ports`] leads to a server in it. A worker's [`link`] arrives here too.
+//!
+//! [`settings`] and [`network`] read what a client asks for, [`idempotency`] answers repeats, and [`domain`] names ports.
 
+mod domain;
 mod error;
 mod files;
 mod filesystem;
 mod gateway;
 mod gzip;
+mod idempotency;
 mod inside;
 mod key;
 mod link;
@@ -17,6 +21,7 @@ mod ports;
 mod process;
 mod rpc;
 mod sandboxes;
+mod settings;
 mod templates;
 
 use std::sync::Arc;
@@ -61,6 +66,7 @@ fn api(service: Arc<Sandboxes>) -> Router {
         .route("/templates/{name}/files/{hash}", get(templates::files))
         .route("/v2/templates/{name}/builds/{build}", post(templates::start))
         .route("/templates/{name}/builds/{build}/status", get(templates::status))
+        .route_layer(from_fn_with_state(idempotency::Keys::new(Arc::clone(&service)), idempotency::once))
         .route_layer(from_fn_with_state(BODY_BYTES_MAX, body_limit::read))
         .route("/uploads/{secret}", put(templates::upload))
         .fallback(async |method: axum::http::Method, uri: axum::http::Uri| Refusal::not_served(&method, uri.path()))

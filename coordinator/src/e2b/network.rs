@@ -1,5 +1,7 @@
 //! E2B's network settings as ours: none, `internet`, or an allow list.
 
+use std::collections::BTreeMap;
+
 use longshore_protocol::features::{Egress, HostPattern};
 use serde::Deserialize;
 use serde_json::Value;
@@ -19,15 +21,15 @@ pub(super) struct Network {
     mask_request_host: Option<String>,
     #[serde(rename = "allow_internet_access")]
     allow_internet_access: Option<bool>,
-    rules: Value,
-    egress_proxy: Value,
+    expose_localhost_ports: Option<bool>,
+    #[serde(flatten)]
+    others: BTreeMap<String, Value>,
 }
 
 impl Network {
     /// What cannot be enforced is refused, and never widened.
     pub(super) fn egress(&self, allow_internet_access: Option<bool>) -> Result<Option<Egress>, Refusal> {
-        refuse_if_set("network.rules", &self.rules)?;
-        refuse_if_set("network.egressProxy", &self.egress_proxy)?;
+        refuse_others("network.", &self.others)?;
         let (allowed, denied) =
             (self.allow_out.as_deref().unwrap_or_default(), self.deny_out.as_deref().unwrap_or_default());
         let has_all = |list: &[String]| list.iter().any(|it| EVERYWHERE.contains(&it.as_str()));
@@ -52,8 +54,17 @@ impl Network {
     }
 
     pub(super) fn ports(&self) -> Ports {
-        Ports { are_public: self.allow_public_traffic == Some(true), host: self.mask_request_host.clone() }
+        Ports {
+            are_public: self.allow_public_traffic == Some(true),
+            host: self.mask_request_host.clone(),
+            hides_localhost: self.expose_localhost_ports == Some(false),
+        }
     }
+}
+
+/// Refuses the fields of a request that nothing has read, including those that later SDKs add.
+pub(super) fn refuse_others(prefix: &str, others: &BTreeMap<String, Value>) -> Result<(), Refusal> {
+    others.iter().try_for_each(|(name, value)| refuse_if_set(&format!("{prefix}{name}"), value))
 }
 
 /// For a setting that would otherwise be ignored.

@@ -48,6 +48,9 @@ pub(super) async fn serve(
         headers.insert(HOST, host);
     }
 
+    if record.ports.hides_localhost {
+        service.check_exposed(&sandbox, address.port).await?;
+    }
     let socket = service.ask(&sandbox, &Call::Port(address.port)).await?.1.into_socket();
     let broken = |error| {
         Refusal::new(StatusCode::BAD_GATEWAY, format!("the server at port {} of the sandbox: {error}", address.port))

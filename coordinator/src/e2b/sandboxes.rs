@@ -1,6 +1,5 @@
 //! The life of sandboxes.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::body::Bytes;
@@ -17,17 +16,16 @@ use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::domain::Domain;
 use super::error::Refusal;
-use super::network::{Network, refuse_if_set};
+use super::network::Network;
+use super::settings::{Connect, New, millis};
 use super::{parse, timestamp};
 use crate::api::auth::Caller;
-use crate::sandboxes::{OnTimeout, Phase, Record, Sandbox, SandboxError, Sandboxes, Wanted};
+use crate::sandboxes::{OnTimeout, Patience, Phase, Record, Sandbox, SandboxError, Sandboxes};
 
 /// Clients choose their features by it.
 const ENVD_VERSION: &str = "0.6.4";
-
-/// What the SDKs ask for unless they are told otherwise.
-const TIMEOUT_SECS: u32 = 300;
 
 /// Of one page, and of one fork.
 const COUNT_MAX: usize = 100;
@@ -38,25 +36,7 @@ const LOST_PROCESSES: (&str, &str) = ("longshore.processes", "lost");
 pub(super) type Service = State<Arc<Sandboxes>>;
 pub(super) type By = Extension<Caller>;
 
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct New {
-    #[serde(rename = "templateID")]
-    template: Option<String>,
-    timeout: Option<u32>,
-    auto_pause: Option<bool>,
-    auto_pause_memory: Option<bool>,
-    auto_resume: Value,
-    #[serde(rename = "allow_internet_access", alias = "allowInternetAccess")]
-    allow_internet_access: Option<bool>,
-    network: Option<Network>,
-    metadata: Option<BTreeMap<String, String>>,
-    env_vars: Option<BTreeMap<String, String>>,
-    iam: Value,
-    volume_mounts: Value,
-}
-
-/// The body of all other requests.
+/// The body of the requests for a timeout, a pause and a fork.
 #[derive(Deserialize)]
 struct Options {
     timeout: Option<u32>,
@@ -90,31 +70,18 @@ pub(super) struct Period {
 }
 
 pub(super) async fn create(
+    domain: Domain,
     State(service): Service,
     Extension(by): By,
     body: Bytes,
 ) -> Result<(StatusCode, Json<Value>), Refusal> {
-    let new: New = parse(&body)?;
-    refuse_if_set("iam", &new.iam)?;
-    refuse_if_set("volumeMounts", &new.volume_mounts)?;
-    let network = new.network.unwrap_or_default();
-    let on_timeout = match (new.auto_pause, new.auto_pause_memory) {
-        (None | Some(false), _) => OnTimeout::End,
-        (_, Some(false)) => OnTimeout::Store,
-        _ if new.auto_resume["enabled"] == true => OnTimeout::Doze,
-        _ => OnTimeout::Pause,
-    };
-    let wanted = Wanted {
-        timeout_ms: millis(new.timeout),
-        on_timeout,
-        env: new.env_vars.unwrap_or_default(),
-        metadata: new.metadata.unwrap_or_default(),
-        egress: network.egress(new.allow_internet_access)?,
-        ports: network.ports(),
-    };
-    let (creating, template) = (Arc::clone(&service), new.template.unwrap_or_else(|| "base".to_owned()));
+    let mut new: New = parse(&body)?;
+    let template = new.template.take().unwrap_or_else(|| "base".to_owned());
+    let (patience, _waiting) = Patience::of_request();
+    let wanted = new.wanted(patience)?;
+    let creating = Arc::clone(&service);
     let sandbox = service.term().await?.finish(async move { creating.create(&by, &template, wanted).await }).await?;
-    Ok((StatusCode::CREATED, Json(described(&service, &sandbox.record()))))
+    Ok((StatusCode::CREATED, Json(described(&service, &domain, &sandbox.record()))))
 }
 
 /// Newest first, unless it says otherwise.
@@ -143,7 +110,7 @@ pub(super) async fn list<const ONLY_RUNNING: bool>(
     };
     let records = service.all().await?.into_iter().map(|sandbox| sandbox.record()).filter(fits);
     let found = records.map(|record| (record.id.clone(), record)).collect();
-    Ok(page.of(found, filter.order.as_deref() == Some("asc"), |record| listed(record, now)))
+    Ok(page.of(found, filter.order.as_deref() == Some("asc"), |record| listed(&service, record, now)))
 }
 
 impl Page {
@@ -165,11 +132,12 @@ impl Page {
 }
 
 pub(super) async fn show(
+    domain: Domain,
     State(service): Service,
     Extension(by): By,
     Path(id): Path<String>,
 ) -> Result<Json<Value>, Refusal> {
-    Ok(Json(described(&service, &existing(&service, &by, &id).await?.record())))
+    Ok(Json(described(&service, &domain, &existing(&service, &by, &id).await?.record())))
 }
 
 /// 404 for one that has ended, also by the fleet's fault: clean-up code expects nothing else.
@@ -217,15 +185,21 @@ pub(super) async fn pause(
 
 /// 201 if it was paused.
 pub(super) async fn connect(
+    domain: Domain,
     State(service): Service,
     Extension(by): By,
     Path(id): Path<String>,
     body: Bytes,
 ) -> Result<(StatusCode, Json<Value>), Refusal> {
-    let (sandbox, timeout_ms) = (existing(&service, &by, &id).await?, millis(parse::<Options>(&body)?.timeout));
+    let sandbox = existing(&service, &by, &id).await?;
+    let (patience, _waiting) = Patience::of_request();
+    let resumption = parse::<Connect>(&body)?.resumption(patience)?;
     let (resuming, resumed) = (Arc::clone(&service), Arc::clone(&sandbox));
-    let was_paused = sandbox.term().finish(async move { resuming.resume(&resumed, timeout_ms).await }).await?;
-    Ok((if was_paused { StatusCode::CREATED } else { StatusCode::OK }, Json(described(&service, &sandbox.record()))))
+    let was_paused = sandbox.term().finish(async move { resuming.resume(&resumed, resumption).await }).await?;
+    Ok((
+        if was_paused { StatusCode::CREATED } else { StatusCode::OK },
+        Json(described(&service, &domain, &sandbox.record())),
+    ))
 }
 
 pub(super) async fn set_network(
@@ -243,6 +217,7 @@ pub(super) async fn set_network(
 }
 
 pub(super) async fn fork(
+    domain: Domain,
     State(service): Service,
     Extension(by): By,
     Path(id): Path<String>,
@@ -251,10 +226,11 @@ pub(super) async fn fork(
     let (sandbox, Options { timeout, count, .. }) = (existing(&service, &by, &id).await?, parse(&body)?);
     let count = Some(count.unwrap_or(1)).filter(|count| (1..=COUNT_MAX).contains(count));
     let wanted = (count.ok_or_else(|| Refusal::invalid(format!("`count` is 1 to {COUNT_MAX}")))?, millis(timeout));
+    let (patience, _waiting) = Patience::of_request();
     let forking = Arc::clone(&service);
-    let forks = sandbox.term().finish(async move { forking.fork(&by, &sandbox, wanted).await }).await?;
+    let forks = sandbox.term().finish(async move { forking.fork(&by, &sandbox, wanted, patience).await }).await?;
     let result = |fork: Result<Arc<Sandbox>, SandboxError>| match fork {
-        Ok(sandbox) => json!({ "sandbox": described(&service, &sandbox.record()) }),
+        Ok(sandbox) => json!({ "sandbox": described(&service, &domain, &sandbox.record()) }),
         Err(error) => json!({ "error": Refusal::from(error).json() }),
     };
     Ok((StatusCode::CREATED, Json(forks.into_iter().map(result).collect())))
@@ -274,14 +250,15 @@ pub(super) async fn metrics(
     let Reply::Usage(samples) = service.call(&sandbox, &Call::Usage).await? else {
         return Err(SandboxError::unexpected().into());
     };
+    let processors = cpu_count(&service, &record);
     let metric = |(before, now): (&Sample, &Sample)| {
         let cores =
             now.cpu_ms.saturating_sub(before.cpu_ms) as f64 / now.at_ms.saturating_sub(before.at_ms).max(1) as f64;
         json!({
             "timestamp": timestamp(now.at_ms),
             "timestampUnix": now.at_ms / 1000,
-            "cpuCount": cpu_count(&record),
-            "cpuUsedPct": 100.0 * cores / cpu_count(&record) as f64,
+            "cpuCount": processors,
+            "cpuUsedPct": 100.0 * cores / processors as f64,
             "memUsed": now.memory_bytes,
             "memTotal": record.container.memory_bytes,
             "memCache": 0,
@@ -310,7 +287,7 @@ fn state_of(record: &Record, now: u64) -> Option<&'static str> {
 }
 
 /// Without its tokens.
-fn listed(record: &Record, now: u64) -> Value {
+fn listed(service: &Sandboxes, record: &Record, now: u64) -> Value {
     let mut metadata = record.metadata.clone();
     metadata.extend(record.lost_processes.then(|| (LOST_PROCESSES.0.to_owned(), LOST_PROCESSES.1.to_owned())));
     json!({
@@ -322,7 +299,7 @@ fn listed(record: &Record, now: u64) -> Value {
         "state": state_of(record, now).unwrap_or("running"),
         "startedAt": timestamp(record.created_at_ms),
         "endAt": timestamp(record.until_ms),
-        "cpuCount": cpu_count(record),
+        "cpuCount": cpu_count(service, record),
         "memoryMB": record.container.memory_bytes >> 20,
         "diskSizeMB": 0,
         "metadata": metadata,
@@ -331,24 +308,25 @@ fn listed(record: &Record, now: u64) -> Value {
     })
 }
 
-fn described(service: &Sandboxes, record: &Record) -> Value {
-    let mut all = listed(record, wall_ms());
+fn described(service: &Sandboxes, domain: &Domain, record: &Record) -> Value {
+    let mut all = listed(service, record, wall_ms());
     let on_timeout = if record.on_timeout == OnTimeout::End { "kill" } else { "pause" };
     all["envdAccessToken"] = record.token.as_str().into();
     all["trafficAccessToken"] = record.port_token().into();
-    all["domain"] = service.config.domain.as_deref().into();
+    all["domain"] = domain.0.as_str().into();
     all["allowInternetAccess"] = (record.reach.egress == Some(Egress::Internet)).into();
     all["lifecycle"] = json!({ "onTimeout": on_timeout, "autoResume": record.on_timeout == OnTimeout::Doze });
     all
 }
 
-/// Without a limit it says 1.
-fn cpu_count(record: &Record) -> u64 {
-    record.container.cpus.map_or(1, |cpus| longshore_protocol::capacity::millicpus(cpus).div_ceil(1000).max(1))
-}
-
-fn millis(seconds: Option<u32>) -> u64 {
-    u64::from(seconds.unwrap_or(TIMEOUT_SECS)) * 1000
+/// A sandbox without a limit has the processors of its host. The count is 1 while the host is unknown.
+fn cpu_count(service: &Sandboxes, record: &Record) -> u64 {
+    let of_host = || {
+        let worker = &record.place()?.worker;
+        let host = service.api.workers().into_iter().find(|host| host.worker == *worker)?;
+        Some(host.capacity.millicpus?.div_ceil(1000).max(1))
+    };
+    record.container.processors().or_else(of_host).unwrap_or(1)
 }
 
 fn decoded(text: &str, times: usize) -> String {

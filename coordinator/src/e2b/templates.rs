@@ -38,6 +38,8 @@ struct Named {
     cpu_count: Option<f64>,
     #[serde(rename = "memoryMB")]
     memory_mb: Option<u32>,
+    /// Whether a snapshot must keep the sandbox's processes.
+    memory: Option<bool>,
 }
 
 #[derive(Default, Deserialize)]
@@ -292,7 +294,11 @@ pub(super) async fn snapshot(
     body: Bytes,
 ) -> Result<(StatusCode, Json<Value>), Refusal> {
     let sandbox = existing(&service, &by, &id).await?;
-    let name = parse::<Named>(&body)?.name.filter(|name| !name.is_empty()).map(|name| name.parse()).transpose()?;
+    let named: Named = parse(&body)?;
+    if named.memory == Some(true) {
+        return Err(Refusal::invalid("a snapshot keeps files and no `memory`; ask for the mode `filesystem`"));
+    }
+    let name = named.name.filter(|name| !name.is_empty()).map(|name| name.parse()).transpose()?;
     let template = sandbox.term().finish(async move { service.snapshot(&sandbox, name).await }).await?;
     Ok((StatusCode::CREATED, Json(as_snapshot(&template))))
 }

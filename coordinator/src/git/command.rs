@@ -127,8 +127,13 @@ struct Group(Option<Pid>);
 
 impl Git {
     pub(super) fn new() -> Self {
-        // A commit graph would be one more file that can be damaged.
-        let settings = ["gc.autoDetach=false", "core.commitGraph=false", "gc.writeCommitGraph=false"];
+        // A commit graph would be one more file that can be damaged. By default, git syncs neither loose objects nor refs.
+        let settings = [
+            "gc.autoDetach=false",
+            "core.commitGraph=false",
+            "gc.writeCommitGraph=false",
+            "core.fsync=objects,reference",
+        ];
         Self::script(START_GIT).args(settings.into_iter().flat_map(|setting| ["-c", setting]))
     }
 

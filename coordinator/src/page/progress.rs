@@ -54,7 +54,7 @@ impl Progress {
         let is_moving = member.outcome.is_none() && rows.done > 0 && rows.left > 0;
         let took = rows.began_at_ms.filter(|_| is_moving).map(|began| wall_ms().saturating_sub(began));
         Self {
-            has_interval: rows.repeat == 1,
+            has_interval: rows.repeat == 1 && member.samples().is_none(),
             left_ms: took.map(|took| took.saturating_mul(rows.left) / rows.done),
             ..Self::new(member.step.clone(), Status::of_step(view), rows.total, member.counts(), rows.open)
         }

@@ -2,6 +2,7 @@
 
 use longshore_core::journal::Entry;
 use longshore_core::view::{RowView, Verdict};
+use longshore_protocol::features::ROW_BYTES_MAX;
 use serde_json::Value;
 
 use super::changes::{EXAMINED_MAX, twins};
@@ -12,7 +13,8 @@ use crate::store::results::{RowCursor, Rows};
 
 /// Call this before the first page of changes. It may read all rows, unless both steps have the same data.
 pub(crate) async fn check_comparable(now: &Member, before: &Member, blobs: &Blobs) -> Result<(), ResultsError> {
-    if now.rows.data != before.rows.data && !(has_key(now).await? && has_key(before).await?) {
+    let lines = |member: &Member| member.rows.data.as_ref().map(|data| data.lines.clone());
+    if lines(now) != lines(before) && !(has_key(now).await? && has_key(before).await?) {
         check_same_positions(now, before, blobs).await?;
     }
     // While a step runs, a common row may still come.
@@ -23,6 +25,9 @@ pub(crate) async fn check_comparable(now: &Member, before: &Member, blobs: &Blob
 }
 
 async fn has_key(member: &Member) -> Result<bool, ResultsError> {
+    if member.rows.data.as_ref().is_some_and(|data| data.has_named_rows) {
+        return Ok(true);
+    }
     let Some(Entry::Submitted { pipeline, .. }) = member.store.first_entry(member.run).await? else { return Ok(false) };
     let head = pipeline.steps.iter().find(|step| step.name == member.rows.head);
     Ok(head.and_then(|head| head.for_each.as_ref()).is_some_and(|for_each| for_each.key.is_some()))
@@ -46,7 +51,8 @@ async fn check_same_positions(now: &Member, before: &Member, blobs: &Blobs) -> R
 }
 
 fn is_same_json(one: &str, other: &str) -> bool {
-    let parse = |json: &str| serde_json::from_str::<Value>(json).ok();
+    // A parsed row can take thirty times its size.
+    let parse = |json: &str| (json.len() <= ROW_BYTES_MAX).then(|| serde_json::from_str::<Value>(json).ok())?;
     one == other || parse(one).is_some_and(|one| Some(one) == parse(other))
 }
 

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use serde_json::{Value, json};
+use longshore_pipeline::NonFinite;
+use serde_json::json;
 
-use super::record::{Record, number, text_of};
+use super::record::Record;
 use super::records::Records;
 use super::{Member, ResultsError};
 use crate::blobs::Blobs;
@@ -44,13 +45,13 @@ impl Columns {
     }
 
     fn add(&mut self, record: &Record) {
-        for (columns, of_record) in [(&mut self.values, &record.values), (&mut self.fields, &record.fields)] {
-            for name in of_record.keys() {
-                if columns.len() < COLUMNS_MAX && !columns.contains(name) {
-                    columns.insert(name.clone());
-                }
+        let add = |columns: &mut BTreeSet<String>, name: String| {
+            if columns.len() < COLUMNS_MAX {
+                columns.insert(name);
             }
-        }
+        };
+        record.values.keys().for_each(|name| add(&mut self.values, name.clone()));
+        record.whole_fields().for_each(|(name, _)| add(&mut self.fields, name));
     }
 
     /// The names are those that `pandas.json_normalize` gives the JSON lines.
@@ -90,16 +91,25 @@ impl Columns {
         for name in &self.values {
             cell(&record.written(name).unwrap_or_default(), out);
         }
+        let mut with_column = BTreeMap::new();
+        let mut fields = String::new();
+        for (name, json) in record.whole_fields() {
+            if self.fields.contains(&name) {
+                with_column.insert(name, json);
+            } else {
+                let comma = if fields.is_empty() { "" } else { "," };
+                fields.extend([comma, &json!(name).to_string(), ":", &NonFinite::restore(json)]);
+            }
+        }
         for name in &self.fields {
-            cell(&record.fields.get(name).filter(|value| !value.is_null()).map(text_of).unwrap_or_default(), out);
+            let json = with_column.get(name).copied().filter(|json| *json != "null").unwrap_or_default();
+            cell(&serde_json::from_str::<String>(json).map_or_else(|_| NonFinite::restore(json), Into::into), out);
         }
         let values = record.values.keys().filter(|name| !self.values.contains(*name));
         let values: BTreeMap<_, _> = values.map(|name| (name, record.written(name))).collect();
-        let fields: BTreeMap<_, &Value> =
-            record.fields.iter().filter(|(name, _)| !self.fields.contains(*name)).collect();
         let has_other = !(values.is_empty() && fields.is_empty());
-        cell(&text(has_other.then(|| json!({ "values": values, "fields": fields }))), out);
-        // Last, so that the columns of 0.3.0 keep their places.
+        cell(&text(has_other.then(|| format!("{{\"values\":{},\"fields\":{{{fields}}}}}", json!(values)))), out);
+        // New columns come last. Only those of `HEADER` have fixed places: the others depend on the values and fields.
         cell(&record.tried_again.to_string(), out);
         cell(&record.out_of_memory.to_string(), out);
         out.pop();
@@ -111,8 +121,9 @@ impl Columns {
 /// before it. It may also split at `;` or a tab, and then computes what follows.
 fn cell(text: &str, out: &mut String) {
     let needs_quotes = text.contains([',', '"', '\n', '\r', ';', '\t']) || text.trim() != text;
-    let is_formula = text.starts_with(['\t', '\r'])
-        || (text.trim_start().starts_with(['=', '+', '-', '@']) && number(text).is_none());
+    let is_negative_number = text.starts_with('-') && text.parse::<f64>().is_ok();
+    let is_formula =
+        text.starts_with(['\t', '\r']) || (text.trim_start().starts_with(['=', '+', '-', '@']) && !is_negative_number);
     out.extend(needs_quotes.then_some('"'));
     out.extend(is_formula.then_some('\''));
     for c in text.chars() {

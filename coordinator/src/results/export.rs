@@ -82,7 +82,7 @@ impl Export {
             };
             if let Some((records, repeat)) = &mut self.step {
                 if let (Some(page), Some(writer)) = (records.next_page().await?, &self.writer) {
-                    for record in &page {
+                    for record in page {
                         writer.write(record, *repeat, &mut out);
                     }
                 } else {
@@ -119,12 +119,19 @@ impl Export {
 }
 
 impl Writer {
-    fn write(&self, record: &Record, repeat: u32, out: &mut String) {
+    fn write(&self, record: Record, repeat: u32, out: &mut String) {
         match self {
-            Self::Jsonl => out.extend([&*to_json(record), "\n"]),
-            Self::Csv(columns) => columns.line(record, out),
-            Self::Junit => junit::case(record, repeat, out),
+            Self::Jsonl => json_line(record, out),
+            Self::Csv(columns) => columns.line(&record, out),
+            Self::Junit => junit::case(&record, repeat, out),
             Self::Ended => {}
         }
     }
+}
+
+fn json_line(mut record: Record, out: &mut String) {
+    let short_fields = std::mem::take(&mut record.fields);
+    let row = record.whole_row.take().unwrap_or_else(|| to_json(&short_fields));
+    let json = to_json(&record);
+    out.extend([json.strip_suffix("{}}").expect("INVARIANT: `fields` is the last field of a record"), &row, "}\n"]);
 }

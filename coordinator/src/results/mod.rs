@@ -5,7 +5,8 @@
 //! * [`summary`] adds them up, with the [`tally`] of each group and the formulas of [`statistics`];
 //! * [`changes`] compares two runs, if they are [`comparable`].
 //!
-//! Nothing here holds more than a page of rows. Only an export, a summary and that check read all of them.
+//! Nothing here holds more than a page of rows, and two counts for each task with samples. Only an export, a summary and
+//! that check read all rows.
 
 #![allow(rustdoc::private_intra_doc_links, reason = "this page is the map for readers of the source")]
 
@@ -25,7 +26,7 @@ mod tally;
 use std::sync::Arc;
 
 use longshore_core::view::{RowView, RowsView, StepView, Verdict};
-use longshore_pipeline::RowId;
+use longshore_pipeline::{RowId, SampleCounts};
 use longshore_protocol::{Outcome, RunId, StepName};
 
 pub(crate) use self::changes::changes_of_one_kind;
@@ -96,6 +97,11 @@ impl Member {
     pub fn of(store: &Arc<dyn Store>, run: RunId, view: &StepView) -> Option<Self> {
         let rows = view.rows.as_deref()?.clone();
         Some(Self { store: Arc::clone(store), run, step: view.step.clone(), outcome: view.outcome.clone(), rows })
+    }
+
+    /// Set if its rows are samples of tasks.
+    pub fn samples(&self) -> Option<SampleCounts> {
+        self.rows.data.as_ref()?.samples
     }
 
     /// The rows that never began, and how they count. `None` until the step is settled, and if there are none.

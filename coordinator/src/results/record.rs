@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use longshore_core::view::{RowView, Verdict};
-use longshore_pipeline::RowId;
+use longshore_pipeline::{RowId, json_members};
 use longshore_protocol::{Outcome, StepName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -65,6 +65,9 @@ pub struct Record {
     pub out_of_memory: bool,
     /// In an export, the whole row. Elsewhere, its short fields that are no lists or objects.
     pub fields: BTreeMap<String, Value>,
+    /// The JSON that an export writes in place of `fields`. It is never parsed, which would round long numbers.
+    #[serde(skip)]
+    pub(super) whole_row: Option<String>,
 }
 
 impl Record {
@@ -133,7 +136,13 @@ impl Record {
             tried_again: false,
             out_of_memory: false,
             fields,
+            whole_row: None,
         }
+    }
+
+    /// The name and the JSON of each field of the whole row.
+    pub(super) fn whole_fields(&self) -> impl Iterator<Item = (String, &str)> {
+        json_members(self.whole_row.as_deref().unwrap_or_default())
     }
 
     /// A value as the row wrote it.

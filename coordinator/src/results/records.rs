@@ -1,12 +1,10 @@
 //! Reads all records of a step in order, a page at a time.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use longshore_core::journal::short_fields;
 use longshore_core::view::{RowView, Verdict};
 use longshore_pipeline::{RowId, RowLine};
-use serde_json::Value;
-use serde_json::value::RawValue;
 
 use super::data::{DataReader, PAGE_BYTES};
 use super::record::{Record, reason};
@@ -33,14 +31,14 @@ pub struct Records {
 }
 
 pub(super) enum Row {
-    Begun(Box<RowView>),
+    Begun { view: Box<RowView>, whole_row: Option<String> },
     NeverBegan(Box<Record>),
 }
 
 impl Row {
     pub(super) fn into_record(self) -> Record {
         match self {
-            Self::Begun(view) => Record::of(*view),
+            Self::Begun { view, whole_row } => Record { whole_row, ..Record::of(*view) },
             Self::NeverBegan(record) => *record,
         }
     }
@@ -76,14 +74,15 @@ impl Records {
                 self.next_repeat();
                 continue;
             }
-            let Some(mut row) = self.begun.pop_front() else { break };
-            if let Some((_, line)) = self.line.as_ref().filter(|_| of_data == begun) {
-                row.fields = self.fields_of(line);
+            let Some(row) = self.begun.pop_front() else { break };
+            let mut whole_row = None;
+            if of_data == begun {
+                whole_row = self.whole_row();
                 self.next_repeat();
             }
             // A row of a settled step is open if the run was retried during this read. It must not be missing then.
             if row.verdict.is_some() || self.member.outcome.is_some() {
-                rows.push(Row::Begun(Box::new(row)));
+                rows.push(Row::Begun { view: Box::new(row), whole_row });
             }
         }
         Ok(Some(rows).filter(|rows| !rows.is_empty()))
@@ -103,14 +102,8 @@ impl Records {
         Ok(())
     }
 
-    fn fields_of(&self, line: &RowLine) -> BTreeMap<String, Value> {
-        if !self.has_whole_rows {
-            return short_fields(line.row.get());
-        }
-        // A field that a `Value` cannot hold, such as `1e400`, stays its JSON text.
-        let value = |json: &str| serde_json::from_str(json).unwrap_or_else(|_| Value::from(json));
-        let fields: BTreeMap<String, &RawValue> = serde_json::from_str(line.row.get()).unwrap_or_default();
-        fields.into_iter().map(|(name, json)| (name, value(json.get()))).collect()
+    fn whole_row(&self) -> Option<String> {
+        self.line.as_ref().filter(|_| self.has_whole_rows).map(|(_, line)| line.row.get().to_owned())
     }
 
     /// The record of the data's next row, which ended with its step.
@@ -122,8 +115,9 @@ impl Records {
         Some(Row::NeverBegan(Box::new(Record {
             outcome: Some(verdict.word().to_owned()),
             verdict: Some(verdict),
+            whole_row: self.whole_row(),
             reason: if is_same { reason(of_step) } else { Some(format!("its step ended before it began: {of_step}")) },
-            ..Record::empty(self.member.step.clone(), *id, line.key.clone(), self.fields_of(line))
+            ..Record::empty(self.member.step.clone(), *id, line.key.clone(), short_fields(line.row.get()))
         })))
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use indexmap::IndexMap;
 use longshore_core::view::{RowView, Verdict};
+use longshore_pipeline::SampleCounts;
 use longshore_protocol::reuse::ContainerUse;
 use longshore_protocol::{Outcome, StepName};
 use schemars::JsonSchema;
@@ -51,6 +52,12 @@ pub struct Summary {
     pub total: Option<u64>,
     /// How often each row runs.
     pub repeat: u32,
+    /// Set if the rows are samples of tasks.
+    #[serde(default)]
+    pub samples: Option<SampleCounts>,
+    /// What was assumed about the data file, such as which line is its header.
+    #[serde(default)]
+    pub assumptions: Vec<String>,
     /// Those of `total` that have no result yet.
     pub pending: u64,
     /// Of all its rows.
@@ -107,7 +114,7 @@ pub struct HostRows {
 pub struct SummaryOptions {
     /// The field by which rows are grouped.
     pub by: Option<String>,
-    /// The k of pass@k, each at least 1. Empty: the usual ones, and the step's `repeat`.
+    /// The k of pass@k, each at least 1. Empty: the usual ones, and the number of results that every row or task has.
     pub k: Vec<u32>,
 }
 
@@ -117,7 +124,7 @@ pub async fn summarize(member: &Member, blobs: &Blobs, options: &SummaryOptions)
     let mut records = Records::new(member.clone(), blobs.clone());
     while let Some(rows) = records.next_rows().await? {
         for row in rows {
-            if let Row::Begun(view) = &row {
+            if let Row::Begun { view, .. } = &row {
                 sums.add_hosts(view);
             }
             sums.add(row.into_record());
@@ -129,6 +136,7 @@ pub async fn summarize(member: &Member, blobs: &Blobs, options: &SummaryOptions)
 struct Sums<'a> {
     by: Option<&'a str>,
     ks: Vec<u32>,
+    has_samples: bool,
     all: Tally,
     groups: IndexMap<Option<String>, Tally>,
     ungrouped: u64,
@@ -143,17 +151,21 @@ struct Sums<'a> {
 
 impl<'a> Sums<'a> {
     fn new(member: &Member, options: &'a SummaryOptions) -> Self {
-        let repeat = member.rows.repeat;
+        let samples = member.samples();
+        let fewest = samples.map_or(1, |samples| samples.fewest).saturating_mul(member.rows.repeat);
+        let most = samples.map_or(1, |samples| samples.most).saturating_mul(member.rows.repeat);
         let mut ks = match options.k.as_slice() {
-            [] if repeat > 1 => [&USUAL_K[..], &[repeat]].concat(),
+            // A greater k would leave out some tasks, so it is given only on request.
+            [] if most > 1 => USUAL_K.into_iter().filter(|k| *k < fewest).chain([fewest]).collect(),
             ks => ks.to_vec(),
         };
-        ks.retain(|k| (1..=repeat).contains(k));
+        ks.retain(|k| (1..=most).contains(k));
         ks.sort_unstable();
         ks.dedup();
         Self {
             by: options.by.as_deref(),
-            all: Tally::new(&ks),
+            all: Tally::new(&ks, samples.is_some()),
+            has_samples: samples.is_some(),
             ks,
             groups: IndexMap::new(),
             ungrouped: 0,
@@ -173,7 +185,7 @@ impl<'a> Sums<'a> {
             self.first_fields.get_or_insert_with(|| record.fields.keys().map(|name| format!("`{name}`")).collect());
             let value = record.fields.get(by).map(|value| text_of(value).into_owned());
             if self.groups.len() < GROUPS_MAX || self.groups.contains_key(&value) {
-                self.groups.entry(value).or_insert_with(|| Tally::new(&self.ks)).add(&record);
+                self.groups.entry(value).or_insert_with(|| Tally::new(&self.ks, self.has_samples)).add(&record);
             } else {
                 self.ungrouped += 1;
             }
@@ -216,6 +228,8 @@ impl<'a> Sums<'a> {
             outcome: member.outcome.clone(),
             total: member.rows.total,
             repeat: member.rows.repeat,
+            samples: member.samples(),
+            assumptions: member.rows.data.iter().flat_map(|data| data.assumptions.clone()).collect(),
             pending,
             scores,
             groups: self.groups.into_iter().map(|(value, tally)| Group { value, scores: tally.finish() }).collect(),

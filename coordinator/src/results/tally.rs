@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::record::Record;
 use super::statistics::{Clusters, PassRate, pass_at_k};
+use crate::rows::{Digest, digest, task_of};
 
 /// Values that get a mean. Rows that each invent a name must not fill the memory.
 const MEANS_MAX: usize = 256;
@@ -58,22 +59,23 @@ impl Counts {
 pub struct Scores {
     /// Their results.
     pub counts: Counts,
-    /// `None` if none is scored. The interval does not take the repeats of a row for independent.
+    /// `None` if none is scored. The interval does not take the repeats of a row, or the samples of a task, for
+    /// independent.
     pub pass_rate: Option<PassRate>,
-    /// By k. Empty without `repeat`.
+    /// By k. Empty without `repeat` or `samples`.
     pub pass_at_k: Vec<PassAtK>,
     /// The values that are numbers, by name; up to 256.
     pub means: BTreeMap<String, Mean>,
 }
 
-/// The chance that at least one of k repeats of a row passes, estimated without bias.
+/// The chance that at least one of k repeats of a row, or of k samples of a task, passes, estimated without bias.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PassAtK {
     /// The number of repeats.
     pub k: u32,
     /// The mean over the rows, from 0 to 1.
     pub rate: f64,
-    /// The rows that have k scored repeats or more. The others are left out.
+    /// The rows, or with `samples` the tasks, that have k scored results or more. The others are left out.
     pub rows: u64,
 }
 
@@ -96,18 +98,30 @@ pub(super) struct Tally {
     /// Until [`finish`](Self::finish), `rate` is a sum.
     pass_at_k: Vec<PassAtK>,
     means: BTreeMap<String, Mean>,
-    /// The number of the last row, its scored repeats so far, and those that passed.
-    row: (u64, u32, u32),
+    /// The number of the last row, and its repeats so far.
+    row_number: u64,
+    row: Trials,
+    /// Takes the place of `row` if the rows are samples, which may come in any order.
+    tasks: Option<BTreeMap<Digest, Trials>>,
+}
+
+/// The results of one row or task.
+#[derive(Clone, Copy, Default)]
+struct Trials {
+    scored: u32,
+    passed: u32,
 }
 
 impl Tally {
-    pub(super) fn new(ks: &[u32]) -> Self {
+    pub(super) fn new(ks: &[u32], has_samples: bool) -> Self {
         Self {
             counts: Counts::default(),
             clusters: Clusters::default(),
             pass_at_k: ks.iter().map(|k| PassAtK { k: *k, rate: 0.0, rows: 0 }).collect(),
             means: BTreeMap::new(),
-            row: (0, 0, 0),
+            row_number: 0,
+            row: Trials::default(),
+            tasks: has_samples.then(BTreeMap::new),
         }
     }
 
@@ -118,10 +132,17 @@ impl Tally {
         if !matches!(verdict, Verdict::Passed | Verdict::Failed) {
             return;
         }
-        if self.row.0 != record.number {
-            self.end_row();
+        if self.row_number != record.number {
+            self.add_trials(self.row);
+            self.row = Trials::default();
+            self.row_number = record.number;
         }
-        self.row = (record.number, self.row.1 + 1, self.row.2 + u32::from(verdict == Verdict::Passed));
+        let trials = match &mut self.tasks {
+            Some(tasks) => tasks.entry(digest(task_of(&record.key))).or_default(),
+            None => &mut self.row,
+        };
+        trials.scored += 1;
+        trials.passed += u32::from(verdict == Verdict::Passed);
         for (name, value) in record.values.iter().filter_map(|(name, value)| Some((name, value.as_f64()?))) {
             if let Some(Mean { mean, min, max, count }) = self.means.get_mut(name) {
                 *count += 1;
@@ -134,8 +155,7 @@ impl Tally {
         }
     }
 
-    fn end_row(&mut self) {
-        let (_, scored, passed) = std::mem::take(&mut self.row);
+    fn add_trials(&mut self, Trials { scored, passed }: Trials) {
         self.clusters.add(scored.into(), passed.into());
         for at in self.pass_at_k.iter_mut().filter(|at| at.k <= scored) {
             at.rate += pass_at_k(scored, passed, at.k);
@@ -144,7 +164,9 @@ impl Tally {
     }
 
     pub(super) fn finish(mut self) -> Scores {
-        self.end_row();
+        for trials in self.tasks.take().unwrap_or_default().into_values().chain([self.row]) {
+            self.add_trials(trials);
+        }
         let with_rows = self.pass_at_k.into_iter().filter(|at| at.rows > 0);
         let pass_at_k = with_rows.map(|at| PassAtK { rate: at.rate / at.rows as f64, ..at }).collect();
         Scores { counts: self.counts, pass_rate: self.clusters.pass_rate(), pass_at_k, means: self.means }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -44,6 +45,7 @@ pub(crate) struct Collector {
     shared_cleanup: Option<SharedCleanup>,
     /// Locked for a whole cleanup.
     known: Mutex<Known>,
+    has_deleted: AtomicBool,
 }
 
 /// What need not be done again.
@@ -56,7 +58,7 @@ struct Known {
 
 impl Collector {
     pub(crate) fn new(retention: Retention, own: OwnRuns, shared_cleanup: Option<SharedCleanup>) -> Self {
-        Self { retention, own, shared_cleanup, known: Mutex::default() }
+        Self { retention, own, shared_cleanup, known: Mutex::default(), has_deleted: AtomicBool::new(false) }
     }
 
     /// Cleans up from time to time while this process leads. Never returns.
@@ -65,19 +67,34 @@ impl Collector {
         let interval = keep_ms.unwrap_or(u64::MAX).min(uploads_ms).min(queues_ms).clamp(INTERVAL_MIN_MS, INTERVAL_MS);
         loop {
             tokio::time::sleep(Duration::from_millis(interval)).await;
-            if !*self.own.leading.borrow() {
-                continue;
-            }
-            match self.collect(false).await {
-                Ok(Garbage { bytes: 0, .. }) => {}
-                Ok(Garbage { runs, blobs, bytes, .. }) => tracing::info!(runs = runs.len(), blobs, bytes, "cleaned up"),
-                Err(error) => tracing::warn!(%error, "cannot clean up"),
+            if *self.own.leading.borrow() {
+                self.collect_and_log().await;
             }
         }
     }
 
+    /// Cleans up now, for nobody who waits for the result.
+    pub(crate) async fn collect_and_log(&self) {
+        match self.collect(false).await {
+            Ok(Garbage { bytes: 0, .. }) => {}
+            Ok(Garbage { runs, blobs, bytes, .. }) => tracing::info!(runs = runs.len(), blobs, bytes, "cleaned up"),
+            Err(error) => tracing::warn!(%error, "cannot clean up"),
+        }
+    }
+
+    /// Whether a cleanup has deleted a run since the last call.
+    pub(crate) fn take_has_deleted(&self) -> bool {
+        self.has_deleted.swap(false, Ordering::Relaxed)
+    }
+
     /// Cleans up now, or only says what that would delete.
     pub(crate) async fn collect(&self, dry_run: bool) -> Result<Garbage, CleanupError> {
+        let garbage = self.find_and_delete(dry_run).await?;
+        self.has_deleted.fetch_or(!dry_run && !garbage.runs.is_empty(), Ordering::Relaxed);
+        Ok(garbage)
+    }
+
+    async fn find_and_delete(&self, dry_run: bool) -> Result<Garbage, CleanupError> {
         let mut known = self.known.lock().await;
         if let Some(SharedCleanup(collect)) = &self.shared_cleanup {
             return collect(&self.own, &mut known.runs, dry_run).await;
@@ -124,6 +141,12 @@ impl Collector {
             garbage
                 .add_blobs(references, self.retention.uploaded_before(now), &in_use, (!dry_run).then_some(blobs))
                 .await?;
+            if blobs.is_disk_low().await {
+                let removed_before = self.retention.uploaded_before(now);
+                garbage
+                    .add_recent_blobs(references, removed_before, &runs, &in_use, (!dry_run).then_some(blobs))
+                    .await?;
+            }
         }
         let pinned = runs.into_iter().map(|run| run.summary).filter(|run| pins.contains(&run.run)).collect();
         Ok(Garbage { workers: self.delete_queues(&mut known, now, dry_run).await?, pinned, ..garbage })

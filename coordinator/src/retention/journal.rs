@@ -90,6 +90,7 @@ impl KeptRun {
                 }
                 Entry::RowsPrepared { data, .. } => named.blobs.extend(data.blobs().map(|(hash, _)| hash.clone())),
                 Entry::RowOpened { opened, .. } => {
+                    named.blobs.extend(opened.row.file.iter().map(|file| file.blob.clone()));
                     names.extend(opened.steps.iter().map(|step| (step.execution, &step.name)));
                 }
                 Entry::RebuildStarted { execution, rebuild, .. } => {
@@ -138,6 +139,7 @@ impl KeptRun {
                 | Entry::FilesLost { .. }
                 | Entry::Transferred { .. }
                 | Entry::ImageResolved { .. }
+                | Entry::ClockJumped { .. }
                 | Entry::Followed { .. }
                 | Entry::Detached { .. }
                 | Entry::RowClosed { .. }

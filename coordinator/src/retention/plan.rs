@@ -115,6 +115,24 @@ impl Garbage {
         Ok(garbage)
     }
 
+    /// For a disk that is nearly full, after [`add_blobs`](Self::add_blobs) with `removed_before`: adds the recent blobs of
+    /// the deleted runs too. A blob that was uploaded again after the last of those runs stays, because a new run wants it.
+    pub async fn add_recent_blobs(
+        &mut self,
+        references: &mut References,
+        removed_before: u64,
+        runs: &[KeptRun],
+        in_use: &BTreeSet<BlobHash>,
+        from: Option<&Blobs>,
+    ) -> Result<(), CleanupError> {
+        let deleted: BTreeSet<RunId> = self.runs.iter().map(|summary| summary.run).collect();
+        let ends = runs.iter().filter(|run| deleted.contains(&run.summary.run)).map(KeptRun::changed_at_ms);
+        // `removed_before` is zero if the blobs belong to another database, and must all stay.
+        let Some(last_end) = ends.max().filter(|_| removed_before > 0) else { return Ok(()) };
+        references.narrow_to_going(removed_before).await?;
+        self.add_blobs(references, last_end, in_use, from).await
+    }
+
     /// Adds the blobs that no staying run names, and that are neither recent nor `in_use`. Removes them `from` a store.
     pub async fn add_blobs(
         &mut self,

@@ -134,6 +134,17 @@ impl References {
         .await
     }
 
+    /// Forgets all listed blobs but those that a going run names, and that were uploaded after this moment.
+    pub(super) async fn narrow_to_going(&mut self, uploaded_after: u64) -> Result<(), StoreError> {
+        let query = sqlx::query(concat!(
+            "DELETE FROM listed AS l WHERE uploaded_at_ms <= $1 OR NOT EXISTS (SELECT 1 FROM ",
+            naming!(),
+            " WHERE goes)"
+        ));
+        query.bind(sql(uploaded_after)).execute(self.open().await?).await?;
+        Ok(())
+    }
+
     /// The next listed blobs that no staying run names, and that were not uploaded after this moment.
     pub async fn unused_blobs(
         &mut self,

@@ -12,8 +12,12 @@ use super::*;
 use crate::blobs::{BlobError, BlobKind, Blobs, Bucket};
 
 async fn store(bucket: Option<Bucket>) -> (TempDir, Blobs) {
+    store_up_to(bucket, 4 << 20).await
+}
+
+async fn store_up_to(bucket: Option<Bucket>, bytes_max: u64) -> (TempDir, Blobs) {
     let dir = tempfile::tempdir().unwrap();
-    let blobs = Blobs::open(dir.path(), bucket, 4 << 20).await.unwrap();
+    let blobs = Blobs::open(dir.path(), bucket, bytes_max).await.unwrap();
     (dir, blobs)
 }
 
@@ -67,10 +71,10 @@ async fn a_range_is_selected_without_making_all_its_rows() {
 
 #[tokio::test]
 async fn a_line_that_is_no_row_is_damaged() {
-    let (_dir, blobs) = store(None).await;
+    let (_dir, blobs) = store_up_to(None, 1 << 30).await;
     let line = |number: u64, key: &str, row: &str| format!("{{\"number\":{number},\"key\":\"{key}\",\"row\":{row}}}\n");
     let good = line(1, "k", "{}");
-    let endless = " ".repeat(2 << 20) + &good;
+    let endless = " ".repeat(65 << 20) + &good;
     for bad in
         ["\n".to_owned(), good[..20].to_owned(), line(0, "k", "{}"), line(2, "", "{}"), line(2, "l", "[]"), endless]
     {

@@ -1,8 +1,13 @@
 //! Why rows cannot be read.
 
+use std::path::Path;
 use std::{fmt, io};
 
-use longshore_protocol::features::ROW_BYTES_MAX;
+/// Most bytes of a row as JSON. Whoever reads rows has a few copies of one in memory.
+pub(super) const WHOLE_ROW_BYTES_MAX: usize = 64 << 20;
+
+/// Parsers of JSON recurse. Ours stops at 128 levels, and a result has some around its row.
+pub(super) const DEPTH_MAX: usize = 100;
 
 /// Why rows cannot be read. The caller names the file.
 #[derive(Debug)]
@@ -20,13 +25,29 @@ impl RowsError {
         Self::Refused { line: Some(line), reason: reason.to_string() }
     }
 
-    pub(super) fn of_file(reason: impl fmt::Display) -> Self {
+    pub(crate) fn of_file(reason: impl fmt::Display) -> Self {
         Self::Refused { line: None, reason: reason.to_string() }
     }
 
     pub(super) fn too_large(line: u64) -> Self {
-        let hint = "put large content into a file of the `sources`, and its name into the row";
-        Self::at(line, format!("the row has more than {ROW_BYTES_MAX} bytes as JSON; {hint}"))
+        Self::at(line, too_large())
+    }
+
+    /// For a format whose places are no lines.
+    pub(super) fn counted_in(self, unit: &str) -> Self {
+        match self {
+            Self::Refused { line: Some(number), reason } => Self::of_file(format!("{unit} {number}: {reason}")),
+            other => other,
+        }
+    }
+
+    /// Names the file within a directory.
+    pub(super) fn in_shard(self, shard: &Path) -> Self {
+        match self {
+            Self::Refused { .. } => Self::of_file(self.in_file(shard.display())),
+            Self::Read(error) => Self::Read(io::Error::new(error.kind(), format!("{}: {error}", shard.display()))),
+            Self::Write(_) => self,
+        }
     }
 
     /// The message for a file with this name.
@@ -38,6 +59,11 @@ impl RowsError {
             Self::Write(error) => format!("the rows of {file} cannot be written: {error}"),
         }
     }
+}
+
+pub(super) fn too_large() -> String {
+    let hint = "put large content into a file of the `sources`, and its name into the row";
+    format!("the row has more than {} MiB as JSON; {hint}", WHOLE_ROW_BYTES_MAX >> 20)
 }
 
 /// The first of some names from a file, each cut and without control characters.

@@ -1,25 +1,37 @@
-//! Finds the fields of a row that a pipeline names.
+//! Finds the fields of a row that a pipeline names, and makes rows of fields.
 
-use indexmap::IndexMap;
-use longshore_pipeline::check_row_key;
-use serde_json::value::RawValue;
+use longshore_pipeline::{check_row_key, json_members};
+use serde_json::Value;
 
 use super::error::listed;
 
+/// So many fields of a row are indexed. A large row may have millions, which are searched instead.
+const INDEXED_MAX: usize = 20_000;
+
 /// The fields of an object. Errors are for the file's author.
-pub(super) struct Fields<'a>(IndexMap<String, &'a RawValue>);
+pub(super) struct Fields<'a> {
+    object: &'a str,
+    indexed: Vec<(String, &'a str)>,
+}
 
 impl<'a> Fields<'a> {
-    pub(super) fn of(object: &'a str) -> Result<Self, String> {
-        serde_json::from_str(object).map(Self).map_err(|_| "the name of a field is not valid Unicode".to_owned())
+    pub(super) fn of(object: &'a str) -> Self {
+        Self { object, indexed: json_members(object).take(INDEXED_MAX).collect() }
     }
 
     /// The JSON of a field. `meta.id` is the field of this name, else the `id` of `meta`.
     pub(super) fn find(&self, path: &str) -> Option<&'a str> {
-        self.0.get(path).map(|value| value.get()).or_else(|| {
-            let mut outer = path.match_indices('.').filter_map(|(at, _)| Some((*self.0.get(&path[..at])?, at)));
-            outer.find_map(|(object, at)| Self::of(object.get()).ok()?.find(&path[at + 1..]))
+        self.get(path).or_else(|| {
+            path.match_indices('.').find_map(|(at, _)| Self::of(self.get(&path[..at])?).find(&path[at + 1..]))
         })
+    }
+
+    /// Of two fields with one name the last counts, as in templates and in Python.
+    fn get(&self, name: &str) -> Option<&'a str> {
+        if self.indexed.len() < INDEXED_MAX {
+            return self.indexed.iter().rfind(|(own, _)| own == name).map(|(_, json)| *json);
+        }
+        json_members(self.object).filter(|(own, _)| own == name).last().map(|(_, json)| json)
     }
 
     /// Checks that a template can use a field.
@@ -50,7 +62,7 @@ impl<'a> Fields<'a> {
     }
 
     fn missing(&self, path: &str) -> String {
-        match listed(self.0.keys().map(String::as_str)) {
+        match listed(self.indexed.iter().map(|(name, _)| name.as_str())) {
             names if names.is_empty() => format!("the row has no field `{path}`"),
             names => format!("the row has no field `{path}`, only {names}"),
         }
@@ -59,4 +71,20 @@ impl<'a> Fields<'a> {
 
 fn text(path: &str, json: &str) -> Result<String, String> {
     serde_json::from_str(json).map_err(|_| format!("`{path}` is not valid Unicode"))
+}
+
+/// An object of names and the JSON of their values.
+pub(super) fn object_of(fields: impl IntoIterator<Item = (impl AsRef<str>, impl AsRef<str>)>) -> String {
+    let mut object = "{".to_owned();
+    for (name, json) in fields {
+        let comma = if object.len() > 1 { "," } else { "" };
+        object.extend([comma, &Value::from(name.as_ref()).to_string(), ":", json.as_ref()]);
+    }
+    object + "}"
+}
+
+/// An object without spaces, with one more field at its end.
+pub(super) fn with_field(object: &str, name: &str, value: &Value) -> String {
+    let comma = if object == "{}" { "" } else { "," };
+    format!("{}{comma}{}:{value}}}", &object[..object.len() - 1], Value::from(name))
 }

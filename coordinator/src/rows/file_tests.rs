@@ -2,9 +2,9 @@
 
 use std::io::{self, Write as _};
 
-use longshore_pipeline::RowLine;
-use longshore_protocol::features::ROW_BYTES_MAX;
+use longshore_pipeline::{NonFinite, RowLine};
 
+use super::error::WHOLE_ROW_BYTES_MAX;
 use super::*;
 
 const ROWS: [&str; 2] = [r#"{"id":"a","text":"é, \"x\"; 🚀\nmore"}"#, r#"{"id":"007","text":""}"#];
@@ -32,7 +32,7 @@ fn blobs(name: &str, file: impl Read, for_each: &ForEach) -> Result<Vec<Vec<RowL
 
 fn rows(name: &str, file: impl AsRef<[u8]>, keys: &str) -> Result<Vec<String>, String> {
     let blobs = blobs(name, file.as_ref(), &for_each(keys))?;
-    Ok(blobs[0].iter().map(|line| line.row.get().to_owned()).collect())
+    Ok(blobs[0].iter().map(|line| NonFinite::restore(line.row.get()).into_owned()).collect())
 }
 
 fn gzip(bytes: &[u8]) -> Vec<u8> {
@@ -48,8 +48,9 @@ fn saved(text: &str) -> Vec<Vec<u8>> {
         text.into(),
         text.trim_end_matches('\n').into(),
         format!("\n{text}\n  \n").into(),
-        text.replace('\n', "\r\n").into(),
-        text.replace('\n', "\r").into(),
+        // A line break within a cell is data.
+        text.replace('\n', "\r\n").replace("\r\nmore", "\nmore").into(),
+        text.replace('\n', "\r").replace("\rmore", "\nmore").into(),
         utf16(&marked, u16::to_be_bytes),
         utf16(text, u16::to_le_bytes),
         gzip(&utf16(&marked, u16::to_le_bytes)),
@@ -99,6 +100,10 @@ fn what_looks_like_another_layout_is_read_as_it_is_meant() {
         ("# exported\nid\na\n", with_key, r#"{"id":"a"}"#),
         ("#,id\n\n1,a\n\n2,b\n", "for_each: t", r##"{"#":"1","id":"a"}"##),
         ("a,b\n,\nx,1\ny,2\n", "for_each: t", r#"{"a":"x","b":"1"}"#),
+        ("a;1,5\nb;2,5\n", "for_each: {file: t, columns: [id, x]}", r#"{"id":"a","x":"1,5"}"#),
+        (",Q\n0,a\n", "for_each: {file: t, columns: [id, q]}", r#"{"id":"0","q":"a"}"#),
+        ("id\na\n  \n", "for_each: t", r#"{"id":"a"}"#),
+        (r#"{"id":{"0":"a","1":"b"}}"#, with_key, r#"{"id":"a"}"#),
         (",id\n0,a\n", with_key, r#"{"":"0","id":"a"}"#),
         (
             "{\"id\": 1.10, \"big\": 123456789012345678901234567890}",
@@ -112,10 +117,27 @@ fn what_looks_like_another_layout_is_read_as_it_is_meant() {
 }
 
 #[test]
+fn one_object_is_rows_or_columns() {
+    for (file, keys, expected) in [
+        (r#"{"q":{"0":"a","1":"b"},"n":{"0":NaN,"1":null}}"#, "", r#"{"q":"a","n":NaN} {"q":"b","n":null}"#),
+        (r#"{"q":{"7":"a","3":"b"}}"#, ", key: id", r#"{"q":"a","id":"7"} {"q":"b","id":"3"}"#),
+        (r#"{"id":{"x":1,"y":2}}"#, ", key: id", r#"{"id":1} {"id":2}"#),
+        (r#"{"q":["a","b"]}"#, ", entries: columns", r#"{"q":"a"} {"q":"b"}"#),
+        (r#"{"t-1":{"p":""},"t-2":{"p":""}}"#, "", r#"{"p":"","key":"t-1"} {"p":"","key":"t-2"}"#),
+        (r#"{"q":{"0":"a","1":"b"}}"#, ", key: id", r#"{"q":"a","id":"0"} {"q":"b","id":"1"}"#),
+        (r#"{"t/1":"a","t/2":"b"}"#, ", key: id", r#"{"value":"a","id":"t/1"} {"value":"b","id":"t/2"}"#),
+        (r#"{"t":[1,2]}"#, ", entries: rows, samples: true", r#"{"value":1,"key":"t"} {"value":2,"key":"t"}"#),
+        (r#"{"x1":1,"x2":"\u004eaN"}"#, "", r#"{"x1":1,"x2":"NaN"}"#),
+    ] {
+        assert_eq!(rows("t.json", file, &format!("for_each: {{file: t{keys}}}")).unwrap().join(" "), expected);
+    }
+}
+
+#[test]
 fn a_row_is_whole_wherever_a_piece_of_the_file_ends() {
     for padding in 0..8 {
         let long = "x".repeat(256 * 1024 - 16 + padding);
-        let expected = vec![format!(r#"{{"a":"{long}é\n","b":"c"}}"#), r#"{"a":"d","b":"e"}"#.to_owned()];
+        let expected = vec![format!(r#"{{"a":"{long}é\r\n","b":"c"}}"#), r#"{"a":"d","b":"e"}"#.to_owned()];
         assert_eq!(rows("t", format!("a,b\r\n\"{long}é\r\n\",c\r\nd,e\r\n"), "for_each: t").unwrap(), expected);
         assert_eq!(rows("t", expected.join("\r\n"), "for_each: t").unwrap(), expected);
     }
@@ -137,7 +159,14 @@ fn what_is_wrong_is_refused_with_its_line() {
         ("t", b"{}\n{\"a\":1\n{}\n", plain, "line 2: the row is not valid JSON: expected `,` or `}` in line 3"),
         ("t", b"{}\n{\"a\":\"b\n{}\n", plain, "line 2: the row is not valid JSON: control character"),
         ("t", b"{\"a\":1 2}", plain, "line 1: the row is not valid JSON"),
-        ("t", b"{\"a\":NaN}", plain, "line 1: the row is not valid JSON: expected value at byte 6"),
+        ("t", b"{\"a\":[NaN,Na]}", plain, "line 1: the row is not valid JSON: expected value at byte 11"),
+        ("t", b"{NaN:1}", plain, "line 1: the row is not valid JSON"),
+        ("t", b"{}\r{}\r\n{", plain, "line 3: the row is never closed"),
+        ("t.json", br#"{"a":{"x":1},"b":{"x":2}}"#, plain, "set `entries: rows` or `entries: columns`"),
+        ("t.json", br#"{"t/1":{},"t/1":{}}"#, "for_each: {file: t, entries: rows}", "entry 2: the key `t/1` is also"),
+        ("t", br#"{"a":[1],"b":[1,2]}"#, "for_each: {file: t, entries: columns}", "`b` has other rows than the first"),
+        ("t.json", br#"{"model-4":{"add":{},"sub":{}}}"#, plain, "set `entries: rows` or `entries: columns`"),
+        ("t.csv", b"task-1,x\ntask-2,y\n", plain, "`task-1` is like the cells below it"),
         ("t", b"{}\n{\"a\":", plain, "line 2: the row is never closed"),
         ("t", b"[{},\n{}", plain, "line 1: the list is never closed"),
         ("t", b"[{}\n{}]", plain, "line 2: `,` or `]` must follow"),
@@ -161,6 +190,9 @@ fn what_is_wrong_is_refused_with_its_line() {
         ("t.csv", b"Tasks, March\n\nid,text\na,x\n", plain, "line 1: this may be a title or the header"),
         ("t.csv", b"# exported\ntext\na\n", plain, "line 1: this may be a title or the header"),
         ("t", b"ID,b\na,x\n\nid,b\nc,z\n", keyed, "line 1: the header has no column `id`"),
+        ("t.csv", b"Answers of May\n\"\"\nanswer\na\n", plain, "line 1: this may be a title or the header"),
+        ("t.csv", b"```csv\nanswer\na\n```", plain, "line 1: this is a fence of Markdown"),
+        ("t.csv", b"answer\na\n  \nb\n", plain, "line 3: the line has only spaces"),
         ("t.txt", b"x\ny\n", plain, "line 1: the first row must name the columns"),
         ("t", b"PK\x03\x04....", plain, "t: it is a spreadsheet"),
         ("t", b"", keyed, "t: there are no rows"),
@@ -176,8 +208,10 @@ fn what_is_wrong_is_refused_with_its_line() {
 #[test]
 fn limits_are_exact() {
     let row = |bytes: usize| format!("{{}}\n{{\"a\":\"{}\"}}", "x".repeat(bytes - 8));
-    assert_eq!(rows("t", row(ROW_BYTES_MAX), "for_each: t").unwrap()[1].len(), ROW_BYTES_MAX);
-    assert!(rows("t", row(ROW_BYTES_MAX + 1), "for_each: t").unwrap_err().contains("line 2: the row has more than"));
+    assert_eq!(rows("t", row(WHOLE_ROW_BYTES_MAX), "for_each: t").unwrap()[1].len(), WHOLE_ROW_BYTES_MAX);
+    assert!(
+        rows("t", row(WHOLE_ROW_BYTES_MAX + 1), "for_each: t").unwrap_err().contains("line 2: the row has more than")
+    );
     let key = |bytes: usize| rows("t.csv", format!("id\n{}", "k".repeat(bytes)), "for_each: {file: t, key: id}");
     assert!(key(256).is_ok() && key(257).unwrap_err().contains("line 2: the key `id` has 257 bytes"));
     let nested =
@@ -190,7 +224,7 @@ fn limits_are_exact() {
 #[test]
 fn an_endless_or_damaged_file_ends_with_a_message() {
     let of = |file: &mut dyn Read| blobs("t", file, &for_each("for_each: t")).unwrap_err();
-    assert!(of(&mut b"{\"a\":\"".chain(io::repeat(b'x'))).contains("line 1: the row has more than"));
+    assert!(of(&mut b"{\"a\":\"".chain(io::repeat(b'x'))).contains("line 1: the object has more than"));
     assert!(of(&mut b"a,b\n".chain(io::repeat(b'x'))).contains("line 2: the row has more than"));
     let bomb = [gzip(b"{}"), gzip(&vec![b' '; 1 << 20]).repeat(1000)].concat();
     assert!(of(&mut &bomb[..]).contains("expands to more than 500 times"));

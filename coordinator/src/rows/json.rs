@@ -1,19 +1,14 @@
 //! JSON objects, one after the other or in a list. An object may have any number of lines.
 
-use indexmap::IndexMap;
-use longshore_protocol::features::ROW_BYTES_MAX;
-use serde::de::IgnoredAny;
-use serde_json::value::RawValue;
-
-use super::error::{RowsError, listed};
+use super::error::{DEPTH_MAX, RowsError, WHOLE_ROW_BYTES_MAX, listed};
 use super::text::{BYTE_ORDER_MARK, Text, utf8};
 use super::writer::Writer;
+use super::{document, json_text};
 
-/// A row as it is written, with its indentation.
-const WRITTEN_BYTES_MAX: usize = 8 * ROW_BYTES_MAX;
+pub(super) const EXTENSIONS: [&str; 3] = ["json", "jsonl", "ndjson"];
 
-/// Parsers of JSON recurse. Ours stops at 128 levels, and a result has some around its row.
-const DEPTH_MAX: usize = 100;
+/// An object as it is written: a row with its indentation, or a whole [`document`].
+const WRITTEN_BYTES_MAX: usize = 4 * WHOLE_ROW_BYTES_MAX;
 
 /// A table's title may begin with a bracket too.
 pub(super) fn is_json(beginning: &[u8], extension: &str) -> bool {
@@ -21,36 +16,32 @@ pub(super) fn is_json(beginning: &[u8], extension: &str) -> bool {
     match (signs.next(), signs.next()) {
         (Some(b'{'), Some(b'"' | b'}')) | (Some(b'['), Some(b'{' | b']')) => true,
         (Some(b'{' | b'['), _) => !matches!(extension, "csv" | "tsv" | "tab"),
-        _ => matches!(extension, "json" | "jsonl" | "ndjson"),
+        _ => EXTENSIONS.contains(&extension),
     }
 }
 
 pub(super) fn read(text: &mut Text<'_>, extension: &str, writer: &mut Writer<'_>) -> Result<(), RowsError> {
     let mut objects = Objects { text, written: Vec::new() };
+    let must_be_document = writer.for_each().layout.entries.is_some();
     let mut is_first = true;
     // Files that were joined have several lists.
     while let Some(sign) = objects.next_sign()? {
+        if must_be_document && !(is_first && sign == b'{') {
+            return Err(RowsError::at(objects.text.line(), "with `entries`, the file must be one JSON object"));
+        }
         if sign == b'[' {
             objects.list(writer)?;
         } else {
             let (line, row) = objects.object()?;
-            if is_first && extension == "json" && objects.next_sign()?.is_none() {
-                check_is_row(line, &row)?;
+            if is_first && objects.next_sign()?.is_none() {
+                drop(objects);
+                return document::read(line, &row, extension, writer);
             }
             writer.add(line, &row)?;
         }
         is_first = false;
     }
     Ok(())
-}
-
-/// A document such as `{"data": [ROW, …]}` would run as one row, and pass.
-fn check_is_row(line: u64, object: &str) -> Result<(), RowsError> {
-    let fields: IndexMap<String, &RawValue> = serde_json::from_str(object).unwrap_or_default();
-    let Some((name, _)) = fields.iter().find(|(_, value)| value.get().starts_with(['[', '{'])) else { return Ok(()) };
-    let name = listed([name.as_str()]);
-    let hint = format!("if the rows are under {name}, save only those; if this is the one row, put it in `[` and `]`");
-    Err(RowsError::at(line, format!("the file is one object, not a list of rows; {hint}")))
 }
 
 struct Objects<'t, 'a> {
@@ -93,7 +84,7 @@ impl Objects<'_, '_> {
     fn object(&mut self) -> Result<(u64, String), RowsError> {
         let line = self.text.line();
         if self.next_sign()? != Some(b'{') {
-            let found = self.text.peek()?.split(|byte| *byte == b'\n').next().unwrap_or_default();
+            let found = self.text.peek()?.split(|byte| matches!(byte, b'\n' | b'\r')).next().unwrap_or_default();
             let found = listed([&*String::from_utf8_lossy(found)]);
             return Err(RowsError::at(
                 line,
@@ -101,9 +92,8 @@ impl Objects<'_, '_> {
             ));
         }
         self.take_object(line)?;
-        match serde_json::from_slice::<IgnoredAny>(&self.written) {
-            Ok(_) => Ok((line, without_spaces(utf8(&self.written, line)?))),
-            Err(error) if error.is_eof() && self.written.len() > WRITTEN_BYTES_MAX => Err(RowsError::too_large(line)),
+        match json_text::check(&self.written) {
+            Ok(()) => Ok((line, json_text::stored(utf8(&self.written, line)?))),
             Err(error) if error.is_eof() => Err(RowsError::at(line, "the row is never closed: is the file cut off?")),
             Err(error) => Err(invalid(line, &error)),
         }
@@ -112,18 +102,10 @@ impl Objects<'_, '_> {
     /// Takes the bytes up to the closing brace. If it stops before, the parser says why.
     fn take_object(&mut self, line: u64) -> Result<(), RowsError> {
         self.written.clear();
-        let (mut depth, mut quotes) = (0_usize, Quotes::default());
+        let mut nesting = Nesting::default();
         while self.written.len() <= WRITTEN_BYTES_MAX {
             let bytes = self.text.peek()?;
-            let end = bytes.iter().position(|&byte| {
-                match byte {
-                    _ if quotes.is_text(byte) => return byte == b'\n',
-                    b'{' | b'[' => depth += 1,
-                    b'}' | b']' => depth -= 1,
-                    _ => {}
-                }
-                depth == 0 || depth > DEPTH_MAX
-            });
+            let end = nesting.find_end(bytes);
             let taken = end.map_or(bytes.len(), |end| end + 1);
             self.written.extend_from_slice(&bytes[..taken]);
             self.text.consume(taken);
@@ -131,8 +113,15 @@ impl Objects<'_, '_> {
                 break;
             }
         }
+        if self.written.len() > WRITTEN_BYTES_MAX {
+            let hint = "if it holds all rows, save them as JSON lines or Parquet; otherwise a `}` may be missing";
+            return Err(RowsError::at(
+                line,
+                format!("the object has more than {} MiB; {hint}", WRITTEN_BYTES_MAX >> 20),
+            ));
+        }
         // After a missing brace, the rows that follow look nested too.
-        if depth > DEPTH_MAX && serde_json::from_slice::<IgnoredAny>(&self.written).is_err_and(|error| error.is_eof()) {
+        if nesting.depth > DEPTH_MAX && json_text::check(&self.written).is_err_and(|error| error.is_eof()) {
             return Err(RowsError::at(line, format!("the row is nested more than {DEPTH_MAX} levels deep")));
         }
         Ok(())
@@ -151,31 +140,36 @@ fn invalid(first_line: u64, error: &serde_json::Error) -> RowsError {
     RowsError::at(first_line, format!("the row is not valid JSON: {what} {place}"))
 }
 
-/// Follows the quotes of JSON.
+/// Follows the quotes and brackets of an object, piece by piece.
 #[derive(Default)]
-struct Quotes {
-    is_open: bool,
+struct Nesting {
+    depth: usize,
+    is_in_text: bool,
     is_escaped: bool,
 }
 
-impl Quotes {
-    /// Whether the next byte belongs to a text.
-    fn is_text(&mut self, byte: u8) -> bool {
-        let was_open = self.is_open;
-        self.is_open ^= byte == b'"' && !self.is_escaped;
-        self.is_escaped = was_open && byte == b'\\' && !self.is_escaped;
-        was_open || self.is_open
-    }
-}
-
-/// A row is one line, and has the same cache key however its file is indented.
-fn without_spaces(json: &str) -> String {
-    let (mut kept, mut from, mut quotes) = (String::with_capacity(json.len()), 0, Quotes::default());
-    for (at, byte) in json.bytes().enumerate() {
-        if !quotes.is_text(byte) && byte.is_ascii_whitespace() {
-            kept.push_str(&json[from..at]);
-            from = at + 1;
+impl Nesting {
+    /// The index of the closing brace, or of a byte that shows that the object is wrong.
+    fn find_end(&mut self, bytes: &[u8]) -> Option<usize> {
+        let mut at = 0;
+        while at < bytes.len() {
+            if self.is_in_text && !self.is_escaped {
+                at += memchr::memchr3(b'"', b'\\', b'\n', &bytes[at..])?;
+            }
+            match bytes[at] {
+                _ if self.is_escaped => self.is_escaped = false,
+                b'"' => self.is_in_text = !self.is_in_text,
+                b'\\' => self.is_escaped = self.is_in_text,
+                b'\n' if self.is_in_text => return Some(at),
+                b'{' | b'[' => self.depth += 1,
+                b'}' | b']' => self.depth -= 1,
+                _ => {}
+            }
+            if self.depth == 0 || self.depth > DEPTH_MAX {
+                return Some(at);
+            }
+            at += 1;
         }
+        None
     }
-    kept + &json[from..]
 }

@@ -1,7 +1,7 @@
 //! Finds the separator and the header of a table in its first lines. What could be a row is never skipped silently.
 
 use super::error::{RowsError, listed};
-use super::records::{Dialect, Record};
+use super::records::{Dialect, Record, without_end};
 
 /// Of two that fit equally, the first counts: texts have commas more often than tabs.
 const SEPARATORS: [char; 4] = ['\t', ';', ',', '|'];
@@ -18,7 +18,7 @@ pub(super) struct Layout {
 
 /// `wanted`: the columns that the pipeline names. `None` if all lines are blank.
 pub(super) fn find(lines: &[(u64, String)], extension: &str, wanted: &[&str]) -> Result<Option<Layout>, RowsError> {
-    let usual = if matches!(extension, "tsv" | "tab") { '\t' } else { ',' };
+    let usual = usual_separator(extension);
     let stated = lines.first().and_then(|(_, line)| stated_separator(line));
     let lines = &lines[usize::from(stated.is_some())..];
     let read = |separator| Reading::of(lines, separator, wanted);
@@ -33,19 +33,37 @@ pub(super) fn find(lines: &[(u64, String)], extension: &str, wanted: &[&str]) ->
     if wanted.is_empty() {
         check_is_no_title(&records[at..], lines)?;
     }
-    let header = records.swap_remove(at);
+    let header = records.remove(at);
     if !has_wanted {
         check_title(&records[..at], &header, lines)?;
     }
     if wanted.is_empty() {
-        check_is_header(&header, width, extension)?;
+        check_is_header(&header, &records[at..], width, extension)?;
     }
     Ok(Some(Layout { dialect, header_line: header.line }))
 }
 
+/// The layout of a table whose columns the pipeline names. Its `header_line` is that of its first record.
+pub(super) fn of_columns(lines: &[(u64, String)], extension: &str, columns: usize) -> Layout {
+    let stated = lines.first().and_then(|(_, line)| stated_separator(line));
+    let dialect = |separator| Dialect { separator, is_padded: false };
+    let fitting = |separator: &char| {
+        let records = Reading::in_dialect(lines, dialect(*separator), &[]).records;
+        records.iter().filter(|record| record.cells.len() == columns).count()
+    };
+    let usual = usual_separator(extension);
+    // The last of equal ones is the maximum.
+    let best = || SEPARATORS.into_iter().rev().filter(|it| columns > 1 && fitting(it) > 0).max_by_key(fitting);
+    Layout { dialect: dialect(stated.or_else(best).unwrap_or(usual)), header_line: 1 + u64::from(stated.is_some()) }
+}
+
+fn usual_separator(extension: &str) -> char {
+    if matches!(extension, "tsv" | "tab") { '\t' } else { ',' }
+}
+
 /// Excel's first line `sep=;`.
 fn stated_separator(line: &str) -> Option<char> {
-    let mut rest = line.trim_matches('"').strip_prefix("sep=")?.chars();
+    let mut rest = without_end(line).trim_matches('"').strip_prefix("sep=")?.chars();
     rest.next().filter(|separator| !matches!(separator, '"' | ' ') && rest.all(|other| other == *separator))
 }
 
@@ -147,28 +165,52 @@ fn is_comment(record: &Record) -> bool {
 /// Without a column to look for, a title that is as wide as the table would pass for its header.
 fn check_is_no_title(from_header: &[Record], lines: &[(u64, String)]) -> Result<(), RowsError> {
     let [header, next, below @ ..] = from_header else { return Ok(()) };
-    // A line of separators is an empty row.
-    let follows_blank =
-        |record: &Record| lines.iter().any(|(at, line)| at + 1 == record.line && line.trim().is_empty());
+    if header.cells[0].starts_with("```") {
+        return Err(RowsError::at(header.line, "this is a fence of Markdown; remove both fences"));
+    }
+    // A line of separators is an empty row. So is `""`, unless the one cell above it reads like a title.
+    let has_words = header.cells.len() == 1 && header.cells[0].trim().contains(' ');
+    let is_blank = |line: &str| line.trim().is_empty() || (has_words && line.trim() == "\"\"");
+    let follows_blank = |record: &Record| lines.iter().any(|(at, line)| at + 1 == record.line && is_blank(line));
     let stands_apart = follows_blank(next) && below.first().is_some_and(|third| !follows_blank(third));
     if stands_apart || header.cells[0].starts_with("# ") {
         let reason = "this may be a title or the header. If it is a title, remove it; if it is the header, remove its `# ` \
-                      or the blank line below it. Or name a column as the `key`";
+                      or the blank line below it. Or set `key` or `columns`";
         return Err(RowsError::at(header.line, reason));
     }
     Ok(())
 }
 
 /// Without a column to look for, a file without a header would lose its first row.
-fn check_is_header(header: &Record, width: usize, extension: &str) -> Result<(), RowsError> {
+fn check_is_header(header: &Record, below: &[Record], width: usize, extension: &str) -> Result<(), RowsError> {
     let is_number = |name: &&str| name.contains(|c: char| c.is_ascii_digit()) && name.parse::<f64>().is_ok();
     let why = match header.names().find(is_number) {
         Some(number) => format!("{} is a number", listed([number])),
         None if width == 1 && !matches!(extension, "csv" | "tsv" | "tab") => {
             "this is neither JSON nor a table".to_owned()
         }
-        None => return Ok(()),
+        None => match header.names().enumerate().find(|(column, name)| is_like_cells(name, *column, below)) {
+            Some((_, name)) => format!("{} is like the cells below it", listed([name])),
+            None => return Ok(()),
+        },
     };
-    let hint = "add a header; if this is one, name a column of it as the `key`";
+    let hint = format!(
+        "the columns would be {}. Set `columns` (or --columns): to these names if this is the header, and to others if \
+         it is a row",
+        listed(header.names())
+    );
     Err(RowsError::at(header.line, format!("the first row must name the columns, but {why}; {hint}")))
+}
+
+/// Whether a name of the supposed header has a form that names seldom have, and that all cells of its column share.
+fn is_like_cells(name: &str, column: usize, below: &[Record]) -> bool {
+    let cells = || below.iter().filter_map(|record| record.names().nth(column));
+    let without_digits = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "");
+    let pattern = without_digits(name);
+    let is_numbered = pattern != name && cells().all(|cell| without_digits(cell) == pattern);
+    let is_sentence = |text: &str| text.contains(' ') && text.ends_with(['.', '?', '!']);
+    // The header of a survey has questions above answers.
+    let ends_alike = |cell: &str| is_sentence(cell) && (!name.ends_with('?') || cell.ends_with('?'));
+    let is_address = name.contains("://") && cells().all(|cell| cell.contains("://"));
+    cells().next().is_some() && (is_numbered || is_address || (is_sentence(name) && cells().all(ends_alike)))
 }

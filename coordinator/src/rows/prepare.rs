@@ -1,6 +1,7 @@
 //! Makes the rows that the submitter cannot: those of a range, and those that a step has written.
 
-use std::io::{self, Read};
+use std::collections::BTreeMap;
+use std::io::{self, Read, Seek as _, SeekFrom};
 use std::path::Path;
 
 use longshore_pipeline::{ForEach, RANGE_FIELD, RowData, RowSource};
@@ -9,7 +10,9 @@ use longshore_protocol::process::blocking;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
 use super::error::{RowsError, listed};
-use super::writer::{Room, Writer, Written};
+use super::room::Room;
+use super::shards::{SHARDS_MAX, check_one_data_set, is_beside_shards};
+use super::writer::{Writer, Written};
 use crate::blobs::{BlobError, Blobs};
 
 /// How many other files a message could name.
@@ -84,18 +87,36 @@ fn of_range(first: i64, last: i64, for_each: &ForEach, room: Room<'_>) -> Result
 
 fn of_output(tar: impl Read, path: &Path, for_each: &ForEach, room: Room<'_>) -> Result<Written, RowsError> {
     let (mut tar, mut others) = (tar::Archive::new(io::BufReader::new(tar)), Vec::new());
+    // The files of a directory are copied, because they are read in another order than that of the tar.
+    let mut copies = room.new_file()?;
+    let mut shards = BTreeMap::new();
     for entry in tar.entries().map_err(RowsError::Read)? {
         let entry = entry.map_err(RowsError::Read)?;
         let (name, kind) = (entry.path().map_err(RowsError::Read)?.into_owned(), entry.header().entry_type());
         if name == path && kind.is_file() {
             return super::read(entry, path, for_each, room);
         }
-        if name == path {
-            return Err(RowsError::of_file("it is a directory or a link; name the file itself"));
-        }
-        if kind.is_file() && others.len() < EXAMPLES_MAX {
+        if let Some(shard) = name.strip_prefix(path).ok().filter(|shard| !kind.is_dir() && !is_beside_shards(shard)) {
+            if !kind.is_file() {
+                return Err(RowsError::of_file(format!("{} is a link; hand out the file itself", name.display())));
+            }
+            shards.insert(shard.to_owned(), room.append(entry, &mut copies)?);
+            if shards.len() > SHARDS_MAX {
+                break;
+            }
+        } else if kind.is_file() && others.len() < EXAMPLES_MAX {
             others.push(name.to_string_lossy().into_owned());
         }
+    }
+    if !shards.is_empty() {
+        let paths: Vec<_> = shards.keys().cloned().collect();
+        check_one_data_set(&paths, "hand out only the shards that are meant")?;
+        let open = |shard: &Path| {
+            let place = &shards[shard];
+            (&copies).seek(SeekFrom::Start(place.start)).map_err(RowsError::Read)?;
+            Ok((&copies).take(place.end - place.start))
+        };
+        return super::read_shards(paths, open, for_each, room);
     }
     Err(RowsError::of_file(match listed(others.iter().map(String::as_str)) {
         others if others.is_empty() => "that step handed out no files".to_owned(),

@@ -3,20 +3,18 @@
 //! The crate `csv` accepts any quotes: after one that is never closed, or closed in the middle of a cell, it takes the
 //! rows that follow for one cell and reports nothing. Here that is an error.
 
-use longshore_protocol::features::ROW_BYTES_MAX;
+use super::error::{RowsError, WHOLE_ROW_BYTES_MAX};
+use super::text::{BYTE_ORDER_MARK, Text, utf8};
 
-use super::error::RowsError;
-use super::text::{Text, utf8};
-
-/// A row as it is written. Each of its quotes may be doubled.
-const WRITTEN_BYTES_MAX: usize = 2 * ROW_BYTES_MAX;
+/// A row as it is written. Its JSON is longer, except for columns without a name.
+const WRITTEN_BYTES_MAX: usize = WHOLE_ROW_BYTES_MAX;
 
 /// As many as a spreadsheet has. Each cell takes memory, even an empty one.
-const CELLS_MAX: usize = 16_384;
+pub(super) const CELLS_MAX: usize = 16_384;
 
 const QUOTE_HINT: &str = "to have a quote in a cell, put the cell in quotes and write the quote twice";
 
-/// Gives lines without their ends.
+/// Gives lines with their ends, which a cell in quotes keeps.
 pub(super) trait Lines {
     /// The next one and its number.
     fn next_line(&mut self) -> Result<Option<(u64, String)>, RowsError>;
@@ -27,9 +25,14 @@ impl Lines for Text<'_> {
         let (number, mut line) = (self.line(), Vec::new());
         loop {
             let bytes = self.peek()?;
-            let (end, length) = (memchr::memchr(b'\n', bytes), bytes.len());
-            line.extend_from_slice(&bytes[..end.unwrap_or(length)]);
-            self.consume(end.map_or(length, |end| end + 1));
+            let (end, length) = (memchr::memchr2(b'\n', b'\r', bytes), bytes.len());
+            let taken = end.map_or(length, |end| end + 1);
+            line.extend_from_slice(&bytes[..taken]);
+            self.consume(taken);
+            if line.ends_with(b"\r") && self.peek()?.starts_with(b"\n") {
+                line.push(b'\n');
+                self.consume(1);
+            }
             match (end, length) {
                 _ if line.len() > WRITTEN_BYTES_MAX => return Err(RowsError::too_large(number)),
                 (None, 0) if line.is_empty() => return Ok(None),
@@ -61,6 +64,8 @@ pub(super) struct Record {
     /// Its first line.
     pub(super) line: u64,
     pub(super) cells: Vec<String>,
+    /// Whether a cell is in quotes, which is how writers tell an empty cell from a blank line.
+    pub(super) has_quotes: bool,
 }
 
 impl Record {
@@ -71,15 +76,16 @@ impl Record {
 
     /// Its cells as the names of columns.
     pub(super) fn names(&self) -> impl Iterator<Item = &str> {
-        self.cells[..self.width()].iter().map(|cell| cell.trim())
+        self.cells[..self.width()].iter().map(|cell| cell.trim_start_matches('\u{feff}').trim())
     }
 }
 
 impl Dialect {
     pub(super) fn next_record(self, lines: &mut impl Lines) -> Result<Option<Record>, RowsError> {
         let Some((first_line, mut line)) = lines.next_line()? else { return Ok(None) };
-        // Files that were joined have a mark each.
-        let mut at = line.len() - line.trim_start_matches('\u{feff}').len();
+        // Files that were joined have a mark each. Before anything but a quote, it may be the text of a cell.
+        let mut at = if line.starts_with("\u{feff}\"") { BYTE_ORDER_MARK.len() } else { 0 };
+        let mut has_quotes = false;
         let (mut cells, mut bytes) = (Vec::new(), line.len());
         while cells.len() <= CELLS_MAX {
             if self.is_padded {
@@ -88,25 +94,26 @@ impl Dialect {
             let mut cell = String::new();
             if line[at..].starts_with('"') {
                 at += 1;
+                has_quotes = true;
                 while !unquote(&line, &mut at, &mut cell) {
                     let unclosed = || RowsError::at(first_line, format!("a quote is never closed; {QUOTE_HINT}"));
                     (line, at) = (lines.next_line()?.ok_or_else(unclosed)?.1, 0);
-                    bytes += line.len() + 1;
+                    bytes += line.len();
                     if bytes > WRITTEN_BYTES_MAX {
-                        let reason = format!("a quote is not closed within {ROW_BYTES_MAX} bytes, the limit of a row");
+                        let reason =
+                            format!("a quote is not closed within {WHOLE_ROW_BYTES_MAX} bytes, the limit of a row");
                         return Err(RowsError::at(first_line, reason));
                     }
-                    cell.push('\n');
                 }
                 at = line.len() - line[at..].trim_start_matches(' ').len();
             } else {
-                let end = line[at..].find(self.separator).map_or(line.len(), |length| at + length);
+                let end = line[at..].find(self.separator).map_or(without_end(&line).len(), |length| at + length);
                 cell.push_str(&line[at..end]);
                 at = end;
             }
             cells.push(cell);
             match line[at..].chars().next() {
-                None => return Ok(Some(Record { line: first_line, cells })),
+                None | Some('\n' | '\r') => return Ok(Some(Record { line: first_line, cells, has_quotes })),
                 Some(next) if next == self.separator => at += next.len_utf8(),
                 Some(_) => {
                     let reason = format!("cell {} goes on after its closing quote; {QUOTE_HINT}", cells.len());
@@ -116,6 +123,10 @@ impl Dialect {
         }
         Err(RowsError::at(first_line, format!("the row has more than {CELLS_MAX} cells")))
     }
+}
+
+pub(super) fn without_end(line: &str) -> &str {
+    line.trim_end_matches(['\n', '\r'])
 }
 
 /// Adds what follows `at` to a cell in quotes. `false` if that goes on in the next line.

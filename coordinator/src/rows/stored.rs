@@ -5,14 +5,17 @@ use std::io;
 use longshore_pipeline::{ROW_KEY_BYTES_MAX, ROWS_MAX, RowLine, check_row_key};
 use longshore_protocol::BlobHash;
 use longshore_protocol::features::ROW_BYTES_MAX;
+use tokio::sync::{Mutex, MutexGuard};
 
+use super::error::WHOLE_ROW_BYTES_MAX;
 use crate::blobs::{BlobError, Blobs};
 
 /// The largest row with the longest key, each byte of it escaped, and the rest of its line.
-const LINE_BYTES_MAX: usize = ROW_BYTES_MAX + 6 * ROW_KEY_BYTES_MAX + 100;
+const LINE_BYTES_MAX: usize = WHOLE_ROW_BYTES_MAX + 6 * ROW_KEY_BYTES_MAX + 100;
 
-/// The first read: a window of small rows. Each further one is as large as all before it.
+/// The first read: a window of small rows. Each further one is as large as all before it, up to the maximum.
 const FIRST_READ_BYTES: usize = 64 * 1024;
+const READ_BYTES_MAX: usize = 4 << 20;
 
 /// A line of a blob, and its place there.
 #[derive(Debug)]
@@ -38,6 +41,20 @@ pub async fn read_lines(
     lines_max: usize,
     bytes_max: usize,
 ) -> Result<Vec<StoredLine>, BlobError> {
+    read_lines_in_turn(blobs, blob, offset, lines_max, bytes_max, &Mutex::new(())).await.map(|(lines, _)| lines)
+}
+
+/// As [`read_lines`], but takes `large_rows` before it reads more of a line than a job can carry. The caller keeps the
+/// guard while it has the lines, so that readers do not all hold a large row at once.
+pub(crate) async fn read_lines_in_turn<'a>(
+    blobs: &Blobs,
+    blob: &BlobHash,
+    offset: u64,
+    lines_max: usize,
+    bytes_max: usize,
+    large_rows: &'a Mutex<()>,
+) -> Result<(Vec<StoredLine>, Option<MutexGuard<'a, ()>>), BlobError> {
+    let mut turn = None;
     // `bytes` begin at `offset`, and `taken` of them are in `lines`.
     let (mut lines, mut bytes, mut taken, mut is_at_end) = (Vec::new(), Vec::new(), 0, false);
     while lines.is_empty() || (lines.len() < lines_max && taken < bytes_max) {
@@ -51,7 +68,10 @@ pub async fn read_lines(
             return Err(damaged(&format!("has more than {LINE_BYTES_MAX} bytes")).into());
         }
         if end.is_none() && !is_at_end {
-            let (from, wanted) = (offset + bytes.len() as u64, bytes.len().max(FIRST_READ_BYTES));
+            if length > ROW_BYTES_MAX && turn.is_none() {
+                turn = Some(large_rows.lock().await);
+            }
+            let (from, wanted) = (offset + bytes.len() as u64, bytes.len().clamp(FIRST_READ_BYTES, READ_BYTES_MAX));
             let more = blobs.read_range(blob, from, wanted).await?.ok_or_else(|| BlobError::missing(blob))?;
             is_at_end = more.len() < wanted;
             bytes.extend(more);
@@ -63,7 +83,7 @@ pub async fn read_lines(
             taken += length;
         }
     }
-    Ok(lines)
+    Ok((lines, turn))
 }
 
 /// The error is the rest of a sentence about the line.
@@ -74,8 +94,8 @@ fn parsed(bytes: &[u8]) -> Result<RowLine, String> {
         return Err(format!("has a number that is not 1 to {ROWS_MAX}"));
     }
     check_row_key(&line.key).map_err(|why| format!("has a key that {why}"))?;
-    if !line.row.get().starts_with('{') || line.row.get().len() > ROW_BYTES_MAX {
-        return Err(format!("has a row that is no object of at most {ROW_BYTES_MAX} bytes"));
+    if !line.row.get().starts_with('{') || line.row.get().len() > WHOLE_ROW_BYTES_MAX {
+        return Err(format!("has a row that is no object of at most {WHOLE_ROW_BYTES_MAX} bytes"));
     }
     Ok(line)
 }

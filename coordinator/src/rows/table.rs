@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use super::error::{RowsError, listed};
 use super::layout::{self, Layout};
-use super::records::{Lines, Record};
+use super::records::{Dialect, Lines, Record};
 use super::text::Text;
 use super::writer::Writer;
 
@@ -13,44 +13,120 @@ const SAMPLE_LINES: usize = 2000;
 const SAMPLE_BYTES: usize = 1 << 20;
 
 pub(super) fn read(text: &mut Text<'_>, extension: &str, writer: &mut Writer<'_>) -> Result<(), RowsError> {
-    let (mut sample, mut bytes) = (Vec::new(), 0);
-    while sample.len() < SAMPLE_LINES
-        && bytes < SAMPLE_BYTES
-        && let Some((number, line)) = text.next_line()?
-    {
-        // Blank lines at the top must not be all that is looked at.
-        if !sample.is_empty() || !line.trim().is_empty() {
-            bytes += line.len();
-            sample.push((number, line));
-        }
+    if !writer.for_each().layout.columns.is_empty() {
+        return read_named_columns(text, extension, writer);
     }
+    let sample = sample(text, false)?;
     let wanted: Vec<&str> = writer.wanted().collect();
     let Some(Layout { dialect, header_line }) = layout::find(&sample, extension, &wanted)? else {
         let reason = "no header stands in the lines above";
         return text.next_line()?.map_or(Ok(()), |(line, _)| Err(RowsError::at(line, reason)));
     };
-    sample.retain(|(number, _)| *number >= header_line);
-    let mut lines = Rest { sample: sample.into(), text };
+    let mut lines = Rest::new(sample, text, header_line);
     let Some(header) = dialect.next_record(&mut lines)? else { return Ok(()) };
     let columns = Columns::of(&header, &wanted)?;
-    let (mut last, mut count) = (None, 0);
+    if wanted.is_empty() {
+        writer.check_guessed_header(header.line, &columns.names)?;
+        let names = listed(header.names());
+        writer.assume(format!(
+            "line {header_line} is taken for the header, with the columns {names}; if it is a row, set `columns`"
+        ));
+    }
+    read_below_header(dialect, &mut lines, &columns, writer)
+}
+
+fn sample(text: &mut Text<'_>, keeps_blank_top: bool) -> Result<Vec<(u64, String)>, RowsError> {
+    let mut sample = Vec::new();
+    let mut bytes = 0;
+    while sample.len() < SAMPLE_LINES
+        && bytes < SAMPLE_BYTES
+        && let Some((number, line)) = text.next_line()?
+    {
+        // In the search for a header, blank lines at the top must not be all that is looked at.
+        if keeps_blank_top || !sample.is_empty() || !line.trim().is_empty() {
+            bytes += line.len();
+            sample.push((number, line));
+        }
+    }
+    Ok(sample)
+}
+
+/// Every record is a row, except for a first one that has the names of the columns.
+fn read_named_columns(text: &mut Text<'_>, extension: &str, writer: &mut Writer<'_>) -> Result<(), RowsError> {
+    let header = Record { line: 1, cells: writer.for_each().layout.columns.clone(), has_quotes: false };
+    let columns = Columns::of(&header, &writer.wanted().collect::<Vec<_>>())?;
+    let sample = sample(text, true)?;
+    let Layout { dialect, header_line } = layout::of_columns(&sample, extension, header.cells.len());
+    let mut lines = Rest::new(sample, text, header_line);
+    let mut is_first = true;
     while let Some(record) = dialect.next_record(&mut lines)? {
-        if record.width() > 0 {
-            writer.add(record.line, &columns.object(&record)?)?;
-            count += 1;
-            if let Some(first) = last.as_ref().filter(|first| count == 2 && has_units(first, &record)) {
-                let reason = "this looks like a row of units; remove it, or if it is a row, move it down";
-                return Err(RowsError::at(first.line, reason));
+        if columns.is_blank_line(&record) {
+            continue;
+        }
+        // pandas and R write their index without a name.
+        let is_name =
+            |(at, (cell, name)): (usize, (&str, &str))| cell.eq_ignore_ascii_case(name) || (at, cell) == (0, "");
+        let is_header =
+            is_first && record.width() == header.width() && record.names().zip(header.names()).enumerate().all(is_name);
+        if !is_header {
+            if is_first {
+                writer.assume(format!("line {} is taken for a row, as it lacks the names of `columns`", record.line));
             }
-            last = Some(record);
+            writer.add(record.line, &columns.object(&record)?)?;
         }
+        is_first = false;
     }
-    match last.filter(|last| count > 1 && has_totals(last)) {
-        Some(last) => {
-            Err(RowsError::at(last.line, "this looks like a row of totals; remove it, or if it is a row, move it up"))
+    Ok(())
+}
+
+fn read_below_header(
+    dialect: Dialect,
+    lines: &mut impl Lines,
+    columns: &Columns<'_>,
+    writer: &mut Writer<'_>,
+) -> Result<(), RowsError> {
+    let has_key = writer.for_each().key.is_some();
+    let mut last = None;
+    let mut count = 0;
+    let mut first_skipped = None;
+    let mut spaces_line = None;
+    while let Some(record) = dialect.next_record(lines)? {
+        if columns.is_blank_line(&record) {
+            continue;
         }
-        None => Ok(()),
+        if record.width() == 0 {
+            // Editors leave a line of spaces behind, and pandas writes an answer of spaces the same way.
+            let is_spaces = !record.has_quotes && record.cells.len() == 1;
+            // Spreadsheets write a line of separators for an unused row.
+            let is_unused = !record.has_quotes && record.cells.iter().all(String::is_empty);
+            if has_key || is_spaces || is_unused {
+                first_skipped.get_or_insert(record.line);
+                spaces_line = spaces_line.or((!has_key && !is_unused).then_some(record.line));
+                continue;
+            }
+            if record.cells.len() > 1 {
+                writer.assume("a line whose cells are all `\"\"` or spaces is taken for a row");
+            }
+        }
+        if let Some(line) = spaces_line {
+            return Err(RowsError::at(line, "the line has only spaces; remove it, or if it is a row, set `columns`"));
+        }
+        writer.add(record.line, &columns.object(&record)?)?;
+        count += 1;
+        if let Some(first) = last.as_ref().filter(|first| count == 2 && has_units(first, &record)) {
+            let reason = "this looks like a row of units; remove it, or if it is a row, set `columns`";
+            return Err(RowsError::at(first.line, reason));
+        }
+        last = Some(record);
     }
+    if let Some(last) = last.filter(|last| count > 1 && has_totals(last)) {
+        let reason = "this looks like a row of totals; remove it, or if it is a row, set `columns`";
+        return Err(RowsError::at(last.line, reason));
+    }
+    if let Some(line) = first_skipped {
+        writer.assume(format!("empty lines, such as line {line}, are skipped; if they are rows, set `columns`"));
+    }
+    Ok(())
 }
 
 /// Whether the first row begins later than the second, and has words where that has numbers.
@@ -78,6 +154,12 @@ struct Rest<'t, 'a> {
     text: &'t mut Text<'a>,
 }
 
+impl<'t, 'a> Rest<'t, 'a> {
+    fn new(sample: Vec<(u64, String)>, text: &'t mut Text<'a>, header_line: u64) -> Self {
+        Self { sample: sample.into_iter().filter(|(number, _)| *number >= header_line).collect(), text }
+    }
+}
+
 impl Lines for Rest<'_, '_> {
     fn next_line(&mut self) -> Result<Option<(u64, String)>, RowsError> {
         self.sample.pop_front().map_or_else(|| self.text.next_line(), |line| Ok(Some(line)))
@@ -103,6 +185,11 @@ impl<'a> Columns<'a> {
             return Ok(Self { names });
         };
         Err(RowsError::at(header.line, reason))
+    }
+
+    /// Whether a record has no text, and too few cells for a row.
+    fn is_blank_line(&self, record: &Record) -> bool {
+        record.width() == 0 && record.cells.len() < self.names.len()
     }
 
     fn object(&self, record: &Record) -> Result<String, RowsError> {

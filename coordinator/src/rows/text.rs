@@ -1,4 +1,4 @@
-//! A data file as a stream of UTF-8, whatever its compression, encoding and line ends.
+//! A data file as a stream of UTF-8, whatever its compression and encoding.
 
 use std::cell::Cell;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
@@ -8,7 +8,7 @@ use flate2::read::MultiGzDecoder;
 use longshore_protocol::encoding::SAVE_AS_UTF8;
 
 use super::error::RowsError;
-use super::writer::Room;
+use super::room::Room;
 
 /// Read at a time. The first so many bytes decide the format.
 const PIECE_BYTES: u64 = 256 * 1024;
@@ -21,7 +21,7 @@ const EXPANDED_BYTES_FREE: u64 = 16 << 20;
 
 pub(super) const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// The text of a file. Each line ends with `\n`. Whoever takes bytes checks them with [`utf8`].
+/// The text of a file. Lines end with `\n`, `\r\n` or `\r`. Whoever takes bytes checks them with [`utf8`].
 pub(super) struct Text<'a> {
     decoded: Box<dyn Read + 'a>,
     room: Room<'a>,
@@ -32,7 +32,7 @@ pub(super) struct Text<'a> {
     at: usize,
     /// What followed `piece`. It is reported when the reader gets there, with that line.
     error: Option<io::Error>,
-    /// The last piece ended with `\r`.
+    /// The last byte that was consumed is `\r`.
     after_return: bool,
     line: u64,
 }
@@ -68,7 +68,9 @@ impl<'a> Text<'a> {
     }
 
     pub(super) fn consume(&mut self, bytes: usize) {
-        self.line += memchr::memchr_iter(b'\n', &self.piece[self.at..self.at + bytes]).count() as u64;
+        let consumed = &self.piece[self.at..self.at + bytes];
+        self.line += line_ends(consumed) - u64::from(self.after_return && consumed.starts_with(b"\n"));
+        self.after_return = consumed.last().map_or(self.after_return, |last| *last == b'\r');
         self.at += bytes;
     }
 
@@ -87,24 +89,19 @@ impl<'a> Text<'a> {
             return Err(RowsError::at(self.line, reason));
         }
         self.room.take(bytes, self.decoded_bytes).map_err(|reason| RowsError::at(self.line, reason))?;
-        if self.after_return || memchr::memchr(b'\r', &self.piece).is_some() {
-            self.piece.retain_mut(|byte| {
-                let after_return = std::mem::replace(&mut self.after_return, *byte == b'\r');
-                if self.after_return {
-                    *byte = b'\n';
-                }
-                self.after_return || !after_return || *byte != b'\n'
-            });
-        }
         Ok(bytes > 0 || self.error.is_some())
     }
+}
+
+fn line_ends(bytes: &[u8]) -> u64 {
+    memchr::memchr2_iter(b'\n', b'\r', bytes).filter(|at| !bytes[*at..].starts_with(b"\r\n")).count() as u64
 }
 
 /// The text of bytes that begin in this line. Old code pages are refused: the bytes do not say which one it is.
 pub(super) fn utf8(bytes: &[u8], line: u64) -> Result<&str, RowsError> {
     str::from_utf8(bytes).map_err(|error| {
         let (valid, rest) = bytes.split_at(error.valid_up_to());
-        let line = line + memchr::memchr_iter(b'\n', valid).count() as u64;
+        let line = line + line_ends(valid);
         RowsError::at(line, format!("it is not UTF-8 text (byte 0x{:02X}); {SAVE_AS_UTF8}", rest[0]))
     })
 }
@@ -145,7 +142,7 @@ impl<R: Read> Read for Source<R> {
 }
 
 /// The first bytes, and all of them.
-fn with_magic(mut bytes: impl Read) -> io::Result<(Vec<u8>, impl Read)> {
+pub(super) fn with_magic(mut bytes: impl Read) -> io::Result<(Vec<u8>, impl Read)> {
     let mut magic = Vec::new();
     bytes.by_ref().take(8).read_to_end(&mut magic)?;
     Ok((magic.clone(), Cursor::new(magic).chain(bytes)))
@@ -159,10 +156,13 @@ fn decompressed<'a>(file: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
 /// Knows UTF-16 as [`longshore_protocol::encoding::decode`] does, which needs the whole file in memory.
 fn decoded<'a>(bytes: Box<dyn Read + 'a>) -> io::Result<Box<dyn Read + 'a>> {
     let (magic, bytes) = with_magic(bytes)?;
-    let other = |kind: &str| Err(invalid(&format!("it is {kind}; save it as JSON lines or CSV, plain or with gzip")));
+    let other = |kind: &str| {
+        Err(invalid(&format!("it is {kind}; save it as Parquet, or as JSON lines or CSV, plain or with gzip")))
+    };
     let to_u16: fn([u8; 2]) -> u16 = match magic[..] {
         [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => return other("a spreadsheet or a zip file"),
-        [b'P', b'A', b'R', b'1', 0x15, ..] => return other("a Parquet file"),
+        [b'P', b'A', b'R', b'1', 0x15, ..] => return Err(invalid("it is a gzipped Parquet file; unpack it")),
+        [b'A', b'R', b'R', b'O', b'W', b'1', 0, ..] | [0xff, 0xff, 0xff, 0xff, ..] => return other("an Arrow file"),
         [0x28, 0xb5, 0x2f, 0xfd, ..] | [0xfd, b'7', b'z', b'X', b'Z', ..] | [b'B', b'Z', b'h', _, b'1', b'A', ..] => {
             return other("compressed with zstd, xz or bzip2");
         }

@@ -1,40 +1,21 @@
 //! Checks and selects rows, and writes them as the blobs of [`RowData`].
 
-use std::collections::{BTreeSet, HashMap};
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::File;
-use std::io::{self, BufWriter, Seek as _, Write as _};
+use std::io::{self, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use longshore_pipeline::{Blob, ForEach, ROWS_MAX, RowData};
-use longshore_protocol::BlobHash;
+use longshore_pipeline::{Blob, ForEach, NonFinite, ROWS_MAX, RowData};
 use longshore_protocol::features::ROW_BYTES_MAX;
+use serde_json::Value;
 
-use super::error::{RowsError, listed};
-use super::fields::Fields;
-
-/// Few large system calls.
-const BUFFER_BYTES: usize = 256 * 1024;
-
-/// Where blobs are written, and how much may be read and written.
-#[derive(Clone, Copy)]
-pub(crate) struct Room<'a> {
-    pub(crate) scratch: &'a Path,
-    /// Of the decompressed file, and of each blob.
-    pub(crate) bytes_max: u64,
-    /// Is told of all bytes, and may refuse them.
-    pub(crate) spend: &'a dyn Fn(u64) -> io::Result<()>,
-}
-
-impl Room<'_> {
-    /// Counts `bytes`, with which a file has `total`.
-    pub(super) fn take(self, bytes: u64, total: u64) -> Result<(), String> {
-        if total > self.bytes_max {
-            return Err(format!("the rows have more than {} bytes; divide them among several steps", self.bytes_max));
-        }
-        (self.spend)(bytes).map_err(|error| error.to_string())
-    }
-}
+use super::blob_file::BlobFile;
+use super::error::{RowsError, WHOLE_ROW_BYTES_MAX, listed};
+use super::fields::{Fields, with_field};
+use super::keys::{Digest, Keys, digest, task_of};
+use super::room::Room;
 
 /// Rows in files without names, so that nothing is left if this process is killed.
 #[derive(Debug)]
@@ -42,13 +23,6 @@ pub(crate) struct Written {
     pub(crate) data: RowData,
     /// Each blob of `data`, positioned at its start.
     pub(crate) files: Vec<(Blob, File)>,
-}
-
-/// Stands for a key or an image. Among the most rows, two are equal by chance once in 10^15 files.
-type Digest = [u8; 12];
-
-fn digest(hash: &blake3::Hash) -> Digest {
-    std::array::from_fn(|at| hash.as_bytes()[at])
 }
 
 /// Takes the rows of one source in their order. It checks those that are not selected too: a trial of a few rows finds
@@ -60,10 +34,20 @@ pub(super) struct Writer<'a> {
     /// How many rows there were, and how many of them were selected.
     number: u64,
     count: u64,
-    /// The line of each key so far.
-    keys: HashMap<Digest, u32>,
-    /// Those of `only_keys` that no row has had yet.
-    unseen: BTreeSet<&'a str>,
+    keys: Keys,
+    /// Whether messages name an earlier row by its line, and not by its number.
+    has_lines: bool,
+    /// Each of `only_keys`, and whether a row has had it.
+    named: BTreeMap<&'a str, bool>,
+    /// How many of those no row has had yet.
+    unseen: usize,
+    /// The fields that the path of the current shard gives its rows.
+    partition: Vec<(String, Value)>,
+    has_extended_rows: bool,
+    has_named_rows: bool,
+    assumptions: Vec<String>,
+    /// The columns of the first shard, if nothing but its place says that a line is the header.
+    guessed_header: Option<BTreeSet<String>>,
     /// The rank of each image, by its first row.
     images: HashMap<Digest, usize>,
     /// For each selected row: the rank of its image, and the offset of its line. Empty without image fields.
@@ -72,83 +56,144 @@ pub(super) struct Writer<'a> {
 
 impl<'a> Writer<'a> {
     pub(super) fn new(for_each: &'a ForEach, room: Room<'a>) -> Result<Self, RowsError> {
+        let named: BTreeMap<_, _> = for_each.only_keys.iter().map(|key| (key.as_str(), false)).collect();
         Ok(Self {
             for_each,
             room,
             lines: BlobFile::new(room.scratch).map_err(RowsError::Write)?,
             number: 0,
             count: 0,
-            keys: HashMap::new(),
-            unseen: for_each.only_keys.iter().map(String::as_str).collect(),
+            keys: Keys::new(for_each.layout.samples),
+            has_lines: true,
+            unseen: named.len(),
+            named,
+            partition: Vec::new(),
+            has_extended_rows: false,
+            has_named_rows: false,
+            assumptions: Vec::new(),
+            guessed_header: None,
             images: HashMap::new(),
             places: Vec::new(),
         })
     }
 
-    /// The fields that each row must have.
-    pub(super) fn wanted(&self) -> impl Iterator<Item = &'a str> + use<'a> {
-        self.for_each.key.iter().chain(&self.for_each.fields).map(String::as_str)
+    pub(super) fn for_each(&self) -> &'a ForEach {
+        self.for_each
+    }
+
+    /// The fields that each row of the current file must have.
+    pub(super) fn wanted(&self) -> impl Iterator<Item = &'a str> {
+        let all = self.for_each.key.iter().chain(&self.for_each.fields).map(String::as_str);
+        all.filter(|field| self.partition.iter().all(|(name, _)| name != field))
+    }
+
+    /// Call before the first row if lines do not identify rows: the format has none, or there are several files.
+    pub(super) fn name_rows_by_number(&mut self) {
+        self.has_lines = false;
+    }
+
+    /// Gives the rows that follow these fields, unless they have them.
+    pub(super) fn enter_partition(&mut self, fields: Vec<(String, Value)>) {
+        self.partition = fields;
+    }
+
+    /// Tells the file's author of a choice that the file has left open.
+    pub(super) fn assume(&mut self, assumption: impl Into<String>) {
+        let assumption = assumption.into();
+        if self.assumptions.len() < RowData::ASSUMPTIONS_MAX && !self.assumptions.contains(&assumption) {
+            self.assumptions.push(assumption);
+        }
+    }
+
+    /// Refuses a shard with other columns than the first. After `split -l`, its first line is a row.
+    pub(super) fn check_guessed_header(&mut self, line: u64, names: &[&str]) -> Result<(), RowsError> {
+        let names: BTreeSet<String> = names.iter().map(|name| (*name).to_owned()).collect();
+        if *self.guessed_header.get_or_insert_with(|| names.clone()) == names {
+            return Ok(());
+        }
+        Err(RowsError::at(line, "this is not the header of the first shard; if it is a row, set `columns`"))
     }
 
     /// Whether no further row can be selected, and every selected key was seen.
     pub(super) fn has_all(&self) -> bool {
         let is_full = self.for_each.limit.is_some_and(|limit| self.count >= limit);
-        self.unseen.is_empty() && (is_full || !self.for_each.only_keys.is_empty())
+        self.unseen == 0 && (is_full || !self.for_each.only_keys.is_empty())
     }
 
-    /// `row` is a valid JSON object on one line.
+    /// `row` is a valid JSON object without spaces.
     pub(super) fn add(&mut self, line: u64, row: &str) -> Result<(), RowsError> {
+        self.add_named(line, None, row)
+    }
+
+    /// `name` is the row's key, unless the pipeline names a field for that.
+    pub(super) fn add_named(&mut self, line: u64, name: Option<&str>, row: &str) -> Result<(), RowsError> {
         let wrong = |reason| RowsError::at(line, reason);
         self.number += 1;
+        self.has_named_rows |= name.is_some();
         if self.number > ROWS_MAX {
             return Err(wrong(format!("there are more than {ROWS_MAX} rows; divide them among several steps")));
         }
-        if row.len() > ROW_BYTES_MAX {
+        let mut row = Cow::Borrowed(row);
+        for (name, value) in &self.partition {
+            if Fields::of(&row).find(name).is_none() {
+                row = with_field(&row, name, value).into();
+            }
+        }
+        if row.len() > WHOLE_ROW_BYTES_MAX {
             return Err(RowsError::too_large(line));
         }
-        let (key, image) = self.check(line, row).map_err(wrong)?;
-        let is_named = self.unseen.remove(&*key) || self.for_each.only_keys.is_empty();
-        if !is_named || self.for_each.limit.is_some_and(|limit| self.count >= limit) {
+        let (key, image) = self.check(line, name, &row).map_err(wrong)?;
+        if !self.is_named(&key) || self.for_each.limit.is_some_and(|limit| self.count >= limit) {
             return Ok(());
         }
         self.count += 1;
+        self.keys.select(&key);
+        self.has_extended_rows =
+            self.has_extended_rows || row.len() > ROW_BYTES_MAX || NonFinite::restore(&row).len() != row.len();
         if let Some(image) = image {
             let next = self.images.len();
             self.places.push((*self.images.entry(image).or_insert(next), self.lines.bytes()));
         }
         // A `RowLine`, without parsing the row again.
-        let text = format!("{{\"number\":{},\"key\":{},\"row\":{row}}}\n", self.number, serde_json::Value::from(key));
-        self.room.take(text.len() as u64, self.lines.bytes() + text.len() as u64).map_err(wrong)?;
-        self.lines.write(text.as_bytes()).map_err(RowsError::Write)
+        let opening = format!("{{\"number\":{},\"key\":{},\"row\":", self.number, Value::from(key));
+        let parts = [&*opening, &row, "}\n"];
+        let bytes = parts.iter().map(|part| part.len() as u64).sum();
+        self.room.take(bytes, self.lines.bytes() + bytes).map_err(wrong)?;
+        parts.iter().try_for_each(|part| self.lines.write_all(part.as_bytes())).map_err(RowsError::Write)
+    }
+
+    /// Whether `only_keys` lets a row run. The key of a task names all its samples.
+    fn is_named(&mut self, key: &str) -> bool {
+        let mut is_named = self.named.is_empty();
+        for key in std::iter::once(key).chain(self.for_each.layout.samples.then(|| task_of(key))) {
+            if let Some(is_seen) = self.named.get_mut(key) {
+                self.unseen -= usize::from(!*is_seen);
+                *is_seen = true;
+                is_named = true;
+            }
+        }
+        is_named
     }
 
     /// Returns the row's key, and what stands for its image.
-    fn check(&mut self, line: u64, row: &str) -> Result<(String, Option<Digest>), String> {
-        let ForEach { key, fields: used, image_fields, .. } = self.for_each;
-        if key.is_none() && used.is_empty() && image_fields.is_empty() {
-            return Ok((self.number.to_string(), None));
-        }
-        let fields = Fields::of(row)?;
+    fn check(&mut self, line: u64, name: Option<&str>, row: &str) -> Result<(String, Option<Digest>), String> {
+        let ForEach { key, layout, fields: used, image_fields, .. } = self.for_each;
+        let fields = std::cell::LazyCell::new(|| Fields::of(row));
         let key = key.as_deref().map(|field| fields.key(field)).transpose()?;
-        if let Some(key) = &key
-            && let Some(first) =
-                self.keys.insert(digest(&blake3::hash(key.as_bytes())), line.try_into().unwrap_or(u32::MAX))
-        {
-            return Err(format!("the key `{key}` is also that of a row in line {first}"));
-        }
+        let key = match key.or_else(|| name.map(str::to_owned)) {
+            Some(key) if self.has_lines => self.keys.add(key, line, "a row in line")?,
+            Some(key) => self.keys.add(key, self.number, "row")?,
+            None if layout.samples => return Err("`samples` needs a `key`: the field that names a task".to_owned()),
+            None => self.number.to_string(),
+        };
         used.iter().try_for_each(|field| fields.check(field))?;
-        let image = (!image_fields.is_empty()).then(|| {
-            let mut hasher = blake3::Hasher::new();
-            for field in image_fields {
-                hasher.update(fields.find(field).unwrap_or_default().as_bytes()).update(b"\n");
-            }
-            digest(&hasher.finalize())
-        });
-        Ok((key.unwrap_or_else(|| self.number.to_string()), image))
+        let image: Vec<&str> = image_fields.iter().map(|field| fields.find(field).unwrap_or_default()).collect();
+        Ok((key, (!image.is_empty()).then(|| digest(&image.join("\n")))))
     }
 
     pub(super) fn finish(self) -> Result<Written, RowsError> {
-        let Self { for_each, room, lines, number, count, unseen, places, .. } = self;
+        let Self { for_each, room, lines, number, count, named, places, .. } = self;
+        let unseen: Vec<&str> = named.into_iter().filter(|(_, is_seen)| !is_seen).map(|(key, _)| key).collect();
         if number > 0 && !unseen.is_empty() {
             let hint = if for_each.key.is_none() { "; without `key`, a row's key is its number" } else { "" };
             return Err(RowsError::of_file(format!("no row has the key {}{hint}", listed(unseen))));
@@ -160,7 +205,15 @@ impl<'a> Writer<'a> {
             (room.spend)(lines.0.1).map_err(RowsError::of_file)?;
             by_image = Some(grouped(&lines, &places, room.scratch).map_err(RowsError::Write)?);
         }
-        let data = RowData { count, lines: lines.0.clone(), by_image: by_image.as_ref().map(|(blob, _)| blob.clone()) };
+        let data = RowData {
+            by_image: by_image.as_ref().map(|(blob, _)| blob.clone()),
+            count,
+            lines: lines.0.clone(),
+            samples: self.keys.sample_counts(),
+            has_extended_rows: self.has_extended_rows,
+            has_named_rows: self.has_named_rows,
+            assumptions: self.assumptions,
+        };
         Ok(Written { data, files: [lines].into_iter().chain(by_image).collect() })
     }
 }
@@ -174,35 +227,7 @@ fn grouped(((_, bytes), lines): &(Blob, File), places: &[(usize, u64)], scratch:
         let (offset, end) = (places[at].1, places.get(at + 1).map_or(*bytes, |(_, next)| *next));
         line.resize(usize::try_from(end - offset).map_err(io::Error::other)?, 0);
         lines.read_exact_at(&mut line, offset)?;
-        grouped.write(&line)?;
+        grouped.write_all(&line)?;
     }
     grouped.finish()
-}
-
-/// A file that is hashed while it is written.
-struct BlobFile {
-    file: BufWriter<File>,
-    hasher: blake3::Hasher,
-}
-
-impl BlobFile {
-    fn new(dir: &Path) -> io::Result<Self> {
-        let file = BufWriter::with_capacity(BUFFER_BYTES, tempfile::tempfile_in(dir)?);
-        Ok(Self { file, hasher: blake3::Hasher::new() })
-    }
-
-    fn bytes(&self) -> u64 {
-        self.hasher.count()
-    }
-
-    fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.hasher.update(bytes);
-        self.file.write_all(bytes)
-    }
-
-    fn finish(self) -> io::Result<(Blob, File)> {
-        let mut file = self.file.into_inner().map_err(io::IntoInnerError::into_error)?;
-        file.rewind()?;
-        Ok(((BlobHash::finish(&self.hasher), self.hasher.count()), file))
-    }
 }

@@ -2,19 +2,19 @@
 
 use axum::body::Body;
 use longshore_core::journal::Millis;
-use longshore_core::view::RunOutcome;
-use longshore_pipeline::Blob;
+use longshore_core::view::{RunOutcome, StepView};
+use longshore_pipeline::{Blob, PlannedStep};
 use longshore_protocol::process::wall_ms;
 use longshore_protocol::{Outcome, RunId};
 use longshore_supervisor::calls::Settings;
 use serde::{Deserialize, Serialize};
 
+use super::build_steps::{FIRST_STEP, LAST_STEP};
 use super::launch::pipeline;
-use super::recipe::{LAST_STEP, value_name};
 use super::record::{Container, Service};
 use super::table::{id_part, read_pages};
 use super::templates::{Source, is_base, not_found};
-use super::{Recipe, SandboxError, Sandboxes, Template, TemplateName};
+use super::{Recipe, SandboxError, Sandboxes, Template, TemplateName, expansion};
 use crate::api::ApiError;
 use crate::api::auth::Caller;
 use crate::blobs::BlobKind;
@@ -52,6 +52,9 @@ struct Build {
     order: BuildOrder,
     /// From its start until the template is stored.
     open: Option<Started>,
+    /// Why the build has failed before its run was submitted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    refusal: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -59,6 +62,9 @@ struct Started {
     recipe: Recipe,
     settings: Settings,
     service: Option<Service>,
+    /// The run that [expands](expansion) the recipe's variables. INVARIANT: `settings` are valid once this is `None`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    expansion: Option<RunId>,
 }
 
 /// The document that allows an upload.
@@ -84,7 +90,7 @@ pub(crate) enum BuildState {
 impl Sandboxes {
     /// Returns the build's id.
     pub(crate) async fn announce_build(&self, tenant: String, order: BuildOrder) -> Result<RunId, SandboxError> {
-        let build = Build { run: RunId::new(), tenant, order, open: None };
+        let build = Build { run: RunId::new(), tenant, order, open: None, refusal: None };
         Ok(self.api.save(document(&build)).await.map(|()| build.run)?)
     }
 
@@ -140,24 +146,62 @@ impl Sandboxes {
         service: Option<(String, Option<String>)>,
     ) -> Result<(), SandboxError> {
         let mut build = self.build(&by.own_tenant()?, run).await?;
-        if self.api.store.summary(run).await?.is_some() {
+        let first_run = build.open.as_ref().and_then(|started| started.expansion).unwrap_or(run);
+        if build.refusal.is_some() || self.api.store.summary(first_run).await?.is_some() {
             return Err(SandboxError::Invalid(format!("build {run} was started before")));
         }
         recipe.check().map_err(SandboxError::Invalid)?;
-        let (mut steps, settings) = self.steps_of(&recipe, self.api.policy().await?.of(&self.config.pool));
-        if let Some(wrong) = settings.workdir.iter().find(|path| path.contains('$')) {
-            return Err(SandboxError::Invalid(format!(
-                "the working directory `{wrong}` has a variable; write its value"
-            )));
-        }
-        for step in &mut steps {
-            step.queue_timeout_ms = Some(KEEP_MS / 2);
-        }
-        let name = build.order.names.first().map(ToString::to_string).unwrap_or_default();
-        build.open =
-            Some(Started { recipe, settings, service: service.map(|(start, ready)| Service { start, ready }) });
+        let script = expansion::script(&recipe);
+        let (steps, settings) = match &script {
+            Some(script) => (self.expansion_steps(&recipe, script), Settings::default()),
+            None => self.steps_of(&recipe, self.api.policy().await?.of(&self.config.pool)),
+        };
+        let expansion = script.map(|_| RunId::new());
+        let service = service.map(|(start, ready)| Service { start, ready });
+        build.open = Some(Started { recipe, settings, service, expansion });
         self.api.save(document(&build)).await?;
+        self.submit_steps(by, expansion.unwrap_or(run), &build.order, steps).await
+    }
+
+    async fn submit_steps(
+        &self,
+        by: &Caller,
+        run: RunId,
+        order: &BuildOrder,
+        steps: Vec<PlannedStep>,
+    ) -> Result<(), SandboxError> {
+        let name = order.names.first().map(ToString::to_string).unwrap_or_default();
         self.submit(by, run, pipeline("template", (LABEL, &name), steps)).await.map(drop)
+    }
+
+    /// Submits the build's own run once the run that expands its variables has passed. This is idempotent.
+    async fn advance_expansion(&self, mut build: Build, run: RunId) -> Result<BuildState, SandboxError> {
+        let Some((state, started)) = self.api.store.run(run).await?.zip(build.open.take()) else {
+            return Ok(BuildState::Waiting);
+        };
+        match state.view.summary.outcome {
+            None => return Ok(BuildState::Building),
+            Some(RunOutcome::Passed) => {}
+            Some(_) => return Ok(failure(run, &state.view.steps)),
+        }
+        let outputs = state.view.steps.first().and_then(|step| step.outputs.as_ref());
+        let literal = expansion::apply(&started.recipe, |name| outputs?.values.get(name));
+        let submitted = async {
+            let literal = literal.map_err(SandboxError::Invalid)?;
+            let (steps, settings) = self.steps_of(&literal, self.api.policy().await?.of(&self.config.pool));
+            self.submit_steps(&Caller::acting_for(&build.tenant), build.run, &build.order, steps)
+                .await
+                .map(|()| settings)
+        };
+        match submitted.await {
+            Ok(settings) => build.open = Some(Started { settings, expansion: None, ..started }),
+            // The tenant is at its limit of runs. The next look at the build tries again.
+            Err(SandboxError::NoRoom(_)) => return Ok(BuildState::Building),
+            Err(SandboxError::Api(error)) if error.status().is_server_error() => return Err(error.into()),
+            Err(error) => build.refusal = Some(error.to_string()),
+        }
+        self.api.save(document(&build)).await?;
+        Ok(BuildState::Building)
     }
 
     pub(crate) async fn build_state(&self, tenant: &str, run: RunId) -> Result<BuildState, SandboxError> {
@@ -202,6 +246,12 @@ impl Sandboxes {
     }
 
     async fn advance_build(&self, mut build: Build) -> Result<BuildState, SandboxError> {
+        if let Some(reason) = build.refusal {
+            return Ok(BuildState::Failed { step: FIRST_STEP.to_owned(), reason });
+        }
+        if let Some(run) = build.open.as_ref().and_then(|started| started.expansion) {
+            return self.advance_expansion(build, run).await;
+        }
         let Some(state) = self.api.store.run(build.run).await? else { return Ok(BuildState::Waiting) };
         let view = state.view;
         match view.summary.outcome {
@@ -211,13 +261,14 @@ impl Sandboxes {
             }
             None => Ok(BuildState::Building),
             Some(RunOutcome::Passed) => {
-                let Some(Started { recipe, mut settings, service }) = build.open.take() else {
+                let Some(Started { recipe, mut settings, service, .. }) = build.open.take() else {
                     return Ok(BuildState::Ready);
                 };
+                // A build that an older coordinator has started expands its variables in its last step.
                 let values = view.steps.last().and_then(|step| step.outputs.as_ref()).map(|outputs| &outputs.values);
                 for (name, value) in &mut settings.env {
                     values
-                        .and_then(|values| values.get(&value_name(name)))
+                        .and_then(|values| values.get(&format!("env_{name}")))
                         .inspect(|expanded| value.clone_from(expanded));
                 }
                 let (image, files) =
@@ -242,16 +293,18 @@ impl Sandboxes {
                 self.set_templates(&names.into_iter().map(template).collect::<Vec<_>>(), document(&build)).await?;
                 Ok(BuildState::Ready)
             }
-            Some(_) => {
-                let failed = view.steps.iter().find(|step| step.outcome.as_ref().is_some_and(|it| !it.is_passed()));
-                let outcome = failed.and_then(|step| step.outcome.as_ref()).map(Outcome::to_string).unwrap_or_default();
-                let step = failed.map_or(LAST_STEP, |step| step.step.as_str()).to_owned();
-                let reason =
-                    format!("step {step} of the build: {outcome}; `longshore logs {}` prints its log", build.run);
-                Ok(BuildState::Failed { step, reason })
-            }
+            Some(_) => Ok(failure(build.run, &view.steps)),
         }
     }
+}
+
+fn failure(run: RunId, steps: &[StepView]) -> BuildState {
+    let failed = steps.iter().find(|step| step.outcome.as_ref().is_some_and(|it| !it.is_passed()));
+    let outcome = failed.and_then(|step| step.outcome.as_ref()).map(Outcome::to_string).unwrap_or_default();
+    // The SDKs read the number of the instruction, without a suffix.
+    let step = failed.and_then(|step| step.step.as_str().split('-').next()).unwrap_or(LAST_STEP).to_owned();
+    let reason = format!("step {step} of the build: {outcome}; `longshore logs {run}` prints its log");
+    BuildState::Failed { step, reason }
 }
 
 fn document(build: &Build) -> DocumentChanges {

@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, Jo
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::record::{OnTimeout, Phase, Place, Record};
-use super::{Sandbox, SandboxError, Sandboxes};
+use super::{Patience, Resumption, Sandbox, SandboxError, Sandboxes, Sizes};
 
 /// How long a call waits for its worker's link: a restart takes seconds, and clients wait for a minute.
 pub(super) const AWAY_MAX: Duration = Duration::from_secs(45);
@@ -240,7 +240,11 @@ impl Sandboxes {
 
 /// Boxed, because resuming makes calls too.
 fn wake(service: Arc<Sandboxes>, sandbox: Arc<Sandbox>) -> BoxFuture<'static, Result<bool, SandboxError>> {
-    Box::pin(sandbox.term().finish(async move { service.resume(&sandbox, sandbox.record().timeout_ms).await }))
+    Box::pin(sandbox.term().finish(async move {
+        let (patience, _waiting) = Patience::of_request();
+        let timeout_ms = sandbox.record().timeout_ms;
+        service.resume(&sandbox, Resumption { timeout_ms, reboots: false, sizes: Sizes::default(), patience }).await
+    }))
 }
 
 /// Whether a call that arrives twice does what it does once. A start has its key for that.

@@ -30,6 +30,8 @@ pub(crate) enum SandboxError {
     NoRoom(String),
     #[error("the sandbox could not start, which is the fleet's fault: {0}")]
     NotStarted(String),
+    #[error("the client has disconnected before its sandbox was ready")]
+    Abandoned,
     /// The sandbox's own answer.
     #[error(transparent)]
     Inside(Failure),

@@ -17,10 +17,10 @@ use tokio::time::{Instant, sleep};
 
 use super::call::CallError;
 use super::launch::Launch;
-use super::record::{Ending, OnTimeout, Phase, Place, Ports, Record, Service, State};
+use super::record::{Ending, OnTimeout, Phase, Place, Ports, Record, Service, Sizes, State};
 use super::snapshots::unwanted;
 use super::templates::Source;
-use super::{Sandbox, SandboxError, Sandboxes, Template};
+use super::{Patience, Sandbox, SandboxError, Sandboxes, Template};
 use crate::accounts::Action;
 use crate::api::auth::Caller;
 use crate::api::policy::by_step;
@@ -38,8 +38,7 @@ const TEXT_BYTES_MAX: usize = 256 * 1024;
 const READY_MAX: Duration = Duration::from_secs(50);
 const READY_PAUSE: Duration = Duration::from_millis(100);
 
-/// A spare may have begun its wait for room long ago. If that ends so soon, the client has time for a wait of its own.
-const SPARE_WAIT_MAX: Duration = Duration::from_secs(10);
+const READY_TOOLS: &str = include_str!("scripts/ready-tools.sh");
 
 /// What somebody wants of a new sandbox.
 #[derive(Clone)]
@@ -51,6 +50,18 @@ pub(crate) struct Wanted {
     /// `None`: no network.
     pub(crate) egress: Option<Egress>,
     pub(crate) ports: Ports,
+    pub(crate) sizes: Sizes,
+    pub(crate) retention_ms: Option<Millis>,
+    pub(crate) patience: Patience,
+}
+
+/// How a paused sandbox is resumed. A sandbox that is running takes only the timeout.
+pub(crate) struct Resumption {
+    pub(crate) timeout_ms: Millis,
+    /// Whether the sandbox starts anew from its files, even if its processes were kept.
+    pub(crate) reboots: bool,
+    pub(crate) sizes: Sizes,
+    pub(crate) patience: Patience,
 }
 
 impl Sandboxes {
@@ -77,7 +88,8 @@ impl Sandboxes {
         wanted: Wanted,
         takes_spares: bool,
     ) -> Result<Arc<Sandbox>, SandboxError> {
-        let (began, Wanted { timeout_ms, on_timeout, env, metadata, egress, ports }) = (Instant::now(), wanted);
+        let began = Instant::now();
+        let Wanted { timeout_ms, on_timeout, env, metadata, egress, ports, sizes, retention_ms, patience } = wanted;
         check_timeout(timeout_ms)?;
         if env.iter().chain(&metadata).map(|(name, value)| name.len() + value.len()).sum::<usize>() > TEXT_BYTES_MAX {
             return Err(SandboxError::Invalid(format!("variables and metadata have at most {TEXT_BYTES_MAX} bytes")));
@@ -88,7 +100,7 @@ impl Sandboxes {
             id: ordered_id().simple().to_string(),
             tenant: by.own_tenant()?,
             template: name.to_owned(),
-            container: template.container.clone(),
+            container: template.container.resized(sizes),
             settings,
             service: template.service.clone(),
             reach: Reach { egress, revision: 0 },
@@ -99,6 +111,7 @@ impl Sandboxes {
             until_ms: 0,
             timeout_ms,
             on_timeout,
+            retention_ms,
             lost_processes: false,
             state: State::Ended(Ending::Killed),
         };
@@ -106,21 +119,24 @@ impl Sandboxes {
         record.reach.egress.clone_from(&launch.egress);
         let spare = takes_spares.then(|| self.take_spare(&launch)).flatten();
         let claimed = match spare {
-            Some(run) => self.claim_spare(by, run, &launch, &mut record).await?,
+            Some(run) => self.claim_spare(by, run, &launch, &mut record, &patience).await?,
             None => false,
         };
         if !claimed {
             let run = self.submit_launch(by, &launch, 0).await?;
-            self.claim(run, &mut record).await?;
+            self.claim(run, &mut record, &patience).await?;
         }
         let place = record.place().cloned();
         let sandbox = self.or_cancel(place, self.insert(record).await).await?;
-        if takes_spares {
+        if takes_spares && !patience.has_left() {
             self.restock(&launch);
         }
         if let Err(error) = self.start_service(&sandbox).await {
             drop(self.end(&sandbox, Ending::Failed(error.to_string())).await);
             return Err(error);
+        }
+        if patience.has_left() {
+            return self.end(&sandbox, Ending::Killed).await.and(Err(SandboxError::Abandoned));
         }
         let container = if claimed { "spare" } else { "new" };
         metrics::histogram!("longshore_sandbox_start_seconds", "container" => container).record(began.elapsed());
@@ -134,17 +150,21 @@ impl Sandboxes {
         run: RunId,
         launch: &Launch,
         record: &mut Record,
+        patience: &Patience,
     ) -> Result<bool, SandboxError> {
         // The policy may have changed since it was started, and the audit log does not have it yet.
-        self.api.check_policy(&launch.tenant, &self.pipeline_of(launch, 0).await?, by_step).await?;
-        let began = Instant::now();
-        match self.claim(run, record).await {
+        self.check_launch(launch).await?;
+        match self.claim(run, record, patience).await {
             Ok(()) if by.holder().is_some() => {
                 let (deed, changes) = ((Action::Submit, Some(run), "sandbox".to_owned()), DocumentChanges::new());
                 let noted = self.api.audited(by, deed, |reply| Request::Documents { changes, reply }).await;
                 self.or_cancel(record.place().cloned(), noted.map(|()| true).map_err(SandboxError::from)).await
             }
-            Err(error @ SandboxError::NoRoom(_)) if began.elapsed() > SPARE_WAIT_MAX => Err(error),
+            Err(error @ (SandboxError::NoRoom(_) | SandboxError::Abandoned))
+                if patience.is_due() || patience.has_left() =>
+            {
+                Err(error)
+            }
             claimed => Ok(claimed.is_ok()),
         }
     }
@@ -158,11 +178,13 @@ impl Sandboxes {
     }
 
     /// Waits for a run's start, and makes it the record's.
-    async fn claim(self: &Arc<Self>, run: RunId, record: &mut Record) -> Result<(), SandboxError> {
+    async fn claim(self: &Arc<Self>, run: RunId, record: &mut Record, patience: &Patience) -> Result<(), SandboxError> {
         let place = tokio::select! {
             biased;
             started = self.wait_for_start(run, &record.template) => started?,
-            never = self.keep_making_room(run, &record.container) => never,
+            error = self.keep_making_room(run, &record.container, patience) => {
+                return self.cancel(run).await.and(Err(error));
+            }
         };
         (record.until_ms, record.state) = (wall_ms() + record.timeout_ms, State::Running(place.clone()));
         let shell = Call::File(FilePlace { user: Some("0".to_owned()), path: SHELL.to_owned() }, FileAction::Stat);
@@ -188,9 +210,10 @@ impl Sandboxes {
         let give_up = Instant::now() + READY_MAX;
         self.start(Arc::clone(sandbox), script(&start, None)).await?;
         let Some(ready) = ready else { return Ok(()) };
+        let check = format!("{READY_TOOLS}{ready}");
         while Instant::now() < give_up {
             let left = u64::try_from(give_up.duration_since(Instant::now()).as_millis()).ok();
-            if self.start(Arc::clone(sandbox), script(&ready, left)).await?.finish().await?.status == Status::Code(0) {
+            if self.start(Arc::clone(sandbox), script(&check, left)).await?.finish().await?.status == Status::Code(0) {
                 return Ok(());
             }
             sleep(READY_PAUSE).await;
@@ -212,9 +235,11 @@ impl Sandboxes {
     pub(crate) async fn resume(
         self: &Arc<Self>,
         sandbox: &Arc<Sandbox>,
-        timeout_ms: Millis,
+        resumption: Resumption,
     ) -> Result<bool, SandboxError> {
         let turn = sandbox.turn.lock().await;
+        self.prepare_reboot(sandbox, &resumption).await?;
+        let Resumption { timeout_ms, sizes, patience, .. } = resumption;
         let (record, now) = (sandbox.record(), wall_ms());
         match (record.phase(now), &record.state) {
             (Phase::Running, _) if record.until_ms >= now.saturating_add(timeout_ms) => Ok(false),
@@ -224,18 +249,47 @@ impl Sandboxes {
             }
             (_, State::Stored(files)) => {
                 check_timeout(timeout_ms)?;
-                let mut next = Record { timeout_ms, ..Record::clone(&record) };
+                let mut next =
+                    Record { timeout_ms, container: record.container.resized(sizes), ..Record::clone(&record) };
                 next.container.files = Some(files.clone());
                 let launch = launch_of(&next);
                 next.reach.egress.clone_from(&launch.egress);
                 let run = self.submit_launch(&Caller::acting_for(&next.tenant), &launch, 0).await?;
-                self.claim(run, &mut next).await?;
+                self.claim(run, &mut next, &patience).await?;
                 let place = next.place().cloned();
                 self.or_cancel(place, self.update(sandbox, next, unwanted(files, 0)).await).await?;
                 drop(turn);
                 Box::pin(self.start_service(sandbox)).await.map(|()| true)
             }
         }
+    }
+
+    /// Drops the processes of a paused sandbox that is to start anew. The caller has the sandbox's turn.
+    async fn prepare_reboot(&self, sandbox: &Sandbox, resumption: &Resumption) -> Result<(), SandboxError> {
+        let record = sandbox.record();
+        if record.phase(wall_ms()) != Phase::Paused || record.place().is_none() {
+            return Ok(());
+        }
+        let container = record.container.resized(resumption.sizes);
+        if resumption.reboots {
+            // A request that is refused must leave the processes alive.
+            check_timeout(resumption.timeout_ms)?;
+            self.check_launch(&Launch { container, ..launch_of(&record) }).await?;
+            self.store(sandbox).await
+        } else if container == record.container {
+            Ok(())
+        } else {
+            let reason =
+                "a sandbox cannot keep its processes and change its memory or processors; resume it with `reboot`";
+            Err(SandboxError::Invalid(reason.to_owned()))
+        }
+    }
+
+    /// Refuses what a submission would refuse as invalid, or by the pool's policy.
+    async fn check_launch(&self, launch: &Launch) -> Result<(), SandboxError> {
+        let pipeline = self.pipeline_of(launch, 0).await?;
+        longshore_pipeline::validate(&pipeline).map_err(SandboxError::Invalid)?;
+        Ok(self.api.check_policy(&launch.tenant, &pipeline, by_step).await?)
     }
 
     /// The supervisor hears it first: it is the one that ends a sandbox.
@@ -282,9 +336,7 @@ impl Sandboxes {
             let reason = "a sandbox that was created without a network has no proxy; create it with an allow list";
             return Err(SandboxError::Invalid(reason.to_owned()));
         }
-        let pipeline = self.pipeline_of(&Launch { egress: egress.clone(), ..launch_of(&next) }, 0).await?;
-        longshore_pipeline::validate(&pipeline).map_err(SandboxError::Invalid)?;
-        self.api.check_policy(&next.tenant, &pipeline, by_step).await?;
+        self.check_launch(&Launch { egress: egress.clone(), ..launch_of(&next) }).await?;
         // It keeps its proxy, so that it can get a network again.
         let egress = egress.or_else(|| next.reach.egress.as_ref().map(|_| Egress::Allow(Vec::new())));
         next.reach = Reach { egress, revision: next.reach.revision + 1 };
@@ -343,9 +395,10 @@ fn launch_of(record: &Record) -> Launch {
 }
 
 /// Tells a supervisor what its record says.
-fn live(record: &Record) -> Call {
+pub(super) fn live(record: &Record) -> Call {
     let (for_ms, pauses) = (record.until_ms.saturating_sub(wall_ms()), record.on_timeout != OnTimeout::End);
-    Call::Live { for_ms, pauses, settings: record.settings.clone() }
+    let processors = record.container.processors().and_then(|count| count.try_into().ok());
+    Call::Live { for_ms, pauses, settings: Settings { processors, ..record.settings.clone() } }
 }
 
 fn script(text: &str, timeout_ms: Option<u64>) -> Start {

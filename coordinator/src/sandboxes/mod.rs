@@ -6,22 +6,28 @@
 //! | module | what it does |
 //! |---|---|
 //! | [`life`], [`snapshots`] | create, pause, resume and kill; snapshot and fork |
-//! | [`commands`], [`files`] | run and follow processes; read and write files |
+//! | [`commands`], [`files`], [`listeners`] | run and follow processes; read and write files; check a port |
 //! | [`builds`], [`recipe`], [`templates`] | build templates as cached steps; find what a name stands for |
+//! | [`expansion`], [`build_steps`], [`default_user`] | turn a recipe into those steps |
 //! | [`upkeep`] | does what is due, and notices what has ended |
-//! | [`launch`], [`spares`], [`room`] | start the run of a sandbox, on demand or in advance, and find memory for it |
+//! | [`launch`], [`spares`], [`room`], [`patience`] | start the run of a sandbox, on demand or in advance, and find memory for it |
 //! | [`call`], [`links`] | reach a sandbox's supervisor through its worker |
 //! | [`table`], [`term`], [`record`], [`config`], [`error`] | what all of these share |
 
+mod build_steps;
 mod builds;
 mod call;
 mod commands;
 mod config;
+mod default_user;
 mod error;
+mod expansion;
 mod files;
 mod launch;
 mod life;
 mod links;
+mod listeners;
+mod patience;
 mod recipe;
 mod record;
 mod room;
@@ -38,10 +44,11 @@ pub(crate) use self::builds::{BuildOrder, BuildState};
 pub(crate) use self::commands::{Following, Output};
 pub use self::config::SandboxConfig;
 pub(crate) use self::error::SandboxError;
-pub(crate) use self::life::Wanted;
+pub(crate) use self::life::{Resumption, Wanted};
 use self::links::Links;
+pub(crate) use self::patience::Patience;
 pub(crate) use self::recipe::{Action, Instruction, Recipe};
-pub(crate) use self::record::{OnTimeout, Phase, Ports, Record};
+pub(crate) use self::record::{OnTimeout, Phase, Ports, Record, Sizes};
 use self::spares::Spares;
 use self::table::Table;
 pub(crate) use self::table::{Sandbox, stored};

@@ -5,6 +5,7 @@ use std::fmt;
 
 use longshore_core::journal::Millis;
 use longshore_protocol::WorkerId;
+use longshore_protocol::capacity::millicpus;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::features::KeptFiles;
 use longshore_protocol::link::Reach;
@@ -14,7 +15,7 @@ use serde::{Deserialize, Serialize};
 /// How long calls are still told why a sandbox has ended.
 pub(super) const ENDED_MS: Millis = 15 * 60 * 1000;
 
-/// How long a paused sandbox is kept.
+/// How long a paused sandbox is kept, unless its owner has asked for another time.
 pub(super) const PAUSED_MS: Millis = 7 * 24 * 60 * 60 * 1000;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -40,6 +41,9 @@ pub(crate) struct Record {
     /// How long it was given last, which a request that wakes it gives it again.
     pub(crate) timeout_ms: Millis,
     pub(crate) on_timeout: OnTimeout,
+    /// How long the sandbox is kept after a pause, in place of [`PAUSED_MS`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) retention_ms: Option<Millis>,
     /// Whether its last pause kept only its files.
     pub(crate) lost_processes: bool,
     pub(crate) state: State,
@@ -54,6 +58,25 @@ pub(crate) struct Container {
     pub(crate) files: Option<KeptFiles>,
     pub(crate) memory_bytes: u64,
     pub(crate) cpus: Option<f64>,
+}
+
+/// Limits that a client asks for in place of those of a template, or of a paused sandbox.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Sizes {
+    pub(crate) memory_bytes: Option<u64>,
+    pub(crate) cpus: Option<f64>,
+}
+
+impl Container {
+    pub(super) fn resized(&self, sizes: Sizes) -> Self {
+        let memory_bytes = sizes.memory_bytes.unwrap_or(self.memory_bytes);
+        Self { memory_bytes, cpus: sizes.cpus.or(self.cpus), ..self.clone() }
+    }
+
+    /// The limit on processor time, rounded up to whole processors.
+    pub(crate) fn processors(&self) -> Option<u64> {
+        self.cpus.map(|cpus| millicpus(cpus).div_ceil(1000).max(1))
+    }
 }
 
 /// A template's background command. No snapshot has its memory, so each sandbox starts it anew.
@@ -71,6 +94,9 @@ pub(crate) struct Ports {
     pub(crate) are_public: bool,
     /// The `Host` that they see, with `${PORT}`.
     pub(crate) host: Option<String>,
+    /// Whether a server that listens only on the loopback is unreachable from outside.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) hides_localhost: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -152,7 +178,7 @@ impl Record {
 
     /// When a paused one is removed.
     pub(crate) fn expires_at_ms(&self) -> Millis {
-        self.until_ms + PAUSED_MS
+        self.until_ms + self.retention_ms.unwrap_or(PAUSED_MS)
     }
 
     /// Allows only to reach its ports.

@@ -10,7 +10,7 @@ use longshore_protocol::{RunId, WorkerId};
 use tokio::time::sleep;
 
 use super::record::{Container, State};
-use super::{Sandbox, SandboxError, Sandboxes};
+use super::{Patience, Sandbox, SandboxError, Sandboxes};
 use crate::driver::request::Request;
 
 /// How often a sandbox that has not started asks whether it waits for memory.
@@ -21,6 +21,8 @@ enum Waits {
     Anywhere,
     /// This worker has claimed it.
     At(WorkerId),
+    /// No worker has claimed it, and more memory would not help.
+    Unclaimed,
 }
 
 impl Sandboxes {
@@ -29,12 +31,27 @@ impl Sandboxes {
         container.memory_bytes / u64::from(self.config.overcommit.max(1))
     }
 
-    /// For as long as the sandbox of this run has not started.
-    pub(super) async fn keep_making_room<Never>(self: &Arc<Self>, run: RunId, container: &Container) -> Never {
+    /// Runs for as long as the sandbox of this run has not started. Returns only if its client can wait no longer.
+    pub(super) async fn keep_making_room(
+        self: &Arc<Self>,
+        run: RunId,
+        container: &Container,
+        patience: &Patience,
+    ) -> SandboxError {
+        let mut has_waited_for_room = false;
         loop {
             sleep(PAUSE).await;
+            let waits = self.waits_for_room(run).await.ok().flatten();
+            has_waited_for_room |= matches!(waits, Some(Waits::Anywhere | Waits::At(_)));
+            // A start that is merely slow goes on, so that the next request finds the image on its host.
+            if waits.is_some() && patience.has_left() {
+                return SandboxError::Abandoned;
+            }
+            if (waits.is_some() || has_waited_for_room) && patience.is_due() {
+                return SandboxError::NoRoom("no worker had room in time".to_owned());
+            }
             // A cancel that is dropped half-way leaves a spare, which ends by itself.
-            if let Ok(Some(waits)) = self.waits_for_room(run).await
+            if let Some(waits @ (Waits::Anywhere | Waits::At(_))) = waits
                 && !self.drop_spares(|_| true).await
                 && let Some(paused) = self.gives_way(&waits, self.reserved_bytes(container))
             {
@@ -50,6 +67,7 @@ impl Sandboxes {
         let live = self.api.command(|reply| Request::LiveStep { run, execution: step.execution, reply }).await?;
         Ok(live.and_then(|live| match live.waits {
             Some(WaitsFor::Room { .. }) => Some(Waits::Anywhere),
+            _ if step.attempts.last().is_none_or(|attempt| attempt.worker.is_none()) => Some(Waits::Unclaimed),
             _ => step.attempts.last()?.worker.clone().filter(|_| live.needs_room).map(Waits::At),
         }))
     }

@@ -13,10 +13,10 @@ use longshore_supervisor::calls::{Call, Reply};
 use serde::{Deserialize, Serialize};
 
 use super::call::CallError;
-use super::record::{Container, Phase, Record, State};
+use super::record::{Container, Ending, Phase, Record, Sizes, State};
 use super::table::id_part;
 use super::templates::Source;
-use super::{Sandbox, SandboxError, Sandboxes, Template, TemplateName, Wanted};
+use super::{Patience, Sandbox, SandboxError, Sandboxes, Template, TemplateName, Wanted};
 use crate::api::auth::Caller;
 use crate::store::documents::{Document, DocumentChanges, Kind};
 
@@ -50,13 +50,28 @@ impl Sandboxes {
         by: &Caller,
         sandbox: &Sandbox,
         (count, timeout_ms): (usize, Millis),
+        patience: Patience,
     ) -> Result<Vec<Result<Arc<Sandbox>, SandboxError>>, SandboxError> {
         let (record, files) = self.commit_in_turn(sandbox).await?;
         let template = template_of(&record, TemplateName::random(), files.clone());
-        let Record { on_timeout, metadata, reach, ports, .. } = Record::clone(&record);
-        let like_it = Wanted { timeout_ms, on_timeout, env: [].into(), metadata, egress: reach.egress, ports };
+        let Record { on_timeout, metadata, reach, ports, retention_ms, .. } = Record::clone(&record);
+        let like_it = Wanted {
+            timeout_ms,
+            on_timeout,
+            env: [].into(),
+            metadata,
+            egress: reach.egress,
+            ports,
+            sizes: Sizes::default(),
+            retention_ms,
+            patience,
+        };
         let forks = (0..count).map(|_| self.create_from(by, (&record.template, &template), like_it.clone(), false));
         let forks = join_all(forks).await;
+        if like_it.patience.has_left() {
+            // Some forks may have started while the client was still waiting for the others.
+            join_all(forks.iter().flatten().map(|fork| self.end(fork, Ending::Killed))).await;
+        }
         // Their containers keep the files. If this fails, the snapshot goes later.
         drop(self.api.save(unwanted(&files, 0)).await);
         Ok(forks)

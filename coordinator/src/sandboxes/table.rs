@@ -15,6 +15,7 @@ use super::record::{ENDED_MS, Phase, Record, State};
 use super::term::Term;
 use super::{SandboxError, Sandboxes};
 use crate::api::ApiError;
+use crate::clock_jumps::ClockReading;
 use crate::store::documents::{Document, DocumentChanges, DocumentRange, Kind};
 use crate::store::{Store, StoreError};
 
@@ -31,7 +32,8 @@ pub(super) struct Table {
 }
 
 pub(crate) struct Sandbox {
-    record: watch::Sender<Arc<Record>>,
+    /// The stored record, and the reading of the clock to which its times refer.
+    record: watch::Sender<(Arc<Record>, ClockReading)>,
     term: Term,
     /// Held while its record changes, and with it what its supervisor knows.
     pub(super) turn: tokio::sync::Mutex<()>,
@@ -43,7 +45,7 @@ pub(crate) struct Sandbox {
 
 impl Sandbox {
     fn new(record: Record, term: Term) -> Arc<Self> {
-        let record = watch::Sender::new(Arc::new(record));
+        let record = watch::Sender::new((Arc::new(record), ClockReading::now()));
         Arc::new(Self {
             record,
             term,
@@ -64,8 +66,16 @@ impl Sandbox {
         self.term.clone()
     }
 
+    /// If the clock has jumped since the record was stored, `until_ms` moves with it: the sandbox keeps its remaining time.
     pub(crate) fn record(&self) -> Arc<Record> {
-        Arc::clone(&self.record.borrow())
+        let (record, clock) = self.record.borrow().clone();
+        let Some(jump_ms) = clock.jump_ms() else { return record };
+        Arc::new(Record { until_ms: record.until_ms.saturating_add_signed(jump_ms), ..Record::clone(&record) })
+    }
+
+    /// Whether the clock has jumped since the record was stored.
+    pub(super) fn has_clock_jumped(&self) -> bool {
+        self.record.borrow().1.jump_ms().is_some()
     }
 
     /// Says how it has ended, if it has.
@@ -82,7 +92,7 @@ impl Sandbox {
 
     /// Waits until its record says that it has ended.
     pub(super) async fn ended(&self) {
-        drop(self.record.subscribe().wait_for(|record| matches!(record.state, State::Ended(_))).await);
+        drop(self.record.subscribe().wait_for(|(record, _)| matches!(record.state, State::Ended(_))).await);
     }
 }
 
@@ -159,10 +169,11 @@ impl Sandboxes {
         record: Record,
         mut also: DocumentChanges,
     ) -> Result<(), SandboxError> {
+        let clock = ClockReading::now();
         also.extend(document(&record));
         self.api.save(also).await?;
         sandbox.watched.lock().take_if(|_| record.place().is_none());
-        sandbox.record.send_replace(Arc::new(record));
+        sandbox.record.send_replace((Arc::new(record), clock));
         Ok(())
     }
 }

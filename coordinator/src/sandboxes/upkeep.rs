@@ -8,6 +8,7 @@ use longshore_core::journal::Millis;
 use longshore_protocol::process::wall_ms;
 use tokio::time::sleep;
 
+use super::life::live;
 use super::record::{Ending, OnTimeout, Phase, Record, State};
 use super::snapshots::{Unwanted, wanted};
 use super::table::{id_part, read_pages, stored};
@@ -81,13 +82,13 @@ impl Sandboxes {
             let record = sandbox.record();
             let is_due = match record.state {
                 State::Running(_) => now >= record.until_ms,
-                State::Stopped(_) => looks && now >= record.until_ms + STOPPED_MS_MAX,
+                State::Stopped(_) => looks && now >= record.expires_at_ms().min(record.until_ms + STOPPED_MS_MAX),
                 State::Stored(_) => looks && now >= record.expires_at_ms(),
                 State::Ended(_) => false,
             };
             if record.is_forgotten(now) {
                 self.table.forget(&record.id);
-            } else if is_due || sandbox.has_news() {
+            } else if is_due || sandbox.has_news() || sandbox.has_clock_jumped() {
                 self.in_background(sandbox);
             }
         }
@@ -111,6 +112,17 @@ impl Sandboxes {
             && let Some(ending) = self.ending(sandbox, place.claim.run).await?
         {
             return self.end_in_turn(sandbox, ending).await;
+        }
+        if sandbox.has_clock_jumped() {
+            // The next leader must find the corrected time.
+            self.update(sandbox, Record::clone(&sandbox.record()), DocumentChanges::new()).await?;
+            // If this host was suspended, the time has really passed for the supervisor, which may have paused the sandbox.
+            if let (State::Running(place), Phase::Running) = (&record.state, record.phase(now))
+                && let Err(error) = self.ask_at(place, &record.reach, &live(&sandbox.record())).await
+            {
+                return Err(self.explain(sandbox, error).await);
+            }
+            return Ok(());
         }
         let only_files = record.on_timeout == OnTimeout::Store;
         match (&record.state, record.phase(now)) {

@@ -32,6 +32,8 @@ pub enum Kind {
     Cancel,
     /// A sandbox, from its start until a while after its end.
     Sandbox,
+    /// The answer to a request of E2B's API that had an idempotency key.
+    SandboxAnswer,
     /// What sandboxes start from, under one name and tag.
     Template,
     /// The build of a template.

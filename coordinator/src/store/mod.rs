@@ -230,6 +230,9 @@ pub enum StoreError {
     /// The database's own error: a full disk, a damaged file, a lost connection.
     #[error("the store failed: {0}")]
     Failed(#[source] Box<dyn std::error::Error + Send + Sync>),
+    /// The disk of a SQLite file has no bytes or no inodes left.
+    #[error("cannot open {0}: its disk is full (see `df` and `df -i`); free some megabytes there, and try again")]
+    DiskFull(PathBuf),
     /// The database did not answer. It may have done what was asked.
     #[error("the store did not answer within {} s", .0.as_secs())]
     Silent(Duration),

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use sqlx::migrate::MigrateError;
 use sqlx::sqlite::{SqliteConnectOptions, SqliteJournalMode, SqlitePoolOptions, SqliteSynchronous};
 use sqlx::{Sqlite, SqlitePool};
 
@@ -11,6 +12,7 @@ pub use sql::SqlStore as SqliteStore;
 use super::StoreError;
 use super::contents::{Adjustment, Contents};
 use super::migrations::{SQLITE, migrator};
+use crate::reserve::Room;
 
 type Db = Sqlite;
 
@@ -60,6 +62,19 @@ const MIGRATE_TRIES: u32 = 5;
 impl SqliteStore {
     /// Opens a file, or creates it with its directory, and migrates its tables.
     pub async fn open(file: &Path) -> Result<Self, StoreError> {
+        // SQLite calls most failures on a full disk "disk I/O error" or "unable to open database file".
+        Self::connect(file).await.map_err(|error| match error {
+            StoreError::Failed(_)
+            | StoreError::Migrate(MigrateError::Execute(_) | MigrateError::ExecuteMigration(..))
+                if Room::at(file).is_some_and(Room::is_full) =>
+            {
+                StoreError::DiskFull(file.to_owned())
+            }
+            error => error,
+        })
+    }
+
+    async fn connect(file: &Path) -> Result<Self, StoreError> {
         if let Some(dir) = file.parent() {
             tokio::fs::create_dir_all(dir).await.map_err(sqlx::Error::Io)?;
         }

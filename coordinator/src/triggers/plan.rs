@@ -107,6 +107,7 @@ impl Watcher<'_> {
             return Ok(FileResult::Unchanged(with_statuses.map(|step| step.name).collect()));
         }
         let (pipeline, sources) = self.api.pack_checkout(&ticket.tenant, uploaded, planned.pipeline).await?;
+        planned.warnings.extend(pipeline.row_assumptions());
         planned.pipeline = pipeline;
         planned.pipeline.labels = trigger.labels(self.repository, &file.name, step_statuses);
         self.keep_apart(&mut planned.pipeline, trigger).await?;

@@ -362,7 +362,7 @@ async fn a_pipeline_is_rejected_until_its_rows_are_uploaded() {
     assert!(body["error"]["message"].as_str().unwrap().contains("the rows of t.jsonl were not read"), "{body}");
     let line = "{\"number\":1,\"key\":\"1\",\"row\":{}}\n";
     let hash = BlobHash::of(line.as_bytes());
-    let data = RowData { count: 1, lines: (hash.clone(), line.len() as u64), by_image: None };
+    let data = RowData::new(1, (hash.clone(), line.len() as u64));
     pipeline.steps[0].for_each.as_mut().unwrap().data = Some(data);
     assert_eq!(fleet.submit(run, &pipeline).await.1["error"]["code"], "blobs_missing");
     let request = Request::put(format!("/v1/blobs/{hash}")).body(Body::from(line)).unwrap();

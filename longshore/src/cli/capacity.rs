@@ -7,6 +7,7 @@ use longshore_protocol::capacity::millicpus;
 use longshore_worker::Config;
 
 use super::guards::GuardArgs;
+use super::images::ImageArgs;
 use crate::failure::Failure;
 
 #[derive(Args, Clone, Debug)]
@@ -26,6 +27,9 @@ pub(crate) struct CapacityArgs {
 
     #[command(flatten)]
     guards: GuardArgs,
+
+    #[command(flatten)]
+    images: ImageArgs,
 }
 
 /// Not spelt as a `Vec`, or clap would take the flag for a repeated one.
@@ -38,7 +42,8 @@ impl CapacityArgs {
 
     /// A worker's configuration with this capacity and these guards. It must have its slots.
     pub(crate) fn apply(self, config: Config) -> Result<Config, Failure> {
-        let Self { host_memory, host_cpus, host_gpus, guards } = self;
+        let Self { host_memory, host_cpus, host_gpus, guards, images } = self;
+        let config = images.apply(config)?;
         guards.apply(Config {
             memory_bytes: host_memory,
             millicpus: host_cpus,

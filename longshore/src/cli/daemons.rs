@@ -241,7 +241,7 @@ pub(crate) struct WorkerArgs {
     #[arg(long, env = "LONGSHORE_REGISTRY", value_name = "HOST/REPOSITORY")]
     pub(crate) registry: Option<String>,
 
-    /// Above this use of the Engine's disk, remove the snapshots and the pulled images that were used least recently
+    /// Above this use of the Engine's disk, in bytes or inodes, remove the snapshots and the pulled images that were used least recently
     #[arg(long, env = "LONGSHORE_DISK_HIGH", value_name = "PERCENT", default_value_t = DISK_HIGH, value_parser = clap::value_parser!(u8).range(1..=100))]
     pub(crate) disk_high: u8,
 

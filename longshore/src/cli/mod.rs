@@ -9,6 +9,7 @@ mod cleanup;
 mod control;
 mod daemons;
 mod guards;
+mod images;
 mod repositories;
 mod rows;
 mod sandboxes;

@@ -51,7 +51,7 @@ fn repeats() -> clap::builder::RangedI64ValueParser<u32> {
 #[command(mut_arg("coordinator", |arg| arg.help("Address of the fleet's coordinator [default: run on this machine]")))]
 #[command(mut_arg("approve", |arg| arg.hide(true)))] // its steps ask for none
 pub(crate) struct BatchArgs {
-    /// The rows: JSON lines, a JSON array, CSV or TSV, gzipped or not; - for stdin
+    /// The rows: Parquet, JSON, JSON lines, CSV or TSV; a directory or a pattern of shards; - for stdin
     pub(crate) file: String,
 
     /// Program to run for each row, with its arguments
@@ -65,6 +65,18 @@ pub(crate) struct BatchArgs {
     /// Field that identifies a row [default: its number]
     #[arg(long, value_name = "FIELD")]
     pub(crate) key: Option<String>,
+
+    /// Take rows with the same key for samples of one task, and estimate pass@k over them
+    #[arg(long)]
+    pub(crate) samples: bool,
+
+    /// Names of the columns of a CSV or TSV file that has no header
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    pub(crate) columns: Vec<String>,
+
+    /// What the entries are if the file is one JSON object [default: found from the file]
+    #[arg(long, value_name = "KIND", value_parser = ["rows", "columns"])]
+    pub(crate) entries: Option<String>,
 
     /// How often each row runs [default: 1]
     #[arg(long, value_name = "N", value_parser = repeats())]

@@ -114,6 +114,9 @@ impl Text {
         self.open("  for_each");
         self.set("    file", "the file", if args.file == "-" { "/dev/stdin" } else { &args.file });
         self.set("    key", "--key", args.key.as_deref());
+        self.set("    samples", "--samples", args.samples.then_some(true));
+        self.set("    columns", "--columns", args.columns.clone());
+        self.set("    entries", "--entries", args.entries.as_deref());
         self.set("    repeat", "--repeat", args.repeat);
         self.set("    parallel", "--parallel", args.parallel);
         self.set("    min_passed", "--min-passed", args.min_passed.as_str());

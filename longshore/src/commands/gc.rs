@@ -1,5 +1,6 @@
 //! `longshore gc`: deletes old runs, and what nothing refers to any more.
 
+use longshore_coordinator::Reserve;
 use longshore_coordinator::retention::Inventory;
 
 use crate::cli::{GcArgs, Output};
@@ -21,6 +22,7 @@ pub(super) async fn run(args: &GcArgs, output: Output) -> Result<u8, Failure> {
         }
         Runs::OnThisMachine(state) => {
             let docker = args.of.docker.as_deref();
+            Reserve::of(&state.history().up_dir()).release_for_start();
             // First: a run that has containers is not deleted.
             let interrupted = cleanup::interrupted(&state, docker, args.dry_run).await.unwrap_or_else(|failure| {
                 let (reason, _) = failure.into_text_and_hint();

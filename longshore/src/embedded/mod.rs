@@ -193,6 +193,7 @@ fn worker_config(state: &StateDir, run: RunId, slots: u32, starts_before: u64) -
         slots,
         starts_before,
         worker_id: Some(state.owner(run)),
+        pull_times_dir: state.pull_times(),
         // A later session may have containers to adopt.
         findings: (starts_before == 0).then(|| state.findings()),
         // After the run nobody needs a parked container.

@@ -118,6 +118,11 @@ impl Cleanup<'_> {
         if all_read {
             let added = garbage.add_blobs(references, before, &BTreeSet::new(), (!dry_run).then_some(&blobs)).await;
             added.map_err(|error| self.failed(&error))?;
+            if blobs.is_disk_low().await {
+                let from = (!dry_run).then_some(&blobs);
+                let added = garbage.add_recent_blobs(references, before, &runs, &BTreeSet::new(), from).await;
+                added.map_err(|error| self.failed(&error))?;
+            }
         }
         let pinned = runs.into_iter().map(|run| run.summary).filter(|run| pins.contains(&run.run)).collect();
         let mut collected = Collected { garbage: Garbage { pinned, ..garbage }, held_by_up, ..Collected::default() };

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use longshore_coordinator::retention::{CleanupError, SharedCleanup};
-use longshore_coordinator::{Config as CoordinatorConfig, Coordinator, CoordinatorError, Tokens};
+use longshore_coordinator::{Config as CoordinatorConfig, Coordinator, CoordinatorError, Reserve, Tokens};
 use longshore_protocol::PoolName;
 use longshore_protocol::broker::Broker as _;
 use longshore_protocol::broker::memory::MemoryBroker;
@@ -112,6 +112,7 @@ fn coordinator_config(state: &StateDir, lock: &UpLock, args: &UpArgs) -> Result<
         secrets: secrets::stored(Some(&lock.secrets_key()?))?,
         metrics: Some(metrics::install(&described, longshore_worker::BUCKETS)?),
         retention: Some(limits(args.keep)),
+        reserve: Some(Reserve::of(&state.history().up_dir())),
         shared_cleanup: Some(shared_cleanup(state, args)),
         ..CoordinatorConfig::in_history(PREFIX, state.history(), state.history().up_store())
     })

@@ -143,10 +143,20 @@ fn notes(summary: &Summary, style: Style) -> String {
     if counts.scored() < counts.total() {
         notes.push(format!("rates and means count only the {} that passed or failed", counted_rows(counts.scored())));
     }
-    let keys = summary.total.unwrap_or(0) / u64::from(summary.repeat.max(1));
+    notes.extend(summary.assumptions.iter().map(|assumption| format!("in the data file, {assumption}")));
+    if let Some(samples) = summary.samples.filter(|samples| samples.fewest < samples.most) {
+        let range = format!("{} to {}", samples.fewest, samples.most);
+        notes.push(format!("tasks have {range} samples: the pass rate weighs each sample alike, pass@k each task"));
+    }
+    let rows = summary.total.unwrap_or(0) / u64::from(summary.repeat.max(1));
+    let keys = summary.samples.map_or(rows, |samples| samples.tasks);
     for estimate in pass_at_k.iter().filter(|estimate| estimate.rows < keys && summary.pending == 0) {
-        let (k, lacking) = (estimate.k, counted_rows(keys - estimate.rows));
-        notes.push(format!("pass@{k} leaves out {lacking} with too few scored repeats"));
+        let lacking = keys - estimate.rows;
+        let left_out = match summary.samples {
+            Some(_) => format!("{} of {} tasks with too few scored samples", number(lacking), number(keys)),
+            None => format!("{} with too few scored repeats", counted_rows(lacking)),
+        };
+        notes.push(format!("pass@{} leaves out {left_out}", estimate.k));
     }
     for (name, mean) in summary.scores.means.iter().filter(|(_, mean)| mean.count < counts.scored()) {
         let name = printable_cell(name, NAME_CHARS_MAX);

@@ -113,6 +113,11 @@ impl StateDir {
         self.root.join("engine.json")
     }
 
+    /// The times at which images were pulled, which all runs of this machine share.
+    pub(crate) fn pull_times(&self) -> PathBuf {
+        self.root.join("pulls")
+    }
+
     /// What a run's worker keeps on disk.
     pub(crate) fn worker_dir(&self, run: RunId) -> PathBuf {
         self.root.join("workers").join(lock_name(run))

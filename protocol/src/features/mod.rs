@@ -33,6 +33,7 @@ pub use self::shape::Shape;
 pub use self::sources::{EarlierUpdate, TrackedSources};
 pub use self::values::{SUMMARY_BYTES_MAX, SUMMARY_VARIABLE, VALUES_BYTES_MAX, VALUES_VARIABLE};
 use crate::capabilities::{Capabilities, Capability};
+use crate::pull::PullPolicy;
 
 /// What a step has beside its command.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -75,6 +76,10 @@ pub struct Features {
     /// Whether it takes a new container, although one with the same files is waiting.
     #[serde(skip_serializing_if = "Not::not")]
     pub fresh: bool,
+    /// When the step's images are pulled, including those of its services and the bases of its builds. `None`: the
+    /// worker's default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pull: Option<PullPolicy>,
     /// What it may reach through its worker. Its container then has no network.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub egress: Option<Egress>,
@@ -107,6 +112,7 @@ impl Features {
             .with_if(!self.junit.is_empty(), Capability::Reports)
             .with_if(self.secrets.iter().any(|secret| secret.env.is_some()), Capability::RenamedSecrets)
             .with_if(self.fresh, Capability::Fresh)
+            .with_if(self.pull.is_some(), Capability::Pull)
             .with_if(self.row.is_some(), Capability::Rows)
             .with_if(self.sandbox.is_some(), Capability::Sandboxes)
             .with_if(self.egress.is_some() || self.disk_bytes.is_some() || self.shape.sudo, Capability::Guards)

@@ -3,7 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Most bytes of a row as JSON. It travels in each job of the row, and stays in the journal while the row is open.
+/// Most bytes of a row that travels in its jobs, and stays in the journal while it is open. A larger row is one of the
+/// job's inputs.
 pub const ROW_BYTES_MAX: usize = 1024 * 1024;
 
 /// The variable with the path of the file that has the row as JSON.

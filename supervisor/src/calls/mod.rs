@@ -115,6 +115,9 @@ pub struct Settings {
     pub user: Option<String>,
     /// If the image has none either, the user's home.
     pub workdir: Option<String>,
+    /// How many processors commands see. Without it, and with an older supervisor, they see all of the host's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub processors: Option<usize>,
 }
 
 /// From the supervisor, or from the worker in its place.

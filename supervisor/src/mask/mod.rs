@@ -1,6 +1,7 @@
 //! Replaces secrets in a stream of output by `***`, wherever the stream is cut.
 
 mod encoded;
+mod json;
 mod quoted;
 
 use std::fmt;
@@ -12,6 +13,10 @@ const MASK: &[u8] = b"***";
 
 /// A shorter line or encoding of a secret says little about it, and would hide half of a log: `{`, `---`.
 const PART_BYTES_MIN: usize = 6;
+
+/// This many values of a JSON secret are masked in every encoding, and the rest only as they are. A value has dozens of
+/// forms, and each slows down all output.
+const ENCODED_VALUES_MAX: usize = 32;
 
 /// Masks one stream.
 #[derive(Clone)]
@@ -30,6 +35,8 @@ struct Form {
     bytes: Vec<u8>,
     /// Whether an encoder may have broken it into lines anywhere.
     wraps: bool,
+    /// Set for a value of a JSON secret that may be harmless, such as a host's name. [`Masker::finds`] ignores it.
+    only_masked: bool,
 }
 
 /// Whether a text begins with a [`Form`].
@@ -73,11 +80,12 @@ impl fmt::Debug for Masker {
 }
 
 impl Masker {
-    /// Masks these values: as they are, line by line, quoted, in base64 and in the form of URLs.
+    /// Masks these values: as they are, line by line, quoted, in base64 and in the form of URLs. The values
+    /// inside a secret that is JSON are also masked one by one.
     pub fn new<'a>(secrets: impl IntoIterator<Item = &'a str>) -> Self {
         let mut forms = vec![Vec::new(); 256];
         for secret in secrets {
-            for form in forms_of(secret) {
+            for form in forms_of(secret).into_iter().chain(forms_inside(secret)) {
                 let Some(&first) = form.bytes.first() else { continue };
                 let known = &mut forms[usize::from(first)];
                 if !known.contains(&form) {
@@ -107,7 +115,8 @@ impl Masker {
             length >= PART_BYTES_MIN || !(is_letter(at.checked_sub(1)) || is_letter(Some(at + length)))
         };
         (0..text.len()).any(|at| {
-            let mut found = self.forms[usize::from(text[at])].iter().filter_map(|form| form.length_at(&text[at..]));
+            let forms = self.forms[usize::from(text[at])].iter().filter(|form| !form.only_masked);
+            let mut found = forms.filter_map(|form| form.length_at(&text[at..]));
             found.any(|length| counts(at, length))
         })
     }
@@ -147,10 +156,24 @@ fn forms_of(secret: &str) -> Vec<Form> {
         within.extend(base64_within(text.as_bytes()));
     }
     parts.extend(url_forms(trimmed));
-    let form = |wraps| move |text: String| Form { bytes: text.into_bytes(), wraps };
+    let form = |wraps| move |text: String| Form { bytes: text.into_bytes(), wraps, only_masked: false };
     let mut forms: Vec<Form> = parts.into_iter().map(form(false)).chain(within.into_iter().map(form(true))).collect();
     forms.retain(|form| form.bytes.len() >= PART_BYTES_MIN);
-    forms.push(Form { bytes: trimmed.into(), wraps: false });
+    forms.push(Form { bytes: trimmed.into(), wraps: false, only_masked: false });
+    forms
+}
+
+/// The forms of the values inside a secret that is JSON.
+fn forms_inside(secret: &str) -> Vec<Form> {
+    let mut forms = Vec::new();
+    for (index, value) in json::values(secret).into_iter().enumerate() {
+        let only_masked = !value.is_credential;
+        if index < ENCODED_VALUES_MAX {
+            forms.extend(forms_of(&value.text).into_iter().map(|form| Form { only_masked, ..form }));
+        } else {
+            forms.push(Form { bytes: value.text.trim().into(), wraps: false, only_masked });
+        }
+    }
     forms
 }
 
@@ -188,6 +211,14 @@ mod tests {
         let key = "{\n  first-line\r\n  second-line\n}\n";
         assert_eq!(masked(&[key], "1: second-line\n2: first-line {\n"), "1: ***\n2: *** {\n");
         assert_eq!(masked(&[key], key), "***\n");
+    }
+
+    #[test]
+    fn the_values_inside_a_json_secret_are_masked() {
+        let secret = r#"{"type":"service_account","private_key":"line-one\nline-two\n","db":[{"host":"db.internal"}]}"#;
+        assert_eq!(masked(&[secret], "service_account line-two db.internal"), "service_account *** ***");
+        let masker = Masker::new([secret]);
+        assert!(masker.finds(b"key=line-one") && !masker.finds(b"host=db.internal"));
     }
 
     #[test]

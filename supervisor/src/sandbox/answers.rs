@@ -78,6 +78,7 @@ impl Sandbox {
         };
         match call {
             Call::Live { for_ms, pauses, settings } => {
+                self.processors.limit_to(settings.processors);
                 self.defaults.settings = settings;
                 self.life.run_until(now_ms.saturating_add(for_ms), pauses);
             }
@@ -88,7 +89,10 @@ impl Sandbox {
             }
             Call::Ping => {}
             Call::Usage => return Ok(Next::Last(Reply::Usage(self.usage.samples(groups)))),
-            Call::Start(start) => return Ok(follow(self.processes.start(start, &self.defaults, groups, now_ms)?, 0)),
+            Call::Start(start) => {
+                let start = || self.processes.start(start, &self.defaults, groups, now_ms).map(|it| follow(it, 0));
+                return self.processors.confine(start);
+            }
             Call::Attach { process, from } => return Ok(follow(self.processes.find(&process)?, from)),
             Call::Processes => return Ok(Next::Last(Reply::Processes(self.processes.list()))),
             Call::Input { process, data } => {

@@ -12,12 +12,25 @@ use crate::users::{self, Names};
 /// What bash reads after a login's profile. `/dev` is in no snapshot.
 const AFTER_PROFILE: &str = "/dev/longshore-profile";
 
-/// Debian's profile replaces `PATH`, and with it an image's toolchains. This puts back what it has dropped.
+/// Debian's profile replaces `PATH`, and with it an image's toolchains. This restores the image's directories in their
+/// order. A toolchain that the profile has put first stays in front, and its other additions come last.
 const RESTORE_PATH: &str = r#"unset BASH_ENV
-while [ -n "${LONGSHORE_PATH-}" ]; do
-    case :$PATH: in *:"${LONGSHORE_PATH##*:}":*) ;; *) PATH=${LONGSHORE_PATH##*:}:$PATH ;; esac
-    case $LONGSHORE_PATH in *:*) LONGSHORE_PATH=${LONGSHORE_PATH%:*} ;; *) break ;; esac
-done
+longshore_restore_path() {
+    local rest=$PATH: entry front= back= is_behind=
+    while [ -n "$rest" ]; do
+        entry=${rest%%:*} rest=${rest#*:}
+        case :$LONGSHORE_PATH: in
+            *:"$entry":*) is_behind=1 ;;
+            *) case $is_behind$entry in
+                1* | /usr/local/bin | /usr/local/sbin | /usr/bin | /usr/sbin | /bin | /sbin) back=$back:$entry ;;
+                *) front=$front$entry: ;;
+            esac ;;
+        esac
+    done
+    PATH=$front$LONGSHORE_PATH$back
+}
+[ -z "${LONGSHORE_PATH-}" ] || longshore_restore_path
+unset -f longshore_restore_path
 unset LONGSHORE_PATH
 "#;
 

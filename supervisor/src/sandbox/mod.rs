@@ -3,7 +3,7 @@
 //!
 //! A [`caller`] is one connection, and gets its [`answers`] from the table of [`processes`], a [`watcher`], or a process
 //! that serves [`files`]. [`defaults`] say who calls and from where, [`life`] until when anything runs, [`usage`] what that
-//! takes. [`tree`] finds and signals processes.
+//! takes. [`tree`] finds and signals processes, and [`processors`] chooses where they run.
 
 mod answers;
 mod caller;
@@ -14,6 +14,7 @@ mod history;
 mod life;
 mod process;
 mod processes;
+mod processors;
 mod tree;
 mod usage;
 mod watcher;
@@ -31,6 +32,7 @@ use self::caller::{Caller, Stage};
 use self::defaults::Defaults;
 use self::life::Life;
 use self::processes::Processes;
+use self::processors::Processors;
 use self::usage::Usage;
 use self::watcher::Watcher;
 use crate::cgroup::Groups;
@@ -61,6 +63,7 @@ pub(crate) struct Sandbox {
     defaults: Defaults,
     life: Life,
     processes: Processes,
+    processors: Processors,
     /// Those that collect changes between calls.
     watchers: BTreeMap<u32, Watcher>,
     last_watcher: u32,
@@ -82,6 +85,7 @@ impl Sandbox {
             defaults: Defaults::of(start),
             life: Life::new(now_ms),
             processes: Processes::default(),
+            processors: Processors::default(),
             watchers: BTreeMap::new(),
             last_watcher: 0,
             watching: Rc::default(),
@@ -135,6 +139,9 @@ impl Sandbox {
         }
         self.connect(now_ms);
         self.idle_at_ms = (self.life.is_stopped() || !sys::signal_all(0)).then_some(now_ms);
+        if self.idle_at_ms.is_none() {
+            self.processors.rebalance(now_ms);
+        }
     }
 
     fn lacks_spares(&self) -> bool {

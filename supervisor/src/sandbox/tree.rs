@@ -17,7 +17,7 @@ const STOP_PAUSE: Duration = Duration::from_millis(1);
 const ROUNDS_MAX: usize = 100;
 
 /// `USER_HZ` is 100 on every architecture that Longshore runs on.
-const TICK_MS: u64 = 10;
+pub(super) const TICK_MS: u64 = 10;
 
 /// One line of `/proc/PID/stat`.
 #[derive(Debug, PartialEq, Eq)]
@@ -32,10 +32,15 @@ struct Stat {
     ticks: u64,
 }
 
+/// The ids of all processes but the supervisor.
+pub(super) fn pids() -> impl Iterator<Item = u32> {
+    let pids = fs::read_dir("/proc").into_iter().flatten().filter_map(|it| it.ok()?.file_name().to_str()?.parse().ok());
+    pids.filter(|pid| *pid != 1)
+}
+
 /// Parents before their children. Without the supervisor.
 fn all() -> Vec<Stat> {
-    let pids = fs::read_dir("/proc").into_iter().flatten().filter_map(|it| it.ok()?.file_name().to_str()?.parse().ok());
-    let mut all: Vec<Stat> = pids.filter(|pid| *pid != 1).filter_map(stat).collect();
+    let mut all: Vec<Stat> = pids().filter_map(stat).collect();
     all.sort_unstable_by_key(|it| (it.began, it.pid));
     all
 }

@@ -2,12 +2,14 @@
 
 #![allow(unsafe_code)]
 
+mod affinity;
 mod exec;
 mod ipc;
 mod process;
 mod ready;
 mod terminal;
 
+pub(crate) use affinity::{affinity, current_processor, set_affinity};
 pub(crate) use exec::{ExecPlan, SpawnError, spawn};
 pub(crate) use ipc::{IpcKind, remove_ipc};
 pub(crate) use process::{Reaped, Signals, acting_as, close_on_exec_all, hide, in_child, reap, signal_all};

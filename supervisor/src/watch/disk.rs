@@ -5,6 +5,7 @@
 
 use std::time::SystemTime;
 
+use longshore_supervisor::full_disk::{is_out_of_bytes, is_out_of_inodes};
 use longshore_supervisor::wire::{Hit, StartCommand};
 
 use super::written::Measuring;
@@ -15,6 +16,10 @@ const RESERVE_BYTES_MAX: u64 = 1 << 30;
 
 /// A command that has written less is not why its host's disk is full.
 const FILLER_BYTES_MIN: u64 = 256 << 20;
+
+/// The same two limits for inodes. By default, ext4 has one for every 16 KiB.
+const RESERVE_INODES_MAX: u64 = RESERVE_BYTES_MAX >> 14;
+const FILLER_FILES_MIN: u64 = FILLER_BYTES_MIN >> 14;
 
 /// What others delete hides what the command writes. So with a limit the files are measured this often in any case.
 const MEASURE_EVERY_MS: u64 = 30_000;
@@ -28,6 +33,13 @@ pub(super) struct Disk {
     /// The root, the caches and the volumes, each with the bytes that were free at the last look.
     places: Vec<(String, Option<u64>)>,
     is_nearly_full: bool,
+    lacks_inodes: bool,
+    /// Whether any look has found a disk on which writes fail.
+    was_exhausted: bool,
+    /// The free inodes of all places at the last look.
+    free_inodes: u64,
+    /// The most files that the command can have made.
+    files_bound: u64,
     /// The most that the command can have written.
     bound: u64,
     /// With the time of its start, and the bound then.
@@ -47,6 +59,10 @@ impl Disk {
             began: SystemTime::now(),
             places,
             is_nearly_full: false,
+            lacks_inodes: false,
+            was_exhausted: false,
+            free_inodes: 0,
+            files_bound: 0,
             bound: 0,
             measuring: None,
             not_before_ms: 0,
@@ -66,11 +82,12 @@ impl Disk {
     /// Begins to measure if that is due.
     pub(super) fn look(&mut self, now_ms: u64) {
         self.ask_disks();
-        let may_be_over = self.is_over(self.bound) || self.fills_host(self.bound);
+        let may_be_over = self.is_over(self.bound) || self.fills_host(self.bound, self.files_bound);
         let is_due =
             (may_be_over && now_ms >= self.not_before_ms) || (self.limit.is_some() && now_ms >= self.not_after_ms);
         if is_due && !self.is_measuring() {
             self.measuring = Some((Measuring::since(self.began), now_ms, self.bound));
+            self.files_bound = 0;
         }
     }
 
@@ -81,10 +98,11 @@ impl Disk {
             measuring.bytes = measuring.bytes.max(bound_then);
         }
         hit.disk |= self.is_over(measuring.bytes);
-        hit.host_disk |= !hit.disk && self.fills_host(measuring.bytes);
+        hit.host_disk |= !hit.disk && self.fills_host(measuring.bytes, measuring.files);
         if is_done {
             let now_ms = clock::boot_ms();
             self.bound = measuring.bytes + (self.bound - bound_then);
+            self.files_bound += measuring.files;
             self.not_before_ms = now_ms + (now_ms - began_ms);
             self.not_after_ms = now_ms + MEASURE_EVERY_MS.max(50 * (now_ms - began_ms));
         } else if !hit.disk && !hit.host_disk {
@@ -106,16 +124,24 @@ impl Disk {
         }
     }
 
+    /// Whether a disk had no bytes or no inodes left, now or at an earlier look.
+    pub(super) fn was_exhausted(&mut self) -> bool {
+        self.ask_disks();
+        self.was_exhausted
+    }
+
     fn is_over(&self, bytes: u64) -> bool {
         self.limit.is_some_and(|limit| bytes > limit)
     }
 
-    fn fills_host(&self, bytes: u64) -> bool {
-        self.is_nearly_full && bytes > FILLER_BYTES_MIN
+    fn fills_host(&self, bytes: u64, files: u64) -> bool {
+        (self.is_nearly_full && bytes > FILLER_BYTES_MIN) || (self.lacks_inodes && files > FILLER_FILES_MIN)
     }
 
     fn ask_disks(&mut self) {
         self.is_nearly_full = false;
+        self.lacks_inodes = false;
+        let inodes_before = std::mem::take(&mut self.free_inodes);
         for (place, before) in &mut self.places {
             let Ok(disk) = rustix::fs::statvfs(place.as_str()) else { continue };
             // Root may use the blocks that are kept from others.
@@ -123,6 +149,10 @@ impl Disk {
                 [disk.f_blocks, disk.f_bfree, disk.f_bavail].map(|it| it.saturating_mul(disk.f_frsize));
             self.bound = self.bound.saturating_add(before.replace(free).unwrap_or(free).saturating_sub(free));
             self.is_nearly_full |= available < (all / 50).min(RESERVE_BYTES_MAX);
+            self.lacks_inodes |= disk.f_ffree < (disk.f_files / 50).min(RESERVE_INODES_MAX);
+            self.free_inodes = self.free_inodes.saturating_add(disk.f_ffree);
+            self.was_exhausted |= is_out_of_bytes(available, all) || is_out_of_inodes(disk.f_ffree, disk.f_files);
         }
+        self.files_bound = self.files_bound.saturating_add(inodes_before.saturating_sub(self.free_inodes));
     }
 }

@@ -56,6 +56,7 @@ impl Watch {
             cpus: grew(|counts| counts.throttled) >= THROTTLED_MIN,
             pids: self.hit.pids || grew(|counts| counts.failed_forks) > 0,
             disk: self.hit.disk || self.disk.is_over_at_the_end(),
+            host_disk: self.hit.host_disk || (!self.hit.killed && self.disk.was_exhausted()),
             ..self.hit
         }
     }

@@ -29,6 +29,8 @@ pub(super) struct Measuring {
     open: Vec<Dir>,
     /// So far.
     pub(super) bytes: u64,
+    /// The number of those files, with directories and links.
+    pub(super) files: u64,
     /// Whether a directory was left out: a tree can be deeper than this process may have descriptors.
     pub(super) is_partial: bool,
 }
@@ -37,7 +39,7 @@ impl Measuring {
     pub(super) fn since(moment: SystemTime) -> Self {
         let (since, bytes) = (moment.duration_since(UNIX_EPOCH).unwrap_or_default(), deleted_but_open());
         let root = enter(rustix::fs::CWD, &c"/".into());
-        Self { since, is_partial: root.is_err(), open: root.into_iter().flatten().collect(), bytes }
+        Self { since, is_partial: root.is_err(), open: root.into_iter().flatten().collect(), bytes, files: 0 }
     }
 
     /// Returns whether all files are counted.
@@ -56,6 +58,7 @@ impl Measuring {
             if changed > self.since {
                 let names = if is_dir { 1 } else { whole(stat.st_nlink).max(1) };
                 self.bytes += (whole(stat.st_blocks) * 512).div_ceil(names).max(FILE_BYTES_MIN);
+                self.files += 1;
             }
             match is_dir.then(|| enter(parent, &name)) {
                 Some(Ok(below)) => self.open.extend(below),

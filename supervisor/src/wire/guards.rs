@@ -55,7 +55,8 @@ pub struct Hit {
     pub pids: bool,
     /// It wrote more than [`Guards::disk_bytes`].
     pub disk: bool,
-    /// It had written much when its host's disk was nearly full.
+    /// With `killed`: it had written much when its host's disk was nearly full. Without: the disk had no bytes or no inodes
+    /// left at some time while the command ran.
     pub host_disk: bool,
     /// The supervisor killed it for one of the last three.
     pub killed: bool,

@@ -39,7 +39,9 @@ pub use codec::{
 };
 pub use contents::{Contents, SparseFile};
 pub use guards::{Guards, Hit, KEY_BYTES, KEY_FILE, PROBE_FILES, PROXY_PORT, PROXY_SOCKET};
-pub use provided::{CacheMount, PRIVATE_DIR, ROW_PATH, SUMMARY_PATH, Secret, VALUES_PATH};
+pub use provided::{
+    CacheMount, HOST_CA_FILE, OPERATOR_CA_FILE, PRIVATE_DIR, ROW_PATH, SUMMARY_PATH, Secret, VALUES_PATH,
+};
 pub use undo::{FileTime, ORIGINALS_FILE, Original, Undo};
 
 use crate::extraction::Extract;

@@ -16,6 +16,12 @@ pub const SUMMARY_PATH: &str = "/dev/longshore-step/summary";
 /// The file with the row that a command runs.
 pub const ROW_PATH: &str = "/dev/longshore-step/row";
 
+/// The operator's CA certificates in PEM, beside the supervisor's socket. The file exists only if there are any.
+pub const OPERATOR_CA_FILE: &str = "operator-ca.pem";
+
+/// The CA certificates of the worker's host, beside [`OPERATOR_CA_FILE`].
+pub const HOST_CA_FILE: &str = "host-ca.pem";
+
 /// A secret of a command.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secret {

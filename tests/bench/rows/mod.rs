@@ -5,6 +5,7 @@ mod chain;
 mod commit;
 mod commits;
 pub(crate) mod core_scale;
+mod data_files;
 mod download;
 mod fan;
 mod followers;
@@ -69,6 +70,7 @@ pub(crate) enum Name {
     IdleSandboxes,
     Push,
     Reports,
+    DataFiles,
 }
 
 impl Name {
@@ -118,6 +120,7 @@ impl Name {
             Self::IdleSandboxes => sandboxes::IdleSandboxes::FIGURES,
             Self::Push => push::Push::FIGURES,
             Self::Reports => reports::Reports::FIGURES,
+            Self::DataFiles => data_files::DataFiles::FIGURES,
         }
     }
 
@@ -155,6 +158,7 @@ impl Name {
             Self::IdleSandboxes => measure::<sandboxes::IdleSandboxes>(testbed, runs).await,
             Self::Push => measure::<push::Push>(testbed, runs).await,
             Self::Reports => measure::<reports::Reports>(testbed, runs).await,
+            Self::DataFiles => measure::<data_files::DataFiles>(testbed, runs).await,
         }
     }
 }

@@ -11,4 +11,6 @@ pools:
     networkAllow: ["mirror.internal:443", 10.1.0.0/16]
     networkDeny: ["*.example.org", "2001:db8::/32"]
     runtime: runsc
+    pull: 12h
+worker: {caCert: {existingSecret: company-ca}}
 metrics: {podMonitor: {enabled: true}}

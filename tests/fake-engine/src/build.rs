@@ -43,6 +43,15 @@ impl Images for FakeEngine {
         Ok(state.described(&id))
     }
 
+    /// No tag of the fake's registry ever moves.
+    async fn refresh_image(&self, reference: &str) -> Result<longshore_engine::Image, EngineError> {
+        self.ensure_image(reference).await
+    }
+
+    async fn is_from_registry(&self, _reference: &str) -> Result<bool, EngineError> {
+        Ok(false)
+    }
+
     async fn entrypoint(&self, image: &str) -> Result<Entrypoint, EngineError> {
         let state = self.enter("entrypoint").await?;
         let no_image = || EngineError::NoImage { reference: image.to_owned(), reason: "it is not here".to_owned() };
@@ -56,7 +65,7 @@ impl Images for FakeEngine {
             let layers = diff_ids(&image.layers);
             let volumes: Map<_, _> = image.volumes.iter().map(|path| (path.clone(), json!({}))).collect();
             let config = json!({"config": {"Volumes": volumes}, "rootfs": {"type": "layers", "diff_ids": layers}});
-            Layered { image: state.described(id), layers, config: config.to_string().into() }
+            Layered { digest: None, image: state.described(id), layers, config: config.to_string().into() }
         }))
     }
 

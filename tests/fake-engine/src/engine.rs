@@ -156,7 +156,7 @@ impl Host for FakeEngine {
         let state = self.enter("disk_usage").await?;
         let Disk { total, used, per_snapshot } = state.disk;
         let used = total.min(used + per_snapshot * state.used.len() as u64);
-        Ok(Some(DiskUsage { used, available: total - used }))
+        Ok(Some(DiskUsage { used, available: total - used, ..DiskUsage::default() }))
     }
 }
 

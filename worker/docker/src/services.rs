@@ -20,9 +20,6 @@ use super::api::{Api, ProxyEnvironment, QUESTION, errors};
 use super::containers::{self, names_of};
 use super::supervised::MOUNTED_AT;
 
-/// A start is 0.1 to 0.3 s; on a host that swaps, seconds.
-const START: Duration = Duration::from_mins(2);
-
 /// A probe that takes longer has failed. The Engine cannot end it: it goes with its container.
 const PROBE: Duration = Duration::from_secs(10);
 
@@ -76,8 +73,7 @@ impl ServiceContainers {
             }
             created => created?,
         }
-        let call = self.api.client().start_container(&name, None);
-        self.api.limited("start", START, call).await.map_err(|error| errors::start_refused(error, &name))
+        containers::start(&self.api, &name).await.map_err(|error| errors::start_refused(error, &name))
     }
 
     pub(super) async fn probe(

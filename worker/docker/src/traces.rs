@@ -73,15 +73,16 @@ pub(super) async fn remove_dead(parts: &Parts, is_dead: impl Fn(&WorkerId, bool)
     for worker in workers {
         parts.snapshots.remove_unfinished(&worker).await?;
     }
-    Ok(())
+    parts.snapshots.remove_drafts(|worker| is_dead(worker, false)).await
 }
 
 /// The worker for which a container was made: `longshore.<worker>.net.<n>`, `longshore.<worker>.flat.<fence>`,
-/// `longshore.<worker>.ipv6` or `longshore.<worker>.view`. `None` for containers of attempts, and of somebody else.
+/// `longshore.<worker>.sync.<random>`, `longshore.<worker>.ipv6` or `longshore.<worker>.view`. `None` for containers of
+/// attempts, and of somebody else.
 fn owner_of_own(container: &str) -> Option<WorkerId> {
     let mut parts = container.strip_prefix("longshore.")?.split('.');
     let (worker, kind) = (parts.next()?, parts.next()?);
-    worker.parse().ok().filter(|_| matches!(kind, "net" | "flat" | "ipv6" | "view"))
+    worker.parse().ok().filter(|_| matches!(kind, "net" | "flat" | "sync" | "ipv6" | "view"))
 }
 
 /// The names of containers that may be Longshore's, and whether each has ended. A new one has not.

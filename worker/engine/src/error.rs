@@ -40,6 +40,14 @@ pub enum EngineError {
         /// In the Engine's or registry's words.
         reason: String,
     },
+    /// The registry has refused a pull with status 429. The coordinator decides when a worker asks it again.
+    #[error("image {reference}: its registry limits the rate of pulls (429): {reason}")]
+    RateLimited {
+        /// As it was asked for.
+        reference: String,
+        /// In the Engine's or registry's words.
+        reason: String,
+    },
     /// A container of that name exists already.
     #[error("container {name} exists already")]
     Exists {
@@ -145,6 +153,7 @@ impl EngineError {
             Self::Refused { status, .. } if *status >= 500 || matches!(status, 408 | 409 | 429) => ErrorClass::Retry,
             Self::Unusable { .. }
             | Self::DiskFull { .. }
+            | Self::RateLimited { .. }
             | Self::Gone { .. }
             | Self::LayerLost { .. }
             | Self::OutOfMemory { .. }

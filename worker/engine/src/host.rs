@@ -53,6 +53,8 @@ pub struct WorkerSetup {
     pub direct: bool,
     /// P17: a supervisor that hears nothing of its worker for so long ends its container: 10 min.
     pub orphan: Duration,
+    /// The operator's CA certificates in DER, which every supervised command trusts.
+    pub ca_certificates: Vec<Vec<u8>>,
     /// For a new worker that lives for one run: a file in which such workers share what they found out about the Engine.
     /// With that it starts no test container, and pools namespaces only once containers follow each other.
     pub findings: Option<PathBuf>,
@@ -66,7 +68,17 @@ pub struct WorkerSetup {
 impl WorkerSetup {
     /// With supervisors, one namespace, no shared findings and no viewer.
     pub fn new(worker: WorkerId, dir: PathBuf, orphan: Duration) -> Self {
-        Self { worker, dir, namespaces: 1, direct: false, orphan, findings: None, uses_viewer: false, runtime: None }
+        Self {
+            worker,
+            dir,
+            namespaces: 1,
+            direct: false,
+            orphan,
+            ca_certificates: Vec::new(),
+            findings: None,
+            uses_viewer: false,
+            runtime: None,
+        }
     }
 
     /// Whether this process needs a viewer. Root gets none: if it cannot read the layers, its operator has chosen that.

@@ -15,6 +15,14 @@ pub trait Images {
     /// workers [build](Self::build_image) is never pulled: [`EngineError::NoImage`].
     fn ensure_image(&self, reference: &str) -> impl Future<Output = Result<Image, EngineError>> + Send;
 
+    /// Like [`ensure_image`](Self::ensure_image), but also pulls a tag that is here. If the tag has moved, the earlier
+    /// content stays as the snapshot [`of_image`](longshore_protocol::SnapshotId::of_image).
+    fn refresh_image(&self, reference: &str) -> impl Future<Output = Result<Image, EngineError>> + Send;
+
+    /// Whether an image that is here came from its registry, and was not built or loaded on this host. This may ask the
+    /// registry.
+    fn is_from_registry(&self, reference: &str) -> impl Future<Output = Result<bool, EngineError>> + Send;
+
     /// What an image that is here runs by itself. A snapshot has that of its image.
     fn entrypoint(&self, image: &str) -> impl Future<Output = Result<Entrypoint, EngineError>> + Send;
 

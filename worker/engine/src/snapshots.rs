@@ -11,7 +11,8 @@ pub trait Snapshots {
     /// environment of the container's image, and is flattened before it has too many layers. This tries once; the caller
     /// retries by [`EngineError::class`]. After an error there is no new snapshot; an older one of this name may be
     /// there. Files that no image can hold ([`EngineError::ReservedNames`]), and a disk that is seen to have too little
-    /// room ([`EngineError::DiskFull`]), are found before anything is written.
+    /// room ([`EngineError::DiskFull`]), are found before anything is written. The snapshot has its name only once
+    /// its files are on the disk.
     fn commit(
         &self,
         container: &ContainerName,

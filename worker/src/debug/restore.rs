@@ -4,12 +4,14 @@
 use longshore_engine::{Engine, Entrypoint, ExitStatus, Running};
 use longshore_protocol::debug::{DebugOrder, Lineage, PastStep};
 use longshore_protocol::output::Stream;
+use longshore_protocol::pull::{ImageRules, PullPolicy};
 use tokio::sync::mpsc;
 
 use super::scratch::Scratch;
 use super::user::{Failed, User};
 use crate::disk::records::AttemptKey;
 use crate::state::context::Context;
+use crate::state::images::RunImages;
 use crate::state::pool::Waiting;
 use crate::step::features::{builds, inputs};
 use crate::step::image;
@@ -80,10 +82,13 @@ async fn start_from<E: Engine>(scratch: &mut Scratch<'_, E>, step: &PastStep, us
 /// Pulls or builds it, unless the Engine has it.
 async fn find_image<E: Engine>(context: &Context<E>, lineage: &Lineage, user: &User) -> Result<String, Failed> {
     let root = lineage.ancestors.first().unwrap_or(&lineage.step);
+    // A session looks at a past run, so it has no use for a newer image.
+    let rules = ImageRules { policy: Some(PullPolicy::Missing), ..ImageRules::default() };
+    let images = RunImages { context, run: lineage.run, rules };
     let Some(build) = &root.spec.features.build else {
-        return Ok(image::find(context, &lineage.image, lineage.pinned).await?.id.0);
+        return Ok(image::find(images, &lineage.image, lineage.pinned).await?.id.0);
     };
-    let present = builds::find(context, &lineage.tenant, build).await?;
+    let present = builds::find(&images, &lineage.tenant, build).await?;
     if let Some(image) = present.image {
         return Ok(image.id.0);
     }
@@ -94,7 +99,7 @@ async fn find_image<E: Engine>(context: &Context<E>, lineage: &Lineage, user: &U
             user.print(Stream::Stderr, (line + "\n").as_bytes()).await;
         }
     };
-    Ok(tokio::join!(builds::run(context, &lineage.tenant, &present.reference, build, progress), shown).0?.id.0)
+    Ok(tokio::join!(builds::run(&images, &lineage.tenant, &present.reference, build, progress), shown).0?.id.0)
 }
 
 /// Why a step does not run again.

@@ -5,6 +5,7 @@
 //! lock              held while the worker lives (P10)
 //! identity.json     the worker's id, and the Engine that the id is bound to
 //! start.json        how often the worker was started
+//! boot.json         the boot of the host in which the worker last adopted its attempts (P10)
 //! epoch.json        the highest epoch that the worker has obeyed (P22)
 //! draining.json     whether an operator has drained the worker (P30)
 //! kept.json         when caches and built images were last used; may be deleted at any time
@@ -141,6 +142,21 @@ impl Disk {
         Ok(Incarnation { start, nonce: random() })
     }
 
+    /// P10: whether the host has booted since [`note_boot`](Self::note_boot). What was not synced may be lost then.
+    pub(crate) fn has_host_rebooted(&self) -> bool {
+        self.noted_boot().zip(boot_id()).is_some_and(|(noted, now)| noted != now)
+    }
+
+    /// Stores the id of this boot of the host.
+    pub(crate) fn note_boot(&self) -> Result<(), WorkerError> {
+        let now = boot_id();
+        if self.noted_boot() == now { Ok(()) } else { self.write("boot.json", &now) }
+    }
+
+    fn noted_boot(&self) -> Option<String> {
+        self.read("boot.json").ok().flatten()
+    }
+
     /// P22: the highest epoch that the worker has obeyed.
     pub(crate) fn epoch(&self) -> Result<Epoch, WorkerError> {
         let known: Option<HighestEpoch> = self.read("epoch.json")?;
@@ -239,6 +255,11 @@ impl Disk {
 
 /// Below the state directory.
 const ENGINE: &str = "engine";
+
+/// The kernel chooses it at random for each boot.
+fn boot_id() -> Option<String> {
+    fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()
+}
 
 #[cfg(test)]
 mod tests {

@@ -364,6 +364,7 @@ pub(crate) mod tests {
             handover: Handover::Live,
             hands_over_failed: false,
             needs: longshore_protocol::capabilities::Capabilities::NONE,
+            images: longshore_protocol::pull::ImageRules::default(),
             dispatched_at_ms: 1,
         };
         Entry::Claimed { job: Box::new(job) }

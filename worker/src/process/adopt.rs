@@ -23,7 +23,7 @@ use crate::state::stop::StopReason;
 use crate::step::run;
 use crate::step::task::{Found, FoundState};
 use crate::workspace::adopt::adopt_parked;
-use crate::workspace::container;
+use crate::workspace::{Workspace, container};
 
 /// The attempts of the last incarnation. They are in the tables, but do not continue yet.
 pub(super) struct AdoptedAttempts {
@@ -42,8 +42,14 @@ pub(super) async fn adopt<E: Engine>(context: &Arc<Context<E>>, records: &Record
         finished.push((result.clone(), context.attempts.adopt_finished(result, progress)));
     }
     let parked = records.parked().map(|parked| adopt_parked(context, parked));
-    let unfinished = records.unfinished().map(|attempt| adopt_attempt(context, attempt));
+    let disk = Arc::clone(&context.disk);
+    let has_rebooted = blocking(move || disk.has_host_rebooted()).await;
+    let unfinished = records.unfinished().map(|attempt| adopt_attempt(context, attempt, has_rebooted));
     let (_, unfinished) = tokio::join!(join_all(parked), join_all(unfinished));
+    let disk = Arc::clone(&context.disk);
+    if let Err(error) = blocking(move || disk.note_boot()).await {
+        tracing::warn!(%error, "cannot store the id of the host's boot");
+    }
     AdoptedAttempts { finished, unfinished }
 }
 
@@ -65,12 +71,20 @@ pub(super) async fn resume<E: Engine>(context: &Arc<Context<E>>, adopted: Adopte
     }
 }
 
-async fn adopt_attempt<E: Engine>(context: &Context<E>, record: &Unfinished) -> (Unfinished, AttemptHandle, Found) {
+async fn adopt_attempt<E: Engine>(
+    context: &Context<E>,
+    record: &Unfinished,
+    has_rebooted: bool,
+) -> (Unfinished, AttemptHandle, Found) {
     let claim = record.record().claim;
     let key = AttemptKey::of(&claim);
     let (spool, progress) = recover_spool(context, key).await;
     let fence = context.fence(&claim);
-    let (what, state) = find_state(context, record, &fence, spool.command_output()).await;
+    let (what, state) = if has_rebooted {
+        state_after_reboot(context, record, &fence).await
+    } else {
+        find_state(context, record, &fence, spool.command_output()).await
+    };
     metrics::counter!(ADOPTED, "what" => what).increment(1);
     tracing::info!(attempt = %fence, what, "adopted an attempt");
     let attempt = context.attempts.adopt(record, progress);
@@ -83,6 +97,27 @@ async fn adopt_attempt<E: Engine>(context: &Context<E>, record: &Unfinished) -> 
         .then(|| context.admission.adopt(&claim, crate::limits::size_of(&record.job.spec), record.devices.clone()));
     let inherited_reports = record.reports.clone().unwrap_or_default();
     (record.clone(), attempt, Found { spool: Some(spool), taken, image: record.image, room, inherited_reports, state })
+}
+
+/// After a power cut the container may have empty files, so it must not be committed. The record may lack the start of the
+/// command, so the attempt must not begin again: its log would mix two runs.
+async fn state_after_reboot<E: Engine>(
+    context: &Context<E>,
+    record: &Unfinished,
+    fence: &Fence,
+) -> (&'static str, FoundState) {
+    let container = Workspace::container_of(fence, record.taken.as_ref());
+    let is_removed = container::remove(context, &container).await;
+    match record.ended.clone() {
+        // The result counts unless a later step needs the files: then the commit fails.
+        Some(result) if is_removed => ("ended", FoundState::Result(result)),
+        _ if record.handed_back => ("handed_back", FoundState::Lost(InfraCause::HandedBack.into())),
+        _ => {
+            // For the next incarnation, which will not know of the reboot.
+            context.attempts.running(&record.record().claim, record.image).await;
+            ("lost", FoundState::Lost("its host was restarted".into()))
+        }
+    }
 }
 
 /// Finds out how far an attempt has come, by its record and its container. Also returns the value of the metric's

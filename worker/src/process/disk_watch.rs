@@ -10,7 +10,7 @@ use longshore_protocol::SnapshotId;
 use longshore_protocol::process::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::metrics::{DISK_BYTES, DISK_FULL, EVICTIONS};
+use crate::metrics::{DISK_BYTES, DISK_FULL, DISK_INODES, EVICTIONS};
 use crate::state::context::Context;
 use crate::workspace::commit;
 
@@ -28,6 +28,9 @@ pub(super) async fn measure<E: Engine>(context: &Context<E>) {
     disk.free_bytes.send_replace(free_bytes);
     metrics::gauge!(DISK_BYTES, "state" => "used").set(usage.map_or(0.0, |usage| usage.used as f64));
     metrics::gauge!(DISK_BYTES, "state" => "free").set(free_bytes.unwrap_or(0) as f64);
+    let DiskUsage { inodes_used, inodes_available: free_inodes, .. } = usage.unwrap_or_default();
+    metrics::gauge!(DISK_INODES, "state" => "used").set(inodes_used as f64);
+    metrics::gauge!(DISK_INODES, "state" => "free").set(free_inodes as f64);
     let usage = usage.filter(|_| config.watches_disk);
     let mark = if *disk.pressure.borrow() { config.disk_low.min(config.disk_high) } else { config.disk_high };
     set(&disk.pressure, usage.is_some_and(|usage| usage.reaches(mark)));
@@ -35,9 +38,13 @@ pub(super) async fn measure<E: Engine>(context: &Context<E>) {
     if set(&disk.full, full) {
         metrics::gauge!(DISK_FULL).set(f64::from(u8::from(full)));
         if full {
-            tracing::warn!(free_bytes, "the Engine's disk is nearly full; no jobs are claimed until it has room");
+            tracing::warn!(
+                free_bytes,
+                free_inodes,
+                "the Engine's disk is nearly full; no jobs are claimed until it has room"
+            );
         } else {
-            tracing::info!(free_bytes, "the Engine's disk has room again");
+            tracing::info!(free_bytes, free_inodes, "the Engine's disk has room again");
         }
     }
 }

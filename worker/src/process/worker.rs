@@ -252,6 +252,7 @@ async fn begin_engine<E: Engine>(context: &Context<E>) -> Result<(), WorkerError
         namespaces: config.slots as usize + config.parked_max(),
         direct: config.direct,
         orphan: config.orphan,
+        ca_certificates: config.ca_certificates.clone(),
         findings: config.findings.clone().filter(|_| config.runtime.is_none()),
         uses_viewer: WorkerSetup::is_unprivileged() && config.runtime.is_none(),
         runtime: config.runtime.clone(),
@@ -283,6 +284,7 @@ fn hello<E: Engine>(context: &Context<E>) -> Hello {
         key: Some(context.keys.public.clone()),
         capabilities: context.capabilities(),
         capacity: context.admission.capacity,
+        pull: context.config.pull,
         orphan_secs: Some(context.config.orphan.as_secs()),
         records: context.attempts.records(),
     }

@@ -154,10 +154,7 @@ impl BlobStore {
                 answer => http::check(answer).map(|_| Stored::Whole),
             },
             Place::File { path, incoming } => {
-                let sync = |path: &Path| File::open(path)?.sync_all();
-                let stored =
-                    move || write(&incoming, &path, content).and_then(|()| path.ancestors().take(2).try_for_each(sync));
-                Ok(blocking(stored).await.map(|()| Stored::Whole)?)
+                Ok(blocking(move || write(&incoming, &path, content)).await.map(|()| Stored::Whole)?)
             }
         }
     }
@@ -222,7 +219,7 @@ pub(crate) fn open_intact(path: &Path, hash: &BlobHash) -> Option<Section> {
     None
 }
 
-/// Without a sync: readers check the hash, and a lost blob is pushed again.
+/// The content is on the disk before it has its name: whoever finds a blob does not upload it again.
 fn write(incoming: &Path, path: &Path, content: Content) -> io::Result<()> {
     path.parent().into_iter().chain([incoming]).try_for_each(fs::create_dir_all)?;
     let mut file = tempfile::NamedTempFile::new_in(incoming)?;
@@ -230,8 +227,10 @@ fn write(incoming: &Path, path: &Path, content: Content) -> io::Result<()> {
         Content::Memory(bytes) => file.write_all(&bytes),
         Content::File(mut from) => io::copy(&mut from, &mut file).map(drop),
     }?;
+    file.as_file().sync_all()?;
     file.persist(path)?;
-    Ok(())
+    // The blob's folder may be new too.
+    path.ancestors().skip(1).take(2).try_for_each(|dir| File::open(dir)?.sync_all())
 }
 
 impl From<io::Error> for RemoteError {

@@ -76,6 +76,7 @@ fn messages<E: Engine>(context: &Context<E>) -> Vec<Outgoing> {
         capabilities: context.capabilities(),
         capacity: context.admission.capacity,
         needs_room: context.admission.waiting(),
+        pull: context.config.pull,
         needs_secrets: context.attempts.waiting_for_secrets(),
     }));
     let to = |shard| context.topology.heartbeats(shard).address();

@@ -20,9 +20,9 @@ use super::cleanup::Cleanups;
 use super::containers::ContainersInUse;
 use super::host_caches::HostCacheUses;
 use super::host_disk::HostDisk;
+use super::once_per_run::OncePerRun;
 use super::pool::Pool;
 use super::rate_limit::RateLimit;
-use super::rebuilt::Rebuilt;
 use super::reporter::{self, EventQueue, Reporter};
 use super::sandboxes::Sandboxes;
 use super::secrets::KeyPair;
@@ -75,7 +75,10 @@ pub(crate) struct Context<E> {
     pub(crate) staging: Staging,
     pub(crate) host_disk: Arc<HostDisk>,
     pub(crate) host_caches: HostCacheUses,
-    pub(crate) rebuilt: Rebuilt,
+    /// The images that were built again for `--no-cache`.
+    pub(crate) rebuilt: OncePerRun,
+    /// The images to which a pull policy was applied.
+    pub(crate) refreshed: OncePerRun,
     /// The tasks that run attempts and debug sessions.
     pub(crate) attempt_tasks: Tasks,
     /// The tasks of sandboxes, for which a stopping worker does not wait (P34).
@@ -147,7 +150,8 @@ impl<E: Engine> Context<E> {
             staging: Staging::default(),
             host_disk: Arc::default(),
             host_caches: HostCacheUses::default(),
-            rebuilt: Rebuilt::default(),
+            rebuilt: OncePerRun::default(),
+            refreshed: OncePerRun::default(),
             attempt_tasks: Tasks::new(),
             sandbox_tasks: Tasks::new(),
             sender_tasks: Tasks::new(),

@@ -28,6 +28,12 @@ impl HostCacheUses {
         });
     }
 
+    /// Whether this worker has pulled an image with this content.
+    pub(crate) fn has_pulled(&self, image: ImageHash) -> bool {
+        let prefix = image.to_string();
+        self.0.borrow().range(prefix.clone()..).next().is_some_and(|(name, _)| name.starts_with(&prefix))
+    }
+
     /// It was removed.
     pub(crate) fn forget(&self, cache: &HostCache) {
         self.0.send_if_modified(|uses| uses.remove(cache.name()).is_some());

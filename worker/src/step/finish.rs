@@ -89,7 +89,7 @@ async fn finish_spool(task: &mut Task, end: &mut End) -> Offsets {
 }
 
 fn finished(task: &Task, end: End, output: Offsets, parked: bool) -> Finished {
-    let End { outcome, cached, snapshot, snapshot_bytes, usage, .. } = end;
+    let End { outcome, cached, snapshot, snapshot_bytes, usage, rate_limited_image, .. } = end;
     let (image, phases, outputs) = (task.image, task.phases, task.outputs.clone());
     let result = AttemptResult {
         outcome,
@@ -102,6 +102,7 @@ fn finished(task: &Task, end: End, output: Offsets, parked: bool) -> Finished {
         usage,
         image,
         other_images: task.other_images.clone(),
+        rate_limited_image,
         outputs,
         container_use: task.workspace.container_use(&task.job),
         observed: task.observed.boxed(),

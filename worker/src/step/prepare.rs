@@ -15,6 +15,7 @@ use super::{exclusive, image};
 use crate::disk::records::AttemptKey;
 use crate::state::context::Context;
 use crate::state::fork::Fork;
+use crate::state::images::RunImages;
 use crate::state::stop::Stop;
 use crate::workspace::Inherited;
 use crate::workspace::commit;
@@ -57,6 +58,12 @@ async fn end_phase<T>(task: &mut Task, began: Instant, prepared: Result<T, End>)
 async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<Prepared, End> {
     check_stop(&task.attempt.stop)?;
     exclusive::check_supported(context, &task.job).await?;
+    if !context.config.ca_certificates.is_empty() && !context.supervised().await {
+        return Err(End::infra(
+            InfraStage::Prepare,
+            "this worker has --ca-cert, which needs a supervisor, and has none",
+        ));
+    }
     features::before_workspace(context, task).await?;
     match task.job.base.clone() {
         Base::Image { reference, pinned } => {
@@ -113,7 +120,8 @@ async fn find_image<E: Engine>(
     if let Some(build) = task.job.spec.features.build.clone() {
         return Box::pin(builds::ensure(context, task, &build)).await;
     }
-    unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, image::find(context, reference, pinned)).await?
+    let found = image::find(RunImages::of_job(context, &task.job), reference, pinned);
+    unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, found).await?
 }
 
 async fn start_from_staged<E: Engine>(

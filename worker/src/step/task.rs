@@ -113,12 +113,22 @@ pub(crate) struct End {
     pub(crate) usage: Option<Usage>,
     /// Whether anything of it may still be running.
     pub(crate) may_still_run: bool,
+    /// The image whose pull a registry refused with status 429.
+    pub(crate) rate_limited_image: Option<Box<str>>,
 }
 
 impl End {
     /// Nothing runs, and no files are kept.
     pub(crate) fn of(outcome: Outcome) -> Self {
-        Self { outcome, cached: false, snapshot: None, snapshot_bytes: None, usage: None, may_still_run: false }
+        Self {
+            outcome,
+            cached: false,
+            snapshot: None,
+            snapshot_bytes: None,
+            usage: None,
+            may_still_run: false,
+            rate_limited_image: None,
+        }
     }
 
     /// The fleet failed, not the user's command.
@@ -129,6 +139,10 @@ impl End {
     /// An Engine call failed while the step was prepared.
     #[expect(clippy::needless_pass_by_value, reason = "what `map_err` wants")]
     pub(crate) fn unprepared(error: EngineError) -> Self {
+        if let EngineError::RateLimited { reference, .. } = &error {
+            let end = Self::infra(InfraStage::Prepare, InfraCause::RateLimited.with(&error));
+            return Self { rate_limited_image: Some(reference.as_str().into()), ..end };
+        }
         Self::infra(InfraStage::Prepare, error.to_string())
     }
 

@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
-use longshore_engine::Engine;
 use longshore_engine::clock::since_ms;
+use longshore_engine::layers::Layered;
+use longshore_engine::{Engine, EngineError};
 use longshore_protocol::dockerfile::on_this_platform;
 use longshore_protocol::event::Event;
 use longshore_protocol::process::Tasks;
+use longshore_protocol::pull::ImageRules;
 use longshore_protocol::transfer::{Fetch, Push, Transfer, TransferEnd, TransferFault};
-use longshore_protocol::{ImageHash, RunId, SnapshotId};
+use longshore_protocol::{RunId, SnapshotId};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -18,6 +20,7 @@ use super::shared::Shared;
 use super::{expire, fetch, push};
 use crate::metrics::{TRANSFER_BYTES, TRANSFER_SECONDS, TRANSFERS};
 use crate::state::context::Context;
+use crate::state::images::RunImages;
 use crate::state::reporter::ANSWERS_MAX;
 
 /// How many orders may be unanswered. Further ones are dropped, and the coordinator repeats them.
@@ -32,7 +35,7 @@ const RUNNING_MAX: usize = 4;
 pub(crate) enum Order {
     Push(Push),
     Fetch(Fetch),
-    Resolve { run: RunId, reference: String, pull: bool },
+    Resolve { run: RunId, reference: String, pull: bool, images: ImageRules },
 }
 
 /// The orders that a worker is working on.
@@ -95,9 +98,9 @@ impl<E: Engine> Orders<E> {
         let (snapshot, permits, direction) = match order {
             Order::Push(push) => (&push.snapshot, &self.pushes, "push"),
             Order::Fetch(fetch) => (&fetch.snapshot, &self.fetches, "fetch"),
-            Order::Resolve { run, reference, pull } => {
-                let image = resolve(&self.shared.context, &on_this_platform(reference), *pull).await;
-                return Event::Resolved { run: *run, reference: reference.clone(), image };
+            Order::Resolve { run, reference, pull, images } => {
+                let images = RunImages { context: &*self.shared.context, run: *run, rules: images.clone() };
+                return resolve(&images, reference, *pull).await;
             }
         };
         let _permit = permits.acquire().await;
@@ -139,20 +142,32 @@ fn foreign(snapshot: &SnapshotId, fault: TransferFault) -> TransferEnd {
 }
 
 /// P24: what a name stands for on this Engine.
-async fn resolve<E: Engine>(context: &Context<E>, reference: &str, pull: bool) -> Option<ImageHash> {
-    let found = async {
-        match context.find_image(reference).await? {
-            None if pull => {
-                context.retrying("ensure_image", || context.engine.ensure_image(reference)).await?;
-                context.note_pulls();
-                // A pull does not repair an image that lost a layer.
-                context.find_image(reference).await
-            }
-            found => Ok(found),
-        }
-    };
+async fn resolve<E: Engine>(images: &RunImages<'_, E>, name: &str, pull: bool) -> Event {
+    let found = describe(images, name, pull).await;
+    let rate_limited = matches!(found, Err(EngineError::RateLimited { .. }));
+    if rate_limited {
+        tracing::warn!(image = name, "the registry limits the rate of pulls (429), so steps wait for it");
+    }
+    let found =
+        found.inspect_err(|error| tracing::info!(reference = name, %error, "cannot resolve an image")).ok().flatten();
     let image =
-        found.await.inspect_err(|error| tracing::info!(reference, %error, "cannot resolve an image")).ok()??;
-    context.host_caches.note_image(image.hash);
-    Some(image.hash)
+        found.as_ref().map(|found| found.image.hash).inspect(|hash| images.context.host_caches.note_image(*hash));
+    let id = found.as_ref().map(|found| found.image.id.0.clone());
+    let digest = found.and_then(|found| found.digest);
+    Event::Resolved { run: images.run, reference: name.to_owned(), image, digest, id, rate_limited }
+}
+
+async fn describe<E: Engine>(
+    images: &RunImages<'_, E>,
+    name: &str,
+    pull: bool,
+) -> Result<Option<Layered>, EngineError> {
+    let mut reference = on_this_platform(name);
+    if pull {
+        reference = images.get(name).await?.reference;
+    } else if images.rules.required && images.is_pull_due(&reference).await? {
+        return Ok(None);
+    }
+    // Also after a pull, which does not repair an image that lost a layer.
+    images.context.retrying("find_image", || images.context.engine.find_image(&reference)).await
 }

@@ -175,6 +175,7 @@ impl Fleet {
             handover: Handover::Nothing,
             hands_over_failed: false,
             needs: longshore_protocol::capabilities::Capabilities::NONE,
+            images: longshore_protocol::pull::ImageRules::default(),
             dispatched_at_ms: 0,
         }
     }

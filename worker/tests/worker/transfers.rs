@@ -117,7 +117,13 @@ async fn p23_a_transfer_takes_no_slot_and_ends_with_the_worker() {
 }
 
 async fn resolve(host: &mut Host, reference: &str, pull: bool) -> Option<ImageHash> {
-    host.order(Control::Resolve { run: host.fleet.run, reference: reference.into(), pull }).await;
+    host.order(Control::Resolve {
+        run: host.fleet.run,
+        reference: reference.into(),
+        pull,
+        images: longshore_protocol::pull::ImageRules::default(),
+    })
+    .await;
     let Event::Resolved { image, .. } = host.fleet.event().await else { panic!("resolved was expected") };
     image
 }

@@ -3,6 +3,7 @@
 //!
 //! Both follow from the journal: a run's time counts from its submission or last retry, a step's from when it was ready.
 //! A row opens long before its turn, so its time counts from when a row of its run last had a worker.
+//! Time that the clock skips does not count.
 
 use longshore_pipeline::duration_text;
 use longshore_protocol::RunId;
@@ -14,9 +15,15 @@ use crate::state::{AttemptKey, Run, Stage, Step, is_of_row};
 use crate::view::WaitsFor;
 
 impl Run {
+    /// What the clock shows when `duration_ms` have really passed since `start`.
+    fn time_after(&self, start: Millis, duration_ms: u64) -> Millis {
+        let skipped: u64 = self.clock_jumps.range(start + 1..).map(|(_, by_ms)| by_ms).sum();
+        start + duration_ms + skipped
+    }
+
     /// When the run exceeds its timeout.
     pub(super) fn deadline(&self) -> Option<Millis> {
-        Some(self.retried_at.unwrap_or(self.submitted_at) + self.pipeline.timeout_ms?)
+        Some(self.time_after(self.retried_at.unwrap_or(self.submitted_at), self.pipeline.timeout_ms?))
     }
 
     /// When a ready step exceeds its `queue_timeout`.
@@ -32,11 +39,33 @@ impl Run {
         }
         let rebuilt =
             parent.and_then(|parent| self.steps[*self.steps[parent].rebuilds.last()?].attempts.last()?.ended_at);
-        Some(step.ready_at.max(rebuilt.unwrap_or(0)) + self.planned(index).queue_timeout_ms?)
+        Some(self.time_after(step.ready_at.max(rebuilt.unwrap_or(0)), self.planned(index).queue_timeout_ms?))
     }
 }
 
 impl Core {
+    /// Journals a jump of the clock for each open run that has a timeout, so that a later leader knows it too.
+    pub(super) fn on_clock_jump(&mut self, by_ms: u64, now: Millis, out: &mut Decision) {
+        let has_timeout = |run: &Run| {
+            run.pipeline.timeout_ms.is_some() || run.pipeline.steps.iter().any(|step| step.queue_timeout_ms.is_some())
+        };
+        let affected = self.state.runs.values().filter(|run| run.outcome.is_none() && has_timeout(run));
+        for run in affected.map(|run| run.id).collect::<Vec<_>>() {
+            self.append(Entry::ClockJumped { run, by_ms }, now, out);
+        }
+    }
+
+    /// Sets a run's timers anew after a jump of the clock. A step's old timer is harmless: `expire` checks the deadline.
+    pub(super) fn postpone_timeouts(&mut self, id: RunId, by_ms: u64) {
+        let run = &self.state.runs[&id];
+        if let Some(at) = run.deadline()
+            && self.deadlines.remove(&(at.saturating_sub(by_ms), id))
+        {
+            self.deadlines.insert((at, id));
+        }
+        self.timers.extend(run.unsettled().filter_map(|step| Some((run.queue_deadline(step)?, id, step))));
+    }
+
     /// Looks at a step again when its `queue_timeout` is over, if it is ready and has one.
     pub(super) fn start_queue_timeout(&mut self, id: RunId, step: usize) {
         self.timers.extend(self.state.runs[&id].queue_deadline(step).map(|at| (at, id, step)));
@@ -53,7 +82,15 @@ impl Core {
     fn deadline_behind_rows(&self, run: &Run, index: usize, now: Millis) -> Option<Millis> {
         let is_claimed = |step: &Step| step.attempts.last().is_some_and(|it| it.owner.is_some() && it.end.is_none());
         let last = if run.steps.of_rows.values().any(is_claimed) { now } else { *self.row_ended_at.get(&run.id)? };
-        Some(last + run.planned(index).queue_timeout_ms?)
+        Some(run.time_after(last, run.planned(index).queue_timeout_ms?))
+    }
+
+    /// Until when a step may wait because a worker has pulled its images. That is work, unlike a wait for a rate limit.
+    fn deadline_after_pulls(&self, run: &Run, index: usize, now: Millis) -> Option<Millis> {
+        let is_pulling = self.awaited_image(run.id, index).is_some() && self.awaited_registry(run, index).is_none();
+        let resolved = run.pulled_images(index).filter_map(|name| Some(run.image_named(index, &name)?.resolved_at));
+        let last = if is_pulling { now } else { resolved.max()? };
+        Some(run.time_after(last, run.planned(index).queue_timeout_ms?))
     }
 
     pub(super) fn cancel_late_runs(&mut self, now: Millis, out: &mut Decision) {
@@ -80,7 +117,7 @@ impl Core {
             return false;
         }
         let later = is_of_row(index).then(|| self.deadline_behind_rows(run, index, now)).flatten();
-        if let Some(at) = later.filter(|at| now < *at) {
+        if let Some(at) = later.max(self.deadline_after_pulls(run, index, now)).filter(|at| now < *at) {
             self.timers.insert((at, id, index));
             return false;
         }
@@ -100,7 +137,12 @@ impl Core {
         let planned = run.planned(index);
         let pool = &planned.spec.pool;
         let (slots, lacking) = (self.slots.of_pool(pool), self.lacking(run, index).unwrap_or_default());
+        let registry = self.awaited_registry(run, index).map(|(registry, _)| registry);
         let (because, hint) = match group_member(run, id, index) {
+            _ if registry.is_some() => (
+                format!("the registry {} was limiting the rate of pulls", registry.unwrap_or_default()),
+                "log the workers in to it, use a mirror, or raise the timeout",
+            ),
             _ if self.run_before(id).is_some() => {
                 ("an older run of its concurrency group had not ended".to_owned(), "raise the timeout")
             }

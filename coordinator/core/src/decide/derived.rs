@@ -49,6 +49,10 @@ impl Core {
             Entry::Submitted { run, .. } => self.submitted(*run),
             Entry::RetryAsked { run, steps, .. } => self.retry_asked(*run, steps),
             Entry::CancelAsked { run, .. } => self.cancel_asked(*run),
+            Entry::ClockJumped { run, by_ms } => {
+                self.postpone_timeouts(*run, *by_ms);
+                Shown::Nothing
+            }
             Entry::StepCancelAsked { run, execution } => self.step_changed(*run, execution),
             Entry::ApprovalAsked { run, execution } => {
                 self.shown_with_run(*run, vec![self.state.runs[run].index(execution)])

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use longshore_pipeline::SnapshotRule;
+use longshore_pipeline::{NonFinite, SnapshotRule};
 use longshore_protocol::capabilities::{Capabilities, Capability};
-use longshore_protocol::features::Row;
+use longshore_protocol::features::{Input, ROW_VARIABLE, Row};
 use longshore_protocol::fit::MadeWith;
 use longshore_protocol::job::{Base, Handover, Job, StepSpec};
 use longshore_protocol::{RunId, Shard, WorkerId};
@@ -12,7 +12,7 @@ use longshore_protocol::{RunId, Shard, WorkerId};
 use super::placement::Placement;
 use super::room::SizedStep;
 use super::{Core, Decision};
-use crate::journal::{CacheLook, Effect, Entry, JobQueue, JournaledBase, Millis, Rendered};
+use crate::journal::{CacheLook, Effect, Entry, JobQueue, JournaledBase, LARGE_ROW_FILE, Millis, Rendered};
 use crate::state::{Run, Stage, is_of_row};
 
 impl Core {
@@ -26,8 +26,11 @@ impl Core {
         now: Millis,
         out: &mut Decision,
     ) {
+        // P24: a registry may have begun to refuse pulls, or the first worker may have joined, while the step was ready.
+        let waits_for_images = self.waits_for_images(id, index, out);
         let run = &self.state.runs[&id];
         let placed = match self.place(run, index) {
+            _ if waits_for_images => None,
             Placement::Pool(base) => self.queue_anywhere(run, index, sized).map(|queue| (queue, base)),
             Placement::Beside(beside) => {
                 let worker = self.choose(&run.planned(index).spec.pool, &beside, sized);
@@ -71,6 +74,7 @@ impl Core {
             handover: self.movable(handover_of(run, index), run, index, &queue),
             hands_over_failed: run.hands_over_failed_files(index),
             needs: needs.without(Capabilities::of_second_queue()),
+            images: run.image_rules(index),
             dispatched_at_ms: now,
         });
         let cache = self.who_has_cache(run, index);
@@ -155,7 +159,7 @@ pub(crate) fn spec_of(run: &Run, index: usize) -> Result<StepSpec, String> {
         spec.env.extend(env);
         spec.features.inputs = evaluated.inputs.to_vec();
     }
-    spec.features.row = run.rows.row_of(index).map(|open| Box::new(Row { from_snapshot: true, ..open.row.clone() }));
+    give_row(run, index, &mut spec);
     spec.features.builds_mut().for_each(|build| build.no_cache = run.pipeline.no_cache);
     let of_parent =
         run.parent(index).into_iter().flat_map(|parent| run.planned(parent).spec.features.shape.mount_points());
@@ -168,4 +172,20 @@ pub(crate) fn spec_of(run: &Run, index: usize) -> Result<StepSpec, String> {
         spec.features.values &= spec.features.row.is_some();
     }
     Ok(spec)
+}
+
+/// Adds the step's row, if it has one. A large row is an input, which every worker that knows rows can fetch.
+fn give_row(run: &Run, index: usize, spec: &mut StepSpec) {
+    let Some(open) = run.rows.row_of(index) else { return };
+    let json = if let Some(files) = open.file.clone() {
+        let from = run.planned(index).name.clone();
+        let path = LARGE_ROW_FILE.to_owned();
+        spec.features.inputs.push(Input { from, files, path, target: "/".to_owned(), optional: false });
+        spec.env.entry(ROW_VARIABLE.to_owned()).or_insert_with(|| format!("/{LARGE_ROW_FILE}"));
+        "{}".to_owned()
+    } else {
+        NonFinite::restore(&open.row.json).into_owned()
+    };
+    let row = Row { key: open.row.key.clone(), repeat: open.row.repeat, json, from_snapshot: true };
+    spec.features.row = Some(Box::new(row));
 }

@@ -11,7 +11,7 @@ use longshore_protocol::outcome::{CancelledBy, InfraStage, Outcome};
 
 use super::{Core, Decision, Fenced, Sender, Start};
 use crate::fleet::Unjoined;
-use crate::journal::{End, Entry, Millis};
+use crate::journal::{End, Entry, Millis, ResolvedImage};
 use crate::state::{AttemptKey, Ownership};
 
 /// Why a worker with a copied state directory is refused (P10), with a hint.
@@ -55,8 +55,13 @@ impl Core {
             Event::Started(started) => self.on_started(sender, started, now, out),
             Event::Finished(finished) => self.on_finished(sender, finished, now, out),
             Event::Transfer(transfer) => self.on_transfer(sender.worker, transfer, now, out),
-            Event::Resolved { run, reference, image } => {
-                self.on_resolved(sender.worker, (*run, reference), *image, now, out);
+            Event::Resolved { run, reference, rate_limited: true, .. } => {
+                self.on_resolve_refused(sender.worker, *run, reference, out);
+            }
+            Event::Resolved { run, reference, image, digest, id, rate_limited: false } => {
+                let engine = self.state.workers[sender.worker].hello.engine.clone();
+                let found = image.map(|image| ResolvedImage { image, engine, digest: digest.clone(), id: id.clone() });
+                self.on_resolved(sender.worker, (*run, reference), found.as_ref(), now, out);
             }
             Event::Records { records } | Event::Hello(Hello { records, .. }) => {
                 self.on_all_records(sender, records, now, out);
@@ -111,6 +116,7 @@ impl Core {
             capabilities: heartbeat.capabilities,
             capacity: heartbeat.capacity,
             orphan_secs: None,
+            pull: heartbeat.pull,
             records: Vec::new(),
         })
     }

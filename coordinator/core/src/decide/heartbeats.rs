@@ -129,6 +129,7 @@ impl Core {
         self.end_orphans(now, out);
         self.check_due_logs(now, out);
         self.repeat_questions(out);
+        self.probe_registries(out);
         self.repeat_transfers(out);
     }
 

@@ -5,11 +5,14 @@
 
 use std::collections::BTreeSet;
 
+use longshore_protocol::capabilities::Capability;
 use longshore_protocol::control::Control;
-use longshore_protocol::{BlobHash, ExecutionId, ImageHash, RunId, SnapshotId, WorkerId};
+use longshore_protocol::pull::{ImageRules, PullPolicy};
+use longshore_protocol::{BlobHash, ExecutionId, RunId, SnapshotId, WorkerId};
 
 use super::{Core, Decision};
 use crate::journal::{Entry, ImageName, Millis, ResolvedImage};
+use crate::schedule::WorkerSlots;
 
 /// Ticks after which the first worker is pulling the image, or dead: a look at its Engine takes milliseconds.
 const FIRST_TICKS: u64 = 2;
@@ -17,47 +20,106 @@ const FIRST_TICKS: u64 = 2;
 /// Other workers that are asked. A fleet with more has a registry.
 const OTHERS_MAX: usize = 256;
 
+/// What an image's name stands for in a run.
+pub(super) type Question = (RunId, ImageName);
+
 /// An open question.
 #[derive(Debug)]
 pub(super) struct Resolving {
     steps: BTreeSet<usize>,
-    first: WorkerId,
-    since: u64,
+    pub(super) first: WorkerId,
+    /// The tick at which `first` was asked.
+    pub(super) since: u64,
     asked_others: bool,
     /// Workers that have not answered.
-    silent: BTreeSet<WorkerId>,
+    pub(super) silent: BTreeSet<WorkerId>,
+    rules: ImageRules,
+    pub(super) pulling: Pulling,
+}
+
+/// Whether the first worker of a question may pull.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Pulling {
+    Allowed,
+    /// The registry limits the rate of pulls. The question stays open if no host has the image.
+    Held,
+    /// The pull shows whether the registry's limit has ended.
+    Probing,
+}
+
+impl Resolving {
+    fn new(first: WorkerId, rules: ImageRules, since: u64) -> Self {
+        let silent = [first.clone()].into();
+        Self { steps: BTreeSet::new(), first, since, asked_others: false, silent, rules, pulling: Pulling::Allowed }
+    }
+
+    /// A question that only a later pull by this worker can answer.
+    pub(super) fn held_for(worker: WorkerId, rules: ImageRules, since: u64) -> Self {
+        Self { asked_others: true, silent: BTreeSet::new(), pulling: Pulling::Held, ..Self::new(worker, rules, since) }
+    }
+
+    /// The registry gives no fresh copy, so any host's will do unless the pipeline has asked for a fresh one.
+    pub(super) fn note_no_pull(&mut self) {
+        if !self.rules.required && self.wants_fresh_copy() {
+            self.rules.policy = Some(PullPolicy::Missing);
+        }
+    }
+
+    /// Whether a copy that a host happens to have may be too old.
+    fn wants_fresh_copy(&self) -> bool {
+        self.rules.policy.is_some_and(|policy| policy != PullPolicy::Missing)
+    }
 }
 
 impl Core {
     /// Whether a step must wait until its images are resolved. Asks a worker, if none was asked yet.
     pub(super) fn waits_for_images(&mut self, id: RunId, index: usize, out: &mut Decision) -> bool {
         let run = &self.state.runs[&id];
-        if run.images.is_empty() && !run.has_image_of_row(index) {
-            return false;
-        }
+        let is_open = |question @ (_, name): &Question| match run.image_named(index, name) {
+            Some(image) if image.resolved => {
+                self.resolving.get(question).is_some_and(|it| it.pulling != Pulling::Allowed)
+            }
+            Some(_) => true,
+            None => self.is_rate_limited(&name.reference) || self.must_pin(run, index, name),
+        };
+        let mut open: BTreeSet<_> = run.pulled_images(index).map(|name| (id, name)).filter(is_open).collect();
+        // The run's state may also ask for a built image, or for a service's image that a row names too.
         let own = run.parent(index).is_none() && run.image(index).is_some_and(|image| !image.resolved);
         let others = run.other_images(index).filter(|name| run.images.get(name).is_some_and(|image| !image.resolved));
-        let open: Vec<_> = own.then(|| run.image_name(index)).into_iter().chain(others).collect();
+        open.extend(own.then(|| run.image_name(index)).into_iter().chain(others).map(|name| (id, name)));
         // All at once, because each may be pulled.
         let mut waits = false;
-        for name in open {
-            waits |= self.waits_for_answer(&(id, name), index, out);
+        for question in open {
+            waits |= self.waits_for_answer(&question, index, out);
         }
         waits
     }
 
-    fn waits_for_answer(&mut self, question: &(RunId, ImageName), index: usize, out: &mut Decision) -> bool {
+    /// The image whose resolution a step waits for.
+    pub(crate) fn awaited_image(&self, id: RunId, index: usize) -> Option<ImageName> {
+        let waits =
+            |name: &ImageName| self.resolving.get(&(id, name.clone())).is_some_and(|it| it.steps.contains(&index));
+        self.state.runs[&id].pulled_images(index).find(waits)
+    }
+
+    fn waits_for_answer(&mut self, question: &Question, index: usize, out: &mut Decision) -> bool {
         if let Some(resolving) = self.resolving.get_mut(question) {
             resolving.steps.insert(index);
             return true;
         }
         let pool = &question.1.pool;
-        if self.slots.of_pool(pool).workers == 0 {
+        let run = &self.state.runs[&question.0];
+        let rules = self.rules_to_resolve(run, index, &question.1);
+        let knows_policy = |slots: &WorkerSlots| slots.capabilities.has(Capability::Pull);
+        let is_known = self.slots.transferring(pool).any(|(_, slots)| knows_policy(slots));
+        if self.slots.of_pool(pool).workers == 0 || (rules.required && !is_known) {
             self.stranded.insert((question.0, index));
             return true;
         }
-        let mut open = self.slots.transferring(pool).filter(|(_, slots)| slots.slots > 0);
-        let run = &self.state.runs[&question.0];
+        // P28: an older worker would answer with whatever copy it has.
+        let needs_policy = is_known && rules.policy.is_some();
+        let workers = || self.slots.transferring(pool).filter(|(_, slots)| !needs_policy || knows_policy(slots));
+        let mut open = workers().filter(|(_, slots)| slots.slots > 0);
         let open = if run.has_image_of_row(index) {
             // One host could not hold the images of all rows.
             let able = open.filter(|(worker, _)| self.could_get(worker, run, index));
@@ -66,31 +128,40 @@ impl Core {
             open.next()
         };
         // Workers of 0.1.0 cannot answer. They look for cached files on their own Engines.
-        let Some((first, _)) = open.or_else(|| self.slots.transferring(pool).next()) else { return false };
-        let (first, since) = (first.clone(), self.fleet.tick);
+        let Some((first, _)) = open.or_else(|| workers().next()) else { return false };
+        let rules = if is_known { rules } else { ImageRules::default() };
+        let pulling = if self.is_rate_limited(&question.1.reference) { Pulling::Held } else { Pulling::Allowed };
         let resolving =
-            Resolving { steps: [index].into(), silent: [first.clone()].into(), first, since, asked_others: false };
+            Resolving { steps: [index].into(), pulling, ..Resolving::new(first.clone(), rules, self.fleet.tick) };
         self.resolving.insert(question.clone(), resolving);
         self.ask(question, out);
         true
     }
 
-    fn ask(&self, question: &(RunId, ImageName), out: &mut Decision) {
-        let ((run, name), resolving) = (question, &self.resolving[question]);
+    pub(super) fn ask(&self, question @ (run, name): &Question, out: &mut Decision) {
+        let resolving = &self.resolving[question];
         for worker in &resolving.silent {
-            let pull = *worker == resolving.first;
-            self.tell(worker, Control::Resolve { run: *run, reference: name.reference.clone(), pull }, out);
+            let pull = *worker == resolving.first && resolving.pulling != Pulling::Held;
+            let images = resolving.rules.clone();
+            self.tell(worker, Control::Resolve { run: *run, reference: name.reference.clone(), pull, images }, out);
         }
     }
 
-    fn ask_others(&mut self, question: &(RunId, ImageName), out: &mut Decision) {
-        let Some(resolving) = self.resolving.get_mut(question).filter(|resolving| !resolving.asked_others) else {
+    /// Asks the other workers what they have, unless their copies could be too old.
+    pub(super) fn ask_others(&mut self, question: &Question, out: &mut Decision) {
+        let Some(resolving) = self.resolving.get_mut(question) else { return };
+        if resolving.asked_others || resolving.wants_fresh_copy() {
             return;
-        };
+        }
         resolving.asked_others = true;
         let workers = self.slots.transferring(&question.1.pool).map(|(worker, _)| worker);
         resolving.silent.extend(workers.filter(|worker| **worker != resolving.first).take(OTHERS_MAX).cloned());
         self.ask(question, out);
+    }
+
+    /// The question that a worker's answer belongs to.
+    pub(super) fn question_to(&self, worker: &WorkerId, run: RunId, reference: &str) -> Question {
+        (run, ImageName { reference: reference.to_owned(), pool: self.state.workers[worker].hello.pool.clone() })
     }
 
     /// The first worker that has the image decides.
@@ -98,25 +169,31 @@ impl Core {
         &mut self,
         worker: &WorkerId,
         (run, reference): (RunId, &str),
-        image: Option<ImageHash>,
+        found: Option<&ResolvedImage>,
         now: Millis,
         out: &mut Decision,
     ) {
-        let hello = &self.state.workers[worker].hello;
-        let found = image.map(|image| ResolvedImage { image, engine: hello.engine.clone() });
-        let question = (run, ImageName { reference: reference.to_owned(), pool: hello.pool.clone() });
+        let question = self.question_to(worker, run, reference);
         let Some(resolving) = self.resolving.get_mut(&question) else { return };
         resolving.silent.remove(worker);
-        match &found {
+        let is_held = resolving.pulling == Pulling::Held;
+        if found.is_none() {
+            resolving.note_no_pull();
+        }
+        if resolving.pulling == Pulling::Probing && *worker == resolving.first {
+            resolving.pulling = Pulling::Allowed;
+            self.end_rate_limit(reference);
+        }
+        match found {
             Some(found) => self.fleet.transfers.found(&SnapshotId::of_image(found.image), &found.engine),
             None => self.ask_others(&question, out),
         }
-        if found.is_some() || self.resolving[&question].silent.is_empty() {
+        if found.is_some() || (!is_held && self.resolving[&question].silent.is_empty()) {
             let askers = self.askers(&question);
             self.end_question(&question);
             for row in askers {
                 self.append(
-                    Entry::ImageResolved { run, name: question.1.clone(), found: found.clone(), row },
+                    Entry::ImageResolved { run, name: question.1.clone(), found: found.cloned(), row },
                     now,
                     out,
                 );
@@ -125,13 +202,16 @@ impl Core {
     }
 
     /// Who still needs an answer: rows that name the image, and as `None` the run.
-    fn askers(&self, question @ (id, name): &(RunId, ImageName)) -> BTreeSet<Option<ExecutionId>> {
+    fn askers(&self, question @ (id, name): &Question) -> BTreeSet<Option<ExecutionId>> {
         let run = &self.state.runs[id];
-        let steps = self.resolving[question].steps.iter().filter(|step| run.steps.of_rows.contains_key(step));
-        let rows = steps.filter_map(|step| run.row_with_image(*step));
-        let rows = rows.filter(|row| run.image_name(*row) == *name && run.image(*row).is_some_and(|it| !it.resolved));
+        let steps = self.resolving[question].steps.iter().copied().filter(|step| run.steps.get(*step).is_some());
+        let unanswered = steps.filter(|step| run.image_named(*step, name).is_none_or(|image| !image.resolved));
+        let asker = |step| {
+            let row = run.row_with_image(step).filter(|_| run.is_named_by_row(step, name))?;
+            Some(run.steps[row].execution)
+        };
         let for_run = run.images.get(name).is_some_and(|image| !image.resolved);
-        rows.map(|row| Some(run.steps[row].execution)).chain(for_run.then_some(None)).collect()
+        unanswered.map(asker).chain(for_run.then_some(None)).collect()
     }
 
     /// On each tick: asks more workers, asks again, or begins again if all that were asked are gone.
@@ -143,7 +223,8 @@ impl Core {
             };
             resolving.silent.retain(serves);
             let waited = self.fleet.tick - resolving.since;
-            if resolving.silent.is_empty() {
+            let awaits_probe = resolving.pulling == Pulling::Held && serves(&resolving.first);
+            if resolving.silent.is_empty() && !awaits_probe {
                 self.end_question(&question);
             } else if waited == FIRST_TICKS {
                 self.ask_others(&question, out);
@@ -153,7 +234,7 @@ impl Core {
         }
     }
 
-    fn end_question(&mut self, question: &(RunId, ImageName)) {
+    pub(super) fn end_question(&mut self, question: &Question) {
         let steps = self.resolving.remove(question).into_iter().flat_map(|resolving| resolving.steps);
         self.changed.extend(steps.map(|step| (question.0, step)));
     }

@@ -13,6 +13,7 @@
 //! `spread` and `transfers` move snapshots to other hosts (P23), `cleanup` removes them (P27). `images`, `cache` and
 //! `follow` find the steps that need not run (P24 to P26). `rows` opens and closes the rows of a data set (P32),
 //! and `pull_ahead` has their images pulled in time. `sources` says whether a snapshot with other sources is a hit (P36).
+//! `pull_policy` says which copy of an image a run accepts, and `rate_limits` waits for a registry that answers 429.
 
 mod approval;
 mod cache;
@@ -32,6 +33,8 @@ mod logs;
 mod next;
 mod placement;
 mod pull_ahead;
+mod pull_policy;
+mod rate_limits;
 mod ready_step;
 mod rebuild;
 mod retry;
@@ -53,6 +56,7 @@ use longshore_protocol::{Epoch, ExecutionId, Incarnation, PoolName, RunId, Worke
 pub(super) use self::dispatch::spec_of;
 pub(crate) use self::fill_queues::group_member;
 use self::images::Resolving;
+use self::rate_limits::RateLimit;
 pub use self::retry::NotRetried;
 use super::config::CoreConfig;
 use super::fleet::Fleet;
@@ -93,6 +97,8 @@ pub struct Core {
     sources_checks: BTreeMap<(RunId, usize), sources::SourcesCheck>,
     pulls: Pulls,
     resolving: BTreeMap<(RunId, ImageName), Resolving>,
+    /// The registries that refuse pulls with status 429, by host.
+    rate_limits: BTreeMap<String, RateLimit>,
     /// By pool: lanes of a worker or an Engine that have a free slot and still wait, because a step in the pool's lane goes
     /// first.
     yielding: BTreeMap<PoolName, BTreeSet<Lane>>,
@@ -207,6 +213,7 @@ impl Core {
             sources_checks: BTreeMap::new(),
             pulls: Pulls::default(),
             resolving: BTreeMap::new(),
+            rate_limits: BTreeMap::new(),
             yielding: BTreeMap::new(),
             reading_rows: BTreeSet::new(),
             row_ended_at: BTreeMap::new(),
@@ -228,6 +235,10 @@ impl Core {
     /// before it publishes the effects, or stop.
     pub fn apply(&mut self, input: &Input, now: Millis) -> Decision {
         let mut out = Decision::default();
+        // Before any timer sees the new time.
+        if let Input::ClockJumped { by_ms } = input {
+            self.on_clock_jump(*by_ms, now, &mut out);
+        }
         self.wake(now, &mut out);
         match input {
             Input::Lead { epoch } => self.lead(*epoch, now),
@@ -267,7 +278,7 @@ impl Core {
             Input::RemoveSnapshots { snapshots } => self.remove_snapshots(snapshots, &mut out),
             Input::Drain { worker, draining } => self.tell(worker, Control::Drain { draining: *draining }, &mut out),
             Input::Debug { worker, session } => self.tell(worker, Control::Debug { session: *session }, &mut out),
-            Input::WakeUp => {}
+            Input::ClockJumped { .. } | Input::WakeUp => {}
         }
         self.decide_rest(now, &mut out);
         out

@@ -135,8 +135,14 @@ impl Core {
             Base::Image { reference: image.to_owned(), pinned: run.resolved_image(index).map(|found| found.image) };
         if let Some(start) = run.start_snapshot(index) {
             // Without any worker, the first to return may be the one that has it.
-            let nowhere =
-                if self.slots.of_pool(pool).workers == 0 { Placement::Stranded } else { Placement::ImageLost };
+            let nowhere = if self.slots.of_pool(pool).workers == 0 {
+                Placement::Stranded
+            } else if run.planned(index).spec.features.pull.is_some() {
+                // It runs on no other content. Its worker may still get this one from the registry.
+                Placement::Pool(base.clone())
+            } else {
+                Placement::ImageLost
+            };
             return self.place_on_snapshot(self.needs(run, index), pool, &start, None, base).unwrap_or(nowhere);
         }
         let Some(cached) = run.local_cache_name(index) else { return Placement::Pool(base) };

@@ -70,8 +70,12 @@ impl Core {
                 return;
             }
             let [had, reference] = [started, next].map(|row| self.state.runs[&id].image_name(row).reference);
+            if self.is_rate_limited(&reference) {
+                return;
+            }
             if reference != had {
-                self.tell(worker, Control::Resolve { run: id, reference, pull: true }, out);
+                let images = self.state.runs[&id].image_rules(next);
+                self.tell(worker, Control::Resolve { run: id, reference, pull: true, images }, out);
             }
             self.pulls.put(id, next, Some(worker.clone()));
             self.assign_group(worker, id, next);

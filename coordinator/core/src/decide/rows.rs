@@ -71,7 +71,8 @@ impl Core {
         match question(run, head, limit) {
             Ok(question) => {
                 self.reading_rows.insert((id, by.head));
-                out.rows_wanted.push(RowsWanted { by, question });
+                let used_paths = run.rows.sets[&head].used_paths.clone();
+                out.rows_wanted.push(RowsWanted { by, question, used_paths });
             }
             Err(reason) => self.fail_rows(id, head, Outcome::Error { reason }, now, out),
         }
@@ -234,8 +235,9 @@ fn question(run: &Run, head: usize, limit: usize) -> Result<RowsQuestion, String
 }
 
 /// A client may have made the blob by hand.
-fn is_valid(StoredRow { number, key, json, .. }: &StoredRow) -> bool {
-    (1..=ROWS_MAX).contains(number) && json.len() <= ROW_BYTES_MAX && !key.contains(char::is_control)
+fn is_valid(StoredRow { number, key, json, file, .. }: &StoredRow) -> bool {
+    let fits_in_job = file.is_some() || json.len() <= ROW_BYTES_MAX;
+    (1..=ROWS_MAX).contains(number) && fits_in_job && !key.contains(char::is_control)
 }
 
 fn opening(run: &Run, head: usize, (row, repeat): (&StoredRow, u32), earlier: &[Earlier], cursor: RowCursor) -> Entry {

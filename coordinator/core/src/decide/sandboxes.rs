@@ -73,6 +73,7 @@ pub(super) fn retry_cause(step: &Step, attempt: &AttemptState) -> Option<RetryCa
         _ if attempt.started_at.is_some() => None,
         _ if attempt.missed_its_files() => Some(RetryCause::Lineage),
         Some(InfraCause::HandedBack) => Some(RetryCause::HandedBack),
+        Some(InfraCause::RateLimited) => Some(RetryCause::RateLimited),
         // P24: another host may have it.
         Some(InfraCause::ImageMissing) if step.charged.infra == 0 => Some(RetryCause::Infra),
         _ => None,

@@ -31,11 +31,12 @@ impl Core {
         if self.state.attempt(key).missed_its_files() {
             // At once, even if the step is cancelled: others may be about to start from the same files.
             self.files_not_found(key, now, out);
-        } else if self.state.attempt(key).missed_its_image() {
+        } else if self.state.runs[&key.run].lacked_own_image(key.step, self.state.attempt(key)) {
             self.copy_not_found(key);
         } else {
             self.copy_committed(key);
         }
+        self.note_refused_attempt(key);
         if self.state.attempt(key).detached {
             self.discard_failed_files(key, out);
         }
@@ -88,6 +89,7 @@ impl Core {
         }
         match (outcome.cause(), &outcome) {
             (Some(InfraCause::HandedBack), _) => Some(RetryCause::HandedBack),
+            (Some(InfraCause::RateLimited), _) => Some(RetryCause::RateLimited),
             (Some(InfraCause::GoVoid), _) => Some(RetryCause::GoVoid), // P18
             // Another attempt would find no files either, would write the same ones, or would wait as long.
             (Some(InfraCause::Lineage | InfraCause::ReservedNames | InfraCause::InvalidValues), _)
@@ -118,7 +120,9 @@ impl Core {
             RetryCause::Gone if step.attempts.last().is_some_and(|attempt| attempt.follows.is_some()) => 0,
             // A queue that does not exist would return the next job as fast; and where a `go` comes too late, the
             // coordinator is slow.
-            RetryCause::Gone | RetryCause::GoVoid => self.config.backoff(execution, attempt, charged.gone + 1),
+            RetryCause::Gone | RetryCause::GoVoid | RetryCause::RateLimited => {
+                self.config.backoff(execution, attempt, charged.gone + 1)
+            }
             RetryCause::User => {
                 let first = self.state.runs[&id].users_rule(index).map_or(0, |rule| rule.backoff_ms);
                 users_backoff(first, execution, attempt, charged.user + 1)

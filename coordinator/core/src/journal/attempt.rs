@@ -96,6 +96,8 @@ pub enum RetryCause {
     HandedBack,
     /// It is exclusive, and no `go` came in time, so it never began: charged to nobody (P18).
     GoVoid,
+    /// A registry refused a pull with status 429: charged to nobody (P24).
+    RateLimited,
 }
 
 /// What is missing at a log's end.

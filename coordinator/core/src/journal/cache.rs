@@ -28,6 +28,12 @@ pub struct ResolvedImage {
     pub image: ImageHash,
     /// An Engine that has it.
     pub engine: EngineId,
+    /// The image's digest in its registry, if it came from one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digest: Option<String>,
+    /// The image's id on the Engine that has resolved it, which outlasts a new build under its name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
 }
 
 /// Names everything that determines a step's result, the tenant included: hex digits and one `-`.

@@ -251,6 +251,13 @@ pub enum Entry {
         /// Its report.
         transfer: Box<Transfer>,
     },
+    /// The leader's clock jumped ahead. The skipped time does not count towards the run's timeouts.
+    ClockJumped {
+        /// The run.
+        run: RunId,
+        /// The length of the jump, which ends at this entry's time.
+        by_ms: u64,
+    },
     /// From now on, an image's name stands for this content in the run (P24).
     ImageResolved {
         /// The run.
@@ -353,6 +360,7 @@ impl Entry {
             | Self::LeaseEnded { .. } => None,
             Self::Submitted { run, .. }
             | Self::CancelAsked { run, .. }
+            | Self::ClockJumped { run, .. }
             | Self::RetryAsked { run, .. }
             | Self::RunSettled { run, .. } => Some((*run, None)),
             Self::Transferred { run, execution, .. } | Self::ImageResolved { run, row: execution, .. } => {

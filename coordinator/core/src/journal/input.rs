@@ -153,6 +153,11 @@ pub enum Input {
         /// Its id.
         session: ExecutionId,
     },
+    /// The clock has jumped ahead. This must be the first input with the new time.
+    ClockJumped {
+        /// The time that the clock skipped.
+        by_ms: u64,
+    },
     /// Time passed: a backoff or a deadline may be over.
     WakeUp,
 }

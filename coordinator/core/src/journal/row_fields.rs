@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use longshore_pipeline::json_members;
 use serde_json::Value;
 
 /// Fields that a result keeps of its row, and the longest text among them: enough to group by, and no copy of the data.
@@ -10,11 +11,21 @@ const FIELD_BYTES_MAX: usize = 200;
 
 /// The short fields of a row that are no lists or objects.
 pub fn short_fields(json: &str) -> BTreeMap<String, Value> {
-    let object: serde_json::Map<String, Value> = serde_json::from_str(json).unwrap_or_default();
-    let is_short = |(name, value): &(String, Value)| match value {
-        Value::String(text) => name.len().max(text.len()) <= FIELD_BYTES_MAX,
-        Value::Null | Value::Bool(_) | Value::Number(_) => name.len() <= FIELD_BYTES_MAX,
-        Value::Array(_) | Value::Object(_) => false,
+    let named = json_members(json).filter(|(name, _)| name.len() <= FIELD_BYTES_MAX);
+    named.filter_map(|(name, json)| Some((name, short_value(json)?))).take(FIELDS_MAX).collect()
+}
+
+fn short_value(json: &str) -> Option<Value> {
+    // An escape has up to six bytes for one.
+    if json.starts_with(['[', '{']) || json.len() > 6 * FIELD_BYTES_MAX + 2 {
+        return None;
+    }
+    let parsed = serde_json::from_str::<Value>(json).ok();
+    let value = if json.starts_with('"') {
+        parsed?
+    } else {
+        // A number that a `Value` cannot hold stays a text: two long ids must not be rounded into one group.
+        parsed.filter(|value| !value.is_f64() || json.contains(['.', 'e', 'E'])).unwrap_or_else(|| json.into())
     };
-    object.into_iter().filter(is_short).take(FIELDS_MAX).collect()
+    value.as_str().is_none_or(|text| text.len() <= FIELD_BYTES_MAX).then_some(value)
 }

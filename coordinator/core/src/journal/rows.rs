@@ -1,5 +1,7 @@
 //! What the journal says of rows, and how the core gets them (P32).
 
+use std::collections::BTreeSet;
+
 use longshore_pipeline::{ForEach, RowData, RowId};
 use longshore_protocol::features::OutputFiles;
 use longshore_protocol::{BlobHash, ExecutionId, Outcome, RunId, StepName};
@@ -7,6 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use super::row_counts::{Counted, RowCounts, Verdict};
 use super::time::Millis;
+
+/// The name of a large row's file in the root of its container. Small rows are in `/dev`, which counts as memory and
+/// holds only 64 MiB.
+pub const LARGE_ROW_FILE: &str = ".longshore-row.json";
 
 /// Which row of a step opens next.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,8 +49,11 @@ pub struct StoredRow {
     pub number: u64,
     /// Its key.
     pub key: String,
-    /// The row.
+    /// The row. With `file`, only its short fields and what templates may read.
     pub json: String,
+    /// Set if the row is too large for a job: a tar with the whole row as [`LARGE_ROW_FILE`]. Since format 12.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file: Option<OutputFiles>,
     /// Where its line begins.
     pub offset: u64,
     /// Where the next one does.
@@ -102,6 +111,8 @@ pub struct RowsWanted {
     pub by: RowsAsker,
     /// For what.
     pub question: RowsQuestion,
+    /// The parts of a row that the templates of its steps may read, each as the names that lead to it.
+    pub used_paths: BTreeSet<Vec<String>>,
 }
 
 /// A step that wants rows, as it was at that moment.

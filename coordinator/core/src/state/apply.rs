@@ -52,8 +52,11 @@ impl State {
             Entry::Released { run, execution } => self.released(*run, *execution),
             Entry::FilesLost { run, execution, reason } => self.files_lost(*run, *execution, reason),
             Entry::RebuildStarted { run, execution, rebuild } => self.rebuild_started(*run, *execution, *rebuild, at),
+            Entry::ClockJumped { run, by_ms } => {
+                self.run(*run).map(|run| *run.clock_jumps.entry(at).or_default() += by_ms)
+            }
             Entry::Transferred { run, .. } => self.run(*run).map(drop),
-            Entry::ImageResolved { run, name, found, row } => self.image_resolved(*run, name, found.as_ref(), *row),
+            Entry::ImageResolved { run, name, found, row } => self.image_resolved(*run, name, found.as_ref(), *row, at),
             Entry::Followed { run, execution, attempt, origin, log } => self.followed(
                 *run,
                 *execution,
@@ -116,6 +119,7 @@ impl State {
             logs_open: 0,
             logs_detached: 0,
             images: BTreeMap::new(),
+            clock_jumps: BTreeMap::new(),
         };
         for step in (0..pipeline.steps.len()).filter(|step| pipeline.steps[*step].is_cached()) {
             run.resolve_for_key(step);

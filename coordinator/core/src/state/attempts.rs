@@ -109,7 +109,7 @@ impl State {
         current.end = Some(end.clone());
         current.ended_at = Some(at);
         let owner = current.owner.clone();
-        if current.missed_its_image() {
+        if run.steps[index].attempt(attempt).is_some_and(|ended| run.lacked_own_image(index, ended)) {
             run.must_resolve(index).scarce = true; // P24
         }
         if !detached {
@@ -168,6 +168,7 @@ impl State {
             // P20: charged to nobody; the number of rebuilds is limited instead.
             RetryCause::Lineage => (None, last.missed_its_files()),
             RetryCause::HandedBack => (None, cause == Some(InfraCause::HandedBack)),
+            RetryCause::RateLimited => (Some(&mut charged.gone), cause == Some(InfraCause::RateLimited)),
             RetryCause::GoVoid => (Some(&mut charged.gone), cause == Some(InfraCause::GoVoid)), // P18
         };
         ensure(fits, "the attempt did not end that way")?; // promise 5

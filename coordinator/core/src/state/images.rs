@@ -6,13 +6,14 @@ use longshore_protocol::{ExecutionId, ImageHash, RunId};
 
 use super::check::{Checked, ensure};
 use super::compact::CompactStep;
-use super::{Run, State, is_of_row};
-use crate::journal::{ImageName, ResolvedImage};
+use super::{AttemptState, Run, State, is_of_row};
+use crate::journal::{ImageName, Millis, ResolvedImage};
 
-/// An image whose name must be resolved: cache keys depend on it, or a host lacked it.
+/// An image whose name must be resolved: cache keys depend on it, several steps use it, or a host lacked it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct RunImage {
     pub(crate) resolved: bool,
+    pub(crate) resolved_at: Millis,
     pub(crate) found: Option<ResolvedImage>,
     /// A host could not get it, so steps go only to hosts that have it.
     pub(crate) scarce: bool,
@@ -89,7 +90,35 @@ impl Run {
             .map(|reference| ImageName { reference: reference.clone(), pool: spec.pool.clone() })
     }
 
-    /// What those are in this run; `None` until all are resolved. One that no host has is left out: a stage of a
+    /// The image that a step starts from, unless it is built or the step starts from a snapshot.
+    fn pulled_image(&self, step: usize) -> Option<ImageName> {
+        let is_pulled = self.parent(step).is_none() && self.build(step).is_none() && self.kept_files(step).is_none();
+        is_pulled.then(|| self.image_name(step))
+    }
+
+    /// Every image that a worker may have to pull for a step.
+    pub(crate) fn pulled_images(&self, step: usize) -> impl Iterator<Item = ImageName> {
+        self.pulled_image(step).into_iter().chain(self.other_images(step))
+    }
+
+    /// Whether one of a step's images is the one that its row names.
+    pub(crate) fn is_named_by_row(&self, step: usize, name: &ImageName) -> bool {
+        self.has_image_of_row(step) && self.image_name(step) == *name
+    }
+
+    /// What the run, or the step's row, knows about one of a step's images.
+    pub(crate) fn image_named(&self, step: usize, name: &ImageName) -> Option<&RunImage> {
+        if self.is_named_by_row(step, name) { self.image(step) } else { self.images.get(name) }
+    }
+
+    /// Whether an attempt ended because its host could not get the image that the step starts from.
+    pub(crate) fn lacked_own_image(&self, step: usize, attempt: &AttemptState) -> bool {
+        let refused = attempt.result().and_then(|result| result.rate_limited_image.as_deref());
+        attempt.missed_its_image()
+            || refused.is_some_and(|refused| self.pulled_image(step).is_some_and(|own| own.reference == refused))
+    }
+
+    /// What a step's other images are in this run; `None` until all are resolved. One that no host has is left out: a stage of a
     /// Dockerfile that is not built may name it.
     pub(crate) fn other_contents(&self, step: usize) -> Option<ImageContents> {
         let mut contents = ImageContents::new();
@@ -132,20 +161,19 @@ impl State {
         name: &ImageName,
         found: Option<&ResolvedImage>,
         row: Option<ExecutionId>,
+        at: Millis,
     ) -> Checked {
         let run = self.run(run)?;
         let image = match row {
             Some(row) => {
                 let row = run.find(&row).and_then(|step| run.row_with_image(step)).ok_or("no row names an image")?;
-                run.rows.row_mut(row).image.as_mut()
+                run.rows.row_mut(row).image.get_or_insert_default()
             }
-            // P32: the row that needed it may have left the journal.
-            None if !run.rows.sets.is_empty() => Some(run.images.entry(name.clone()).or_default()),
-            None => run.images.get_mut(name),
+            None => run.images.entry(name.clone()).or_default(),
         };
-        let image = image.ok_or("the run need not resolve this image")?;
         ensure(!image.resolved || (image.found.is_some() && found.is_none()), "the image is resolved")?;
         (image.resolved, image.found) = (true, found.cloned());
+        image.resolved_at = at;
         Ok(())
     }
 }

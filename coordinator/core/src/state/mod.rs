@@ -99,6 +99,8 @@ pub(crate) struct Run {
     pub(crate) logs_detached: u32,
     /// The images whose names must be resolved (P24).
     pub(crate) images: BTreeMap<ImageName, RunImage>,
+    /// The lengths of the clock's jumps while the run was open, by the time at which each ended.
+    pub(crate) clock_jumps: BTreeMap<Millis, u64>,
 }
 
 /// How many steps are settled, and how they ended. A failure that is allowed is not counted as one.

@@ -3,10 +3,10 @@
 //! INVARIANT: a closed row has changed nothing in the state but its step's [`Checkpoint`]. So the entries of closed rows can
 //! leave the journal, and no check here may depend on them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use longshore_pipeline::{ForEach, Pipeline, RowData, RowId};
-use longshore_protocol::features::Row;
+use longshore_protocol::features::{OutputFiles, Row};
 use longshore_protocol::{BlobHash, ExecutionId, PoolName, RunId};
 use serde_json::Value;
 
@@ -44,6 +44,8 @@ pub(crate) struct RowSet {
     pub(crate) for_each: ForEach,
     /// Ascending, so the head is first.
     pub(crate) members: Vec<usize>,
+    /// The parts of a row that the templates of the members may read.
+    pub(crate) used_paths: BTreeSet<Vec<String>>,
     pub(crate) checkpoint: Checkpoint,
     pub(crate) open: u64,
     /// The rows that the user's last retry covers.
@@ -56,6 +58,8 @@ pub(crate) struct RowSet {
 pub(crate) struct OpenRow {
     pub(crate) id: RowId,
     pub(crate) row: Row,
+    /// Set if `row` has only a part of a large row.
+    pub(crate) file: Option<OutputFiles>,
     pub(crate) offset: u64,
     pub(crate) fields: BTreeMap<String, Value>,
     /// Stands for it in cache keys: its content and its repeat, not its place.
@@ -76,12 +80,14 @@ impl Rows {
             let set = rows.sets.entry(head).or_insert_with(|| RowSet {
                 for_each: *step.for_each.clone().expect("a head comes first, and has its rows"),
                 members: Vec::new(),
+                used_paths: BTreeSet::new(),
                 checkpoint: Checkpoint::default(),
                 open: 0,
                 retried: Vec::new(),
                 retries_failures: false,
             });
             set.members.push(index);
+            set.used_paths.extend(step.deferred.iter().flat_map(|deferred| deferred.row_paths()));
             set.checkpoint.counts.push(RowCounts::default());
             rows.heads.insert(index, head);
         }
@@ -189,7 +195,7 @@ impl State {
             run.steps[parent].children += 1;
             run.steps[parent].files_needed_by += 1;
         }
-        run.rows.in_memory.insert(first, OpenRow::new(opened));
+        run.rows.in_memory.insert(first, OpenRow::new(opened, &run.rows.sets[&head].for_each));
         *run.rows.open_in.entry(run.pipeline.steps[head].spec.pool.clone()).or_default() += 1;
         run.rows.open_bytes += opened.row.json.len();
         let set = run.rows.sets.get_mut(&head).expect("it was found above");
@@ -260,14 +266,21 @@ impl Run {
 }
 
 impl OpenRow {
-    fn new(opened: &OpenedRow) -> Self {
+    fn new(opened: &OpenedRow, for_each: &ForEach) -> Self {
         let OpenedRow { row, repeat, steps, cursor: _ } = opened;
+        let content = row.file.as_ref().map_or(&*row.json, |file| file.blob.as_str());
         Self {
             id: opened.id(),
             row: Row { key: row.key.clone(), repeat: *repeat, json: row.json.clone(), from_snapshot: false },
+            file: row.file.clone(),
             offset: row.offset,
             fields: short_fields(&row.json),
-            hash: hash_of(&(&row.json, repeat)),
+            // Equal samples are separate draws, like repeats.
+            hash: if for_each.layout.samples {
+                hash_of(&(content, repeat, &row.key))
+            } else {
+                hash_of(&(content, repeat))
+            },
             earlier: steps.iter().map(|step| step.earlier).collect(),
             image: None,
             is_closed: false,

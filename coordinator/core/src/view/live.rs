@@ -64,7 +64,7 @@ impl Core {
         let out_of_reach = files.filter(|_| self.stranded.contains(&(id, index)) && has_able_worker());
         Some(LiveStep {
             now_ms: now,
-            waits: self.waits_for(id, index),
+            waits: self.registry_awaited_by_rows(run, index).or_else(|| self.waits_for(id, index)),
             workers,
             slots_free,
             queue_before: position.map(|(before, _)| before),

@@ -7,7 +7,7 @@ use longshore_protocol::{PoolName, RunId, StepName, WorkerId};
 use crate::decide::{Core, group_member};
 use crate::journal::{ImageName, JobQueue, Millis};
 use crate::schedule::Lane;
-use crate::state::{Stage, is_of_row};
+use crate::state::{Run, Stage, is_of_row};
 
 /// The next thing that a step waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +41,13 @@ pub enum WaitsFor {
     Image {
         /// The name.
         reference: String,
+    },
+    /// The end of a registry's limit on the rate of pulls (P24).
+    Registry {
+        /// The registry's host.
+        registry: String,
+        /// The seconds until a worker tries a pull again.
+        probe_in_secs: u64,
     },
     /// A place in its concurrency group.
     Group {
@@ -133,6 +140,12 @@ impl Core {
             let spec = &run.planned(index).spec;
             return Some(WaitsFor::Gpus { pool: spec.pool.clone(), wanted: spec.features.shape.gpus, most });
         }
+        if let Some((registry, probe_in_secs)) = self.awaited_registry(run, index) {
+            return Some(WaitsFor::Registry { registry, probe_in_secs });
+        }
+        if let Some(ImageName { reference, .. }) = self.awaited_image(id, index) {
+            return Some(WaitsFor::Image { reference });
+        }
         if let Some(waits) = self.waits_for_turn(id, index) {
             return Some(waits);
         }
@@ -159,6 +172,15 @@ impl Core {
             }
         }
         Some(WaitsFor::Backoff { until_ms: not_before })
+    }
+
+    /// For a step with rows: the registry that one of its open rows waits for.
+    pub(super) fn registry_awaited_by_rows(&self, run: &Run, index: usize) -> Option<WaitsFor> {
+        run.rows.head_of(index)?;
+        let waiting = run.steps.of_rows.iter().filter(|(_, row)| matches!(row.stage, Stage::Waiting { .. }));
+        let mut own = waiting.map(|(row, _)| *row).filter(|row| run.node(*row) == index);
+        let (registry, probe_in_secs) = own.find_map(|row| self.awaited_registry(run, row))?;
+        Some(WaitsFor::Registry { registry, probe_in_secs })
     }
 
     fn waits_for_room(&self, id: RunId, index: usize, lane: &Lane) -> Option<WaitsFor> {

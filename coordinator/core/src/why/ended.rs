@@ -8,8 +8,13 @@ use super::{Charge, words};
 use crate::journal::End;
 
 /// Failures that are charged to nobody.
-const FREE: [InfraCause; 4] =
-    [InfraCause::HandedBack, InfraCause::GoVoid, InfraCause::SnapshotLost, InfraCause::Lineage];
+const FREE: [InfraCause; 5] = [
+    InfraCause::HandedBack,
+    InfraCause::GoVoid,
+    InfraCause::SnapshotLost,
+    InfraCause::Lineage,
+    InfraCause::RateLimited,
+];
 
 /// Whose retries the end of an attempt uses up. `None` if it needs no retry.
 pub(super) fn charge(end: &End) -> Option<Charge> {

@@ -14,7 +14,9 @@ pub(super) fn now(timeline: &Timeline<'_>, present: Option<&LiveStep>) -> Vec<St
         StepPhase::Settled => return Vec::new(),
         StepPhase::Waiting => return waiting(timeline, present).into_iter().collect(),
         StepPhase::Running if timeline.has_rows => {
-            return vec!["its rows are running; `why` explains each of them".to_owned()];
+            let waits = present.and_then(|present| present.waits.as_ref());
+            let registry = waits.filter(|waits| matches!(waits, WaitsFor::Registry { .. })).and_then(waits_for_turn);
+            return vec![registry.unwrap_or_else(|| "its rows are running; `why` explains each of them".to_owned())];
         }
         StepPhase::Queued => queued(timeline, present),
         StepPhase::Preparing | StepPhase::Running => at_worker(timeline, present),
@@ -82,6 +84,10 @@ fn waits_for_turn(waits: &WaitsFor) -> Option<String> {
         }
         WaitsFor::Transfer => "it waits until a host of its pool has fetched the files that it starts from".to_owned(),
         WaitsFor::Image { reference } => format!("it waits until a worker has found or pulled the image {reference}"),
+        WaitsFor::Registry { registry, probe_in_secs } => format!(
+            "it waits for the registry {registry}, which limits the rate of pulls (429): one worker tries again in \
+             {probe_in_secs} s, and the wait uses up no retries"
+        ),
         WaitsFor::Worker { pool } => no_worker(pool.as_str()),
         WaitsFor::Turn { pool, slots: 0, .. } => format!("no worker of pool {pool} accepts steps now"),
         WaitsFor::Turn { pool, slots, waiting, priority, .. } => {

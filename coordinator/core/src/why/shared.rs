@@ -79,6 +79,7 @@ impl<'a> Timeline<'a> {
                 | Entry::RebuildStarted { .. }
                 | Entry::Transferred { .. }
                 | Entry::ImageResolved { .. }
+                | Entry::ClockJumped { .. }
                 | Entry::Followed { .. }
                 | Entry::Reused { .. }
                 | Entry::Detached { .. }

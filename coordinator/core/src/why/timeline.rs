@@ -199,6 +199,10 @@ impl<'a> Timeline<'a> {
         let own = self.execution;
         match entry {
             Entry::CancelAsked { by, .. } => self.run_cancelled(at, by),
+            Entry::ClockJumped { by_ms, .. } if self.phase() != StepPhase::Settled => {
+                let text = format!("the coordinator's clock jumped ahead by {}, which no timeout counts", time(*by_ms));
+                self.add(at, About::Waits, text);
+            }
             Entry::RetryAsked { only, steps, .. } => self.reopened(at, only, steps),
             Entry::Settled { execution, outcome, .. } => self.settled(at, *execution, outcome),
             Entry::FilesLost { execution, reason, .. } if self.is_own_or_parent(*execution) => {
@@ -406,6 +410,9 @@ impl<'a> Timeline<'a> {
             RetryCause::Gone => "it is dispatched again".to_owned(),
             RetryCause::Lineage => "it is dispatched again once a host has the files of its parent".to_owned(),
             RetryCause::HandedBack => "it is dispatched to another worker".to_owned(),
+            RetryCause::RateLimited => {
+                "it is dispatched again once the registry or another host provides the image".to_owned()
+            }
             RetryCause::GoVoid => "it is dispatched again, because the coordinator's go came too late".to_owned(),
         };
         let wait = if not_before > at { format!(", after a wait of {}", time(not_before - at)) } else { String::new() };

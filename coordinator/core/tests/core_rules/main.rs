@@ -33,6 +33,7 @@ mod cache_names;
 mod jobs;
 mod parked_containers;
 mod placement;
+mod pulls;
 mod rebuilds;
 mod snapshots;
 mod source_updates;

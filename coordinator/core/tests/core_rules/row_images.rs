@@ -122,7 +122,17 @@ fn cached_rows_are_resolved_by_all_hosts_and_few_at_a_time() {
     assert!(told[0].len() + told[1].len() == 8 && told.iter().all(|told| !told.is_empty()), "{told:?}");
     for (host, told) in HOSTS.into_iter().zip(told) {
         for reference in told {
-            let decision = fleet.core.event(host, Event::Resolved { run: fleet.run, reference, image: Some(image()) });
+            let decision = fleet.core.event(
+                host,
+                Event::Resolved {
+                    run: fleet.run,
+                    reference,
+                    image: Some(image()),
+                    digest: None,
+                    id: None,
+                    rate_limited: false,
+                },
+            );
             fleet.follow(&decision);
         }
     }
@@ -138,7 +148,17 @@ fn the_image_of_a_row_leaves_journal_and_state_with_the_row() {
         let open: Vec<_> = told.filter(|question| answered.insert(question.clone())).collect();
         assert!(!open.is_empty(), "rows wait for nothing");
         for (host, reference) in open {
-            let decision = fleet.core.event(host, Event::Resolved { run: fleet.run, reference, image: Some(image()) });
+            let decision = fleet.core.event(
+                host,
+                Event::Resolved {
+                    run: fleet.run,
+                    reference,
+                    image: Some(image()),
+                    digest: None,
+                    id: None,
+                    rate_limited: false,
+                },
+            );
             fleet.follow(&decision);
         }
         fleet.work(&HOSTS);

@@ -134,3 +134,22 @@ fn a_queue_timeout_names_the_concurrency_group_that_was_full() {
     let outcome = core.outcome_text(run, "t");
     assert!(outcome.contains("concurrency group g was full"), "{outcome}");
 }
+
+#[test]
+fn time_that_the_clock_skips_counts_for_no_timeout() {
+    const HOUR_MS: u64 = 3_600_000;
+    for restarts in [false, true] {
+        let mut core = TestCore::new();
+        let timed = submit_with_timeout(&mut core, vec![step("s")]);
+        let (queued, _) = core.submit(vec![with_queue_timeout(step("s"))]);
+        core.now += 20_000 + HOUR_MS;
+        assert_eq!(core.input(&Input::ClockJumped { by_ms: HOUR_MS }).entry_types(), ["clock_jumped"; 2]);
+        if restarts {
+            core.restart();
+        }
+        assert_eq!(core.next_wakeup(), Some(core.now + 40_000));
+        core.wake();
+        assert_eq!(core.run_outcome(timed), Some(RunOutcome::TimedOut));
+        assert!(core.outcome_text(queued, "s").contains("queue_timeout"));
+    }
+}

@@ -9,7 +9,7 @@ use crate::diagnostic::Diagnostic;
 use crate::limits::{self, Check};
 use crate::matrix::Values;
 use crate::reader::{Reader, all};
-use crate::rows::{ForEach, RANGE_FIELD, REPEAT_MAX, ROWS_MAX, RowSource, check_row_key};
+use crate::rows::{Entries, FileLayout, ForEach, RANGE_FIELD, REPEAT_MAX, ROWS_MAX, RowData, RowSource, check_row_key};
 use crate::syntax::scalars::{Either, Scalar, Templated};
 use crate::syntax::tree::Node;
 
@@ -26,7 +26,7 @@ pub(crate) type RawForEach = Either<String, RawRows>;
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RawRows {
-    /// JSON lines, a JSON array, CSV or TSV, gzipped or not: relative to the pipeline file, or among the outputs of `step`.
+    /// Parquet, JSON, JSON lines, CSV or TSV, or a directory of shards: relative to the pipeline file, or among the outputs of `step`.
     file: Option<String>,
     /// The step that writes `file`. This one waits for it.
     pub(crate) step: Option<String>,
@@ -34,6 +34,12 @@ pub(crate) struct RawRows {
     range: Option<Either<Templated<u64>, Vec<Templated<i64>>>>,
     /// The field that identifies a row; its number by default.
     key: Option<String>,
+    /// Whether rows with the same key are samples of one task, over which the summary estimates pass@k.
+    samples: Option<bool>,
+    /// The names of the columns of a CSV or TSV file that has no header.
+    columns: Option<Vec<Scalar>>,
+    /// Whether the entries of a file that is one JSON object are `rows` or `columns`; found from the file by default.
+    entries: Option<Entries>,
     /// How often each row runs, 1 to 1000; 1 by default.
     #[schemars(range(min = 1, max = 1000))]
     repeat: Option<Templated<u32>>,
@@ -69,6 +75,11 @@ pub(crate) fn read(
     let for_each = ForEach {
         source: source?,
         key: key?,
+        layout: FileLayout {
+            samples: raw.samples.unwrap_or(false),
+            columns: raw.columns.iter().flatten().map(|name| name.0.clone()).collect(),
+            entries: raw.entries,
+        },
         repeat: repeat?.unwrap_or(1),
         parallel: parallel?,
         min_passed_percent: min_passed_percent?,
@@ -125,8 +136,19 @@ fn percent(text: &str) -> Result<f64, String> {
 }
 
 pub(crate) fn check(for_each: &ForEach) -> Check {
-    let ForEach { source, key, repeat, parallel, min_passed_percent, fields, image_fields, only_keys, limit, data } =
-        for_each;
+    let ForEach {
+        source,
+        key,
+        layout,
+        repeat,
+        parallel,
+        min_passed_percent,
+        fields,
+        image_fields,
+        only_keys,
+        limit,
+        data,
+    } = for_each;
     if !(1..=REPEAT_MAX).contains(repeat) {
         return Err(format!("`repeat` must be 1 to {REPEAT_MAX}"));
     }
@@ -141,7 +163,14 @@ pub(crate) fn check(for_each: &ForEach) -> Check {
         return Err(format!("its templates use more than {FIELDS_MAX} fields of a row"));
     }
     check_selection(*limit, only_keys)?;
-    data.as_ref().map_or(Ok(()), |data| for_each.check_count(data.count))?;
+    check_layout(layout, source)?;
+    if let Some(data) = data {
+        for_each.check_count(data.count)?;
+        if data.assumptions.len() > RowData::ASSUMPTIONS_MAX {
+            return Err(format!("its rows have more than {} assumptions", RowData::ASSUMPTIONS_MAX));
+        }
+        data.assumptions.iter().try_for_each(|text| limits::plain("an assumption about its rows", text))?;
+    }
     match source {
         RowSource::File { path } => limits::plain("the file", path),
         RowSource::Output { path, .. } => outputs::check_input_path(path),
@@ -154,6 +183,19 @@ pub(crate) fn check(for_each: &ForEach) -> Check {
             None => for_each.check_count(last.abs_diff(*first) + 1),
         },
     }
+}
+
+fn check_layout(layout: &FileLayout, source: &RowSource) -> Check {
+    if matches!(source, RowSource::Range { .. }) && !layout.is_default() {
+        return Err("`samples`, `columns` and `entries` describe a `file`, not a `range`".to_owned());
+    }
+    if layout.entries.is_some() && !layout.columns.is_empty() {
+        return Err("`columns` describes a table and `entries` a JSON file; remove one of them".to_owned());
+    }
+    if layout.columns.len() > FIELDS_MAX {
+        return Err(format!("`columns` has more than {FIELDS_MAX} names"));
+    }
+    layout.columns.iter().try_for_each(|name| limits::plain("a name in `columns`", name))
 }
 
 pub(crate) fn check_selection(limit: Option<u64>, keys: &[String]) -> Check {

@@ -5,6 +5,7 @@ pub(crate) mod caches;
 pub(crate) mod for_each;
 pub(crate) mod network;
 pub(crate) mod outputs;
+pub(crate) mod pull;
 pub(crate) mod reports;
 pub(crate) mod secrets;
 pub(crate) mod services;
@@ -29,6 +30,7 @@ pub(crate) fn check(features: &Features) -> Check {
         entrypoint: _,
         shape,
         fresh: _,
+        pull: _,
         egress,
         disk_bytes,
         own_size: _,

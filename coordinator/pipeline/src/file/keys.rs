@@ -118,6 +118,8 @@ pub(crate) struct RawDefaults {
     pub(crate) keep_going: Option<bool>,
     /// Whether `sudo` and other set-user-id programs work in steps.
     pub(crate) sudo: Option<bool>,
+    /// When images are pulled: `missing`, `always`, or an age such as `12h`.
+    pub(crate) pull: Option<String>,
     /// Whether steps always take a new container.
     pub(crate) fresh: Option<bool>,
     /// Local directories for the steps that start from an image.
@@ -227,6 +229,9 @@ pub(crate) struct RawStep {
     pub(crate) exclusive: Option<bool>,
     /// Whether `sudo` and other set-user-id programs work; `false` by default.
     pub(crate) sudo: Option<bool>,
+    /// When the step's image, the images of its services and the bases of its builds are pulled: `missing`, `always`, or
+    /// an age such as `12h`. The default is the worker's `--pull`.
+    pub(crate) pull: Option<String>,
     /// Whether the step always takes a new container, and never one that another step or row has used; `false` by
     /// default.
     pub(crate) fresh: Option<bool>,

@@ -3,7 +3,7 @@
 use longshore_protocol::features::{Features, Shape};
 
 use super::resolver::Resolver;
-use crate::features::{caches, outputs, reports, secrets, services, shape};
+use crate::features::{caches, outputs, pull, reports, secrets, services, shape};
 use crate::file::keys::RawStep;
 use crate::matrix::Values;
 use crate::reader::Reader as _;
@@ -33,6 +33,14 @@ impl Resolver<'_> {
         self.check(secrets::check_outside(&secrets, &shape.caches), of_secrets)?;
         let entrypoint = step.entrypoint.unwrap_or_default();
         let fresh = step.fresh.or(defaults.fresh).unwrap_or_default();
+        let pull = match step.pull.as_ref().or(defaults.pull.as_ref()) {
+            Some(text) => {
+                let place = self.own_or_default(node, "pull");
+                let text = self.render(text, place, values)?;
+                Some(self.check(pull::pull_policy(&text), place)?)
+            }
+            None => None,
+        };
         Some(Features {
             outputs: outputs?,
             junit: junit?,
@@ -41,6 +49,7 @@ impl Resolver<'_> {
             entrypoint,
             shape,
             fresh,
+            pull,
             disk_bytes: disk_bytes?,
             ..Features::default()
         })

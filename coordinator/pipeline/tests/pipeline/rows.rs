@@ -194,7 +194,7 @@ fn a_row_as_shell_code_and_an_image_for_each_row_get_a_warning() {
 }
 
 fn data(count: u64) -> RowData {
-    RowData { count, lines: (BlobHash::of(b"a"), 1000), by_image: Some((BlobHash::of(b"b"), 1000)) }
+    RowData { by_image: Some((BlobHash::of(b"b"), 1000)), ..RowData::new(count, (BlobHash::of(b"a"), 1000)) }
 }
 
 #[test]

@@ -112,8 +112,8 @@ impl Writer {
     /// The first transaction of a term: confirms the stored output of open logs, then tells the core that it leads
     /// (P8).
     pub(super) async fn begin(&mut self) -> Result<(), StoreError> {
-        self.now = self.clock.now();
         let mut changes = Changes::default();
+        self.read_clock(&mut changes);
         for claim in self.core.open_logs() {
             if let Some(offsets) = self.logs.stored(&claim) {
                 self.apply(&Input::Stored { claim, offsets }, &mut changes);
@@ -130,9 +130,9 @@ impl Writer {
 
     /// Processes one batch. After an error, nothing of it was saved.
     pub(super) async fn process(&mut self, batch: Vec<Arrival>) -> Result<(), StoreError> {
-        self.now = self.clock.now();
         let inputs = batch.len();
         let mut changes = Changes::default();
+        self.read_clock(&mut changes);
         let mut renew = false;
         for arrival in batch {
             match arrival {
@@ -153,6 +153,15 @@ impl Writer {
             return Ok(());
         }
         self.save(changes, inputs).await
+    }
+
+    /// Sets the time of a batch. The core hears of a jump first, or its timeouts would count the skipped time.
+    fn read_clock(&mut self, changes: &mut Changes) {
+        self.now = self.clock.now();
+        if let Some(by_ms) = self.clock.take_jump() {
+            tracing::warn!(by_ms, "the host's clock has jumped ahead; timeouts do not count the skipped time");
+            self.apply(&Input::ClockJumped { by_ms }, changes);
+        }
     }
 
     /// Ends the term. Deletes the confirmed rows, so that the next term does not publish them again.
@@ -249,6 +258,7 @@ impl Writer {
             | Entry::FilesLost { .. }
             | Entry::Transferred { .. }
             | Entry::ImageResolved { .. }
+            | Entry::ClockJumped { .. }
             | Entry::Reused { .. }
             | Entry::Detached { .. }
             | Entry::RowsPrepared { .. }

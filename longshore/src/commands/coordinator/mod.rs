@@ -12,7 +12,7 @@ use longshore_coordinator::backup::{BLOB_DIR, Place, SQLITE_FILE};
 use longshore_coordinator::blobs::Bucket;
 use longshore_coordinator::retention::Retention;
 use longshore_coordinator::store::postgres::PostgresAddress;
-use longshore_coordinator::{Certificate, Config, Coordinator, StateLocation};
+use longshore_coordinator::{Certificate, Config, Coordinator, Reserve, StateLocation};
 use longshore_core::CoreConfig;
 use longshore_protocol::Shard;
 use longshore_protocol::broker::Broker;
@@ -93,6 +93,7 @@ fn config(args: &CoordinatorArgs, metrics: PrometheusHandle) -> Result<Config, F
         metrics: Some(metrics),
         bucket,
         secrets,
+        reserve: Some(Reserve::of(&dir)),
         retention: Some(Retention {
             keep_ms: args.keep,
             keep_bytes: args.keep_bytes,

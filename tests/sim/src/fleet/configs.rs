@@ -59,6 +59,7 @@ impl Fleet {
         config.heartbeat = HEARTBEAT;
         config.lease = Duration::from_secs(u64::from(LEASE_TICKS));
         config.orphan = ORPHAN;
+        config.pull = Some(longshore_protocol::pull::PullPolicy::Missing);
         config.dial = Some(self.dial(which));
         config.drain = Duration::from_secs(5);
         config

@@ -100,6 +100,12 @@ pub(crate) fn start_refused(error: EngineError, container: &impl ToString) -> En
     EngineError::CannotStart { reason, exit }
 }
 
+/// Whether containerd's shim gave up waiting for the Engine to open a container's output. The container's program has not
+/// been executed then, so another start cannot run it twice.
+pub(crate) fn is_stalled_start(error: &EngineError) -> bool {
+    matches!(error, EngineError::Refused { reason, .. } if reason.contains("containerd-shim: opening w/o fifo"))
+}
+
 /// Whether an image's layer is gone from the Engine's disk. The Engine has no status for that, but names the mount or a
 /// path of its storage driver.
 pub(crate) fn lacks_layer(error: &EngineError) -> bool {

@@ -11,13 +11,16 @@ mod version;
 
 use std::collections::HashMap;
 use std::future::Future;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bollard::errors::Error as ClientError;
-use bollard::models::{ContainerInspectResponse, ContainerSummary, ImageInspect};
+use bollard::models::{ContainerInspectResponse, ContainerSummary, ImageInspect, SystemInfo};
 use bollard::query_parameters::ListContainersOptionsBuilder;
 use longshore_engine::EngineError;
+use longshore_protocol::WorkerId;
+use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::endpoint::{Endpoint, Environment};
@@ -39,6 +42,10 @@ pub(crate) struct Api {
     address: Arc<str>,
     /// Cancelled when nobody uses the Engine any more: background tasks end with it.
     life: CancellationToken,
+    /// The worker that uses this connection, once it has begun.
+    worker: Arc<OnceLock<WorkerId>>,
+    /// The answer of [`Api::layers_root`].
+    layers_root: Arc<OnceCell<Option<PathBuf>>>,
 }
 
 impl Api {
@@ -53,7 +60,13 @@ impl Api {
             Err(_) => return Err(EngineError::Slow { operation: "connect", limit: CONNECT }),
         };
         let version = version::agree(&answer, newest, &address)?;
-        Ok(Self { client: Client::new(endpoint.client(version)?), address: address.into(), life })
+        Ok(Self {
+            client: Client::new(endpoint.client(version)?),
+            address: address.into(),
+            life,
+            worker: Arc::default(),
+            layers_root: Arc::default(),
+        })
     }
 
     pub(crate) fn client(&self) -> &Client {
@@ -64,6 +77,28 @@ impl Api {
     pub(crate) fn is_local(&self) -> bool {
         let local = ["unix://", "tcp://localhost:", "tcp://127.0.0.1:", "tcp://[::1]:"];
         local.iter().any(|start| self.address.starts_with(start))
+    }
+
+    /// The Engine's data directory, if the Engine runs on this host and keeps its layers there. A local socket does not
+    /// prove the first: it may lead into a virtual machine.
+    pub(crate) async fn layers_root(&self) -> Result<Option<&Path>, EngineError> {
+        let ask = || async {
+            let info = self.limited("info", QUESTION, self.client.info()).await?;
+            let is_here = self.is_local() && info.name.as_deref() == rustix::system::uname().nodename().to_str().ok();
+            let has_layers = is_here && !uses_containerd_store(&info);
+            Ok::<_, EngineError>(info.docker_root_dir.filter(|_| has_layers).map(PathBuf::from))
+        };
+        Ok(self.layers_root.get_or_try_init(ask).await?.as_deref())
+    }
+
+    /// Only the first call counts.
+    pub(crate) fn set_worker(&self, worker: &WorkerId) {
+        self.worker.get_or_init(|| worker.clone());
+    }
+
+    /// The worker's id, for the names of temporary containers and images. Its next incarnation finds them by it.
+    pub(crate) fn worker(&self) -> &str {
+        self.worker.get().map_or("nobody", WorkerId::as_str)
     }
 
     pub(crate) fn life(&self) -> &CancellationToken {
@@ -122,4 +157,9 @@ impl Api {
         let call = self.client.list_containers(Some(options.build()));
         self.limited("list containers", QUESTION, call).await
     }
+}
+
+/// Whether an Engine keeps its images in containerd, and not with a storage driver of its own.
+pub(crate) fn uses_containerd_store(info: &SystemInfo) -> bool {
+    info.driver_status.iter().flatten().flatten().any(|word| word.starts_with("io.containerd."))
 }

@@ -25,7 +25,7 @@ use tokio::sync::mpsc;
 
 use self::context::Context;
 use super::api::{Api, ProxyEnvironment, errors};
-use super::images::Images;
+use super::images::{Images, sync_image};
 
 /// One read of the directory's tar.
 const CHUNK_BYTES: usize = 256 * 1024;
@@ -74,10 +74,13 @@ impl Builds {
         // `BuildKit` keeps the proxies' variables out of the image.
         let args = self.proxies.below(&build.args.clone().into_iter().collect::<Vec<_>>()).into_iter().collect();
         match request::send(&self.api, request::path(reference, build, &file, &args), tar, progress).await {
-            Ok(()) => self.images.ensure(reference).await.map_err(|error| match error {
-                EngineError::NoImage { .. } => self.api.lost("the build ended without an image"),
-                error => error,
-            }),
+            Ok(()) => {
+                sync_image(&self.api, reference).await?;
+                self.images.ensure(reference).await.map_err(|error| match error {
+                    EngineError::NoImage { .. } => self.api.lost("the build ended without an image"),
+                    error => error,
+                })
+            }
             Err(error @ EngineError::BuildFailed { .. }) => Err(pull_failed.unwrap_or(error)),
             Err(error) => Err(error),
         }

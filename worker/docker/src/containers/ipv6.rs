@@ -4,7 +4,6 @@
 //! sysctl that its kernel does not have cannot start.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use bollard::models::ContainerCreateBody;
 use longshore_engine::EngineError;
@@ -14,9 +13,6 @@ use longshore_protocol::job::{Network, Resources};
 use super::{create, stop};
 use crate::api::Api;
 use crate::images::{EMPTY_IMAGE, ensure_empty_image};
-
-/// A start is 0.1 to 0.3 s; on a host that swaps, seconds.
-const START: Duration = Duration::from_mins(2);
 
 /// A runtime that cannot set the sysctl names this path.
 const SYSCTLS: &str = "/proc/sys/net/ipv6";
@@ -66,7 +62,7 @@ impl Ipv6 {
             ..Default::default()
         };
         create(api, &name, create::own_network(body, Network::None, true)).await?;
-        let started = api.limited("start", START, api.client().start_container(&name, None)).await;
+        let started = super::start::start(api, &name).await;
         stop::remove(api, &name).await?;
         match started {
             Err(EngineError::Refused { reason, .. }) => {

@@ -1,10 +1,11 @@
-//! Containers: what they are given, and how they are created, ended and removed.
+//! Containers: what they are given, and how they are created, started, ended and removed.
 
 mod create;
 mod devices;
 mod ipv6;
 mod layer;
 mod shape;
+mod start;
 mod stop;
 
 pub(crate) use self::create::{
@@ -15,4 +16,5 @@ pub(crate) use self::ipv6::Ipv6;
 pub(crate) use self::layer::layer_of;
 pub use self::layer::sees_layers;
 pub(crate) use self::shape::{added_paths, has_cache_at, is_wrong_shape, mount_points, with_shape};
+pub(crate) use self::start::{start, start_attached};
 pub(crate) use self::stop::{list, names_of, remove, stop};

@@ -19,9 +19,7 @@ use tokio::time::Instant;
 use super::inject::inject;
 use super::output::{AttachedFrames, OutputCopy, OutputEnd};
 use crate::api::{Api, QUESTION, errors};
-
-/// A start is 0.1 to 0.3 s; on a host that swaps, seconds.
-const START: Duration = Duration::from_mins(2);
+use crate::containers;
 
 /// How long to read on when the Engine is lost: what it had sent is here in less, and the stream may never close.
 const REST_OF_THE_LOST: Duration = Duration::from_secs(1);
@@ -46,13 +44,13 @@ pub(crate) async fn start(api: &Api, container: &ContainerName, provided: &Provi
         Box::pin(add_file(api, container, Provided::row_path(false), 0o444, row)).await?;
     }
     // The Engine connects the streams before it answers, so no output is lost from here on.
-    let options = AttachContainerOptionsBuilder::new().stream(true).stdout(true).stderr(true).logs(false).build();
-    let call = api.client().attach_container(container.as_str(), Some(options));
-    let attached = api.limited("attach", QUESTION, call).await;
-    let attached = attached.map_err(|error| errors::gone(error, container.as_str()))?;
-
-    let call = api.client().start_container(container.as_str(), None);
-    api.limited("start", START, call).await.map_err(|error| errors::start_refused(error, container))?;
+    let attach = || async {
+        let options = AttachContainerOptionsBuilder::new().stream(true).stdout(true).stderr(true).logs(false).build();
+        let call = api.client().attach_container(container.as_str(), Some(options));
+        api.limited("attach", QUESTION, call).await.map_err(|error| errors::gone(error, container.as_str()))
+    };
+    let started = containers::start_attached(api, container.as_str(), attach).await;
+    let attached = started.map_err(|error| errors::start_refused(error, container))?;
 
     let (output_tx, output) = mpsc::channel(OUTPUT_PIECES_MAX);
     let (exit_tx, exit) = oneshot::channel();

@@ -33,6 +33,8 @@ impl Host for DockerEngine {
     }
 
     async fn begin(&self, duty: WorkerSetup) -> Result<(), EngineError> {
+        self.parts.api.set_worker(&duty.worker);
+        Box::pin(self.parts.images.open_pulls.recover(&self.parts.api, duty.dir.join("pulls"))).await?;
         if duty.runtime.is_some() {
             return Box::pin(setup::begin_under_runtime(&self.parts, duty)).await;
         }

@@ -22,6 +22,14 @@ impl Images for DockerEngine {
         self.parts.images.ensure(reference).await
     }
 
+    async fn refresh_image(&self, reference: &str) -> Result<Image, EngineError> {
+        self.parts.images.refresh(reference).await
+    }
+
+    async fn is_from_registry(&self, reference: &str) -> Result<bool, EngineError> {
+        self.parts.images.is_from_registry(reference).await
+    }
+
     async fn entrypoint(&self, image: &str) -> Result<Entrypoint, EngineError> {
         let no_image = || EngineError::NoImage { reference: image.to_owned(), reason: "it is not here".to_owned() };
         let config = self.parts.api.inspect_image(image).await?.ok_or_else(no_image)?.config.unwrap_or_default();

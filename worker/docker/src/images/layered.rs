@@ -5,10 +5,14 @@ use longshore_engine::layers::{Digest, Layered};
 use serde_json::json;
 
 use super::hash;
+use super::reference::Reference;
 
 /// The configuration is written from the inspection, because only a whole `docker save` has the original. The copy
 /// gets another id and the same [hash].
-pub(super) fn describe(found: ImageInspect) -> Option<Layered> {
+pub(super) fn describe(found: ImageInspect, reference: Option<&Reference>) -> Option<Layered> {
+    let mut digests = found.repo_digests.iter().flatten().filter_map(|text| Reference::parse(text).ok());
+    let digest = digests.find(|known| reference.is_some_and(|asked| asked.name() == known.name()));
+    let digest = digest.map(|known| known.version().to_owned());
     let layers = found.root_fs.iter().flat_map(|root| root.layers.iter().flatten());
     let layers: Vec<Digest> = layers.map(|layer| layer.clone().try_into().ok()).collect::<Option<_>>()?;
     let created = found.created.as_deref().filter(|created| !created.is_empty()).unwrap_or("1970-01-01T00:00:00Z");
@@ -24,5 +28,5 @@ pub(super) fn describe(found: ImageInspect) -> Option<Layered> {
         config["variant"] = json!(variant);
     }
     config.sort_all_objects();
-    Some(Layered { image: hash::describe(found)?, layers, config: config.to_string().into() })
+    Some(Layered { digest, image: hash::describe(found)?, layers, config: config.to_string().into() })
 }

@@ -5,8 +5,11 @@ mod credentials;
 mod empty;
 mod hash;
 mod layered;
+mod open_pulls;
 mod pull;
 mod reference;
+mod sync;
 
 pub(crate) use self::empty::{EMPTY_IMAGE, ensure_empty_image};
 pub(crate) use self::pull::Images;
+pub(crate) use self::sync::sync_image;

@@ -5,19 +5,21 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bollard::query_parameters::CreateImageOptionsBuilder;
+use bollard::query_parameters::{CreateImageOptionsBuilder, RemoveImageOptions, TagImageOptionsBuilder};
 use futures_util::future::{BoxFuture, FutureExt, Shared};
 use futures_util::stream::StreamExt;
 use longshore_engine::call_limits::CallLimit;
 use longshore_engine::layers::{Layered, RegistryAccess};
 use longshore_engine::{EngineError, HostCache, Image};
+use longshore_protocol::SnapshotId;
 use longshore_protocol::features::Build;
 use longshore_protocol::process::blocking;
 use parking_lot::{Mutex, MutexGuard};
 
+use super::open_pulls::OpenPulls;
 use super::reference::{Reference, is_image_id};
 use super::{authorities, credentials, hash, layered};
-use crate::api::Api;
+use crate::api::{Api, Client, QUESTION, uses_containerd_store};
 
 /// A pull without any progress for so long is stuck. How long all of it takes depends on the image and the network, but
 /// the Engine reports progress several times a second.
@@ -26,6 +28,13 @@ const PULL_SILENCE: Duration = Duration::from_mins(5);
 /// All who ask for an image while it is pulled get the same answer, also if it is an error.
 type Pull = Shared<BoxFuture<'static, Result<Image, EngineError>>>;
 
+/// What a pull does if the Engine has an image under the name.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum IfPresent {
+    Keep,
+    Refresh,
+}
+
 /// The images of an Engine. Clones share the pulls.
 #[derive(Clone)]
 pub(crate) struct Images {
@@ -33,7 +42,8 @@ pub(crate) struct Images {
     /// The directory of Docker's own `config.json`.
     config_dir: Arc<Path>,
     /// The pulls that have not ended, by full reference.
-    pulls: Arc<Mutex<HashMap<String, Pull>>>,
+    pulls: Arc<Mutex<HashMap<(Reference, IfPresent), Pull>>>,
+    pub(crate) open_pulls: Arc<OpenPulls>,
     /// What was pulled, until the worker takes note of it. It does so at least once an hour.
     pulled: Arc<Mutex<Vec<HostCache>>>,
     /// Limits the pulls that run at once. The wait for it does not count towards a pull's time limit.
@@ -43,7 +53,14 @@ pub(crate) struct Images {
 impl Images {
     pub(crate) fn new(api: Api, config_dir: PathBuf) -> Self {
         let limit = Arc::new(CallLimit::pulls());
-        Self { api, config_dir: config_dir.into(), pulls: Arc::default(), pulled: Arc::default(), limit }
+        Self {
+            api,
+            config_dir: config_dir.into(),
+            pulls: Arc::default(),
+            open_pulls: Arc::default(),
+            pulled: Arc::default(),
+            limit,
+        }
     }
 
     /// What was pulled since the last call.
@@ -62,24 +79,31 @@ impl Images {
         if let Some(image) = self.look_up(&reference).await? {
             return Ok(image);
         }
-        if reference.name().strip_prefix("docker.io/") == Some(Build::REPOSITORY) {
+        if is_built(&reference) {
             return Err(no_image("it has not been built here".into()));
         }
-        // Each caller may have written the reference differently, and gets its own words back.
-        self.join_pull(reference).await.map_err(|error| match error {
-            EngineError::NoImage { reason, .. } => no_image(reason),
-            error => error,
-        })
+        self.join_pull(text, reference, IfPresent::Keep).await
+    }
+
+    /// Pulls a tag even if it is here. An id, a digest and a built image have nothing newer.
+    pub(crate) async fn refresh(&self, text: &str) -> Result<Image, EngineError> {
+        match Reference::parse(text) {
+            Ok(reference) if reference.is_tag() && !is_image_id(text) && !is_built(&reference) => {
+                self.join_pull(text, reference, IfPresent::Refresh).await
+            }
+            _ => self.ensure(text).await,
+        }
     }
 
     /// Describes an image if it is here.
     pub(crate) async fn find(&self, text: &str) -> Result<Option<Layered>, EngineError> {
-        let name = match Reference::parse(text) {
+        let reference = Reference::parse(text);
+        let name = match &reference {
             _ if is_image_id(text) => text.to_owned(),
             Ok(reference) => reference.to_string(),
             Err(_) => return Ok(None),
         };
-        Ok(self.api.inspect_image(&name).await?.and_then(layered::describe))
+        Ok(self.api.inspect_image(&name).await?.and_then(|found| layered::describe(found, reference.as_ref().ok())))
     }
 
     /// What a pull from this host would use.
@@ -94,53 +118,116 @@ impl Images {
     }
 
     /// Joins the pull of this reference, or begins it.
-    async fn join_pull(&self, reference: Reference) -> Result<Image, EngineError> {
-        let key = reference.to_string();
+    async fn join_pull(&self, text: &str, reference: Reference, if_present: IfPresent) -> Result<Image, EngineError> {
+        let key = (reference.clone(), if_present);
         let begin = || {
             // A task of its own: it goes on when the step that asked first is cancelled.
-            let task = tokio::spawn(self.clone().pull_and_forget(reference));
+            let task = tokio::spawn(self.clone().pull_and_forget(reference, if_present));
             async move { task.await.unwrap_or_else(|error| Err(panicked(&error))) }.boxed().shared()
         };
         let pull = self.pulls().entry(key).or_insert_with(begin).clone();
-        pull.await
+        // Each caller may have written the reference differently, and gets its own words back.
+        pull.await.map_err(|mut error| {
+            if let EngineError::NoImage { reference, .. } | EngineError::RateLimited { reference, .. } = &mut error {
+                text.clone_into(reference);
+            }
+            error
+        })
     }
 
-    async fn pull_and_forget(self, reference: Reference) -> Result<Image, EngineError> {
-        let answer = self.pull_unless_here(&reference).await;
-        self.pulls().remove(&reference.to_string());
+    async fn pull_and_forget(self, reference: Reference, if_present: IfPresent) -> Result<Image, EngineError> {
+        let answer = self.pull_if_needed(&reference, if_present).await;
+        self.pulls().remove(&(reference, if_present));
         answer
     }
 
-    async fn pull_unless_here(&self, reference: &Reference) -> Result<Image, EngineError> {
+    async fn pull_if_needed(&self, reference: &Reference, if_present: IfPresent) -> Result<Image, EngineError> {
         let _permit = self.limit.acquire().await;
         // An earlier pull may have ended since the caller looked.
-        if let Some(image) = self.look_up(reference).await? {
-            return Ok(image);
+        let before = match self.look_up(reference).await? {
+            Some(image) if if_present == IfPresent::Keep => return Ok(image),
+            before => before,
+        };
+        let open = self.open_pulls.open(&reference.to_string(), before.as_ref().map_or("", |it| &it.id.0)).await?;
+        let pulled = match &before {
+            Some(before) => self.pull_over(reference, before).await,
+            None => self.pull(reference).await,
+        };
+        if let Err(error) = pulled {
+            open.close().await;
+            return Err(error);
         }
-        self.pull(reference).await?;
         let image = self.look_up(reference).await?.ok_or_else(|| EngineError::Refused {
             operation: "pull",
             status: 500,
             reason: format!("{reference} was pulled and is not here: was it removed in the same moment?"),
         })?;
-        self.pulled.lock().push(HostCache::pulled(&reference.to_string(), image.hash));
+        // An image that somebody else has pulled does not become this worker's to evict.
+        if before.is_none_or(|before| before.hash != image.hash) {
+            super::sync::sync_image(&self.api, &image.id.0).await?;
+            self.pulled.lock().push(HostCache::pulled(&reference.to_string(), image.hash));
+        }
+        open.close().await;
         Ok(image)
+    }
+
+    /// Pulls a tag that is here. If it has moved, the earlier content stays as a snapshot, so that the runs that use it
+    /// find it (P24) and a full disk evicts it (P27).
+    async fn pull_over(&self, reference: &Reference, before: &Image) -> Result<(), EngineError> {
+        let SnapshotId(snapshot) = SnapshotId::of_image(before.hash);
+        if self.api.inspect_image(&snapshot).await?.is_some() {
+            return self.pull(reference).await;
+        }
+        // The name comes first, because the containerd store deletes an image that loses its last name in a pull.
+        let (repository, tag) = snapshot.rsplit_once(':').expect("a snapshot's name has a tag");
+        let options = TagImageOptionsBuilder::new().repo(repository).tag(tag).build();
+        self.api.limited("tag", QUESTION, self.api.client().tag_image(&before.id.0, Some(options))).await?;
+        let pulled = self.pull(reference).await;
+        if self.look_up(reference).await?.is_some_and(|now| now.id == before.id) {
+            let untag = self.api.client().remove_image(&snapshot, None::<RemoveImageOptions>, None);
+            if let Err(error) = self.api.limited("remove", QUESTION, untag).await {
+                tracing::debug!(snapshot, %error, "an unchanged image keeps a second name");
+            }
+        }
+        pulled
+    }
+
+    /// Whether an image that is here came from its registry. The containerd store gives built and loaded images a digest
+    /// too, so there the registry must know that digest.
+    pub(crate) async fn is_from_registry(&self, text: &str) -> Result<bool, EngineError> {
+        let digest = self.find(text).await?.and_then(|found| found.digest);
+        let (Some(digest), Ok(reference)) = (digest, Reference::parse(text)) else { return Ok(false) };
+        if !uses_containerd_store(&self.api.limited("info", QUESTION, self.api.client().info()).await?) {
+            return Ok(true);
+        }
+        let (client, _) = self.client_for(&reference).await;
+        let pinned = format!("{}@{digest}", reference.name());
+        let answer = self.api.limited("pull", QUESTION, client.inspect_registry_image(&pinned, None)).await;
+        match answer.map_err(|error| classify(error, &reference)) {
+            Err(EngineError::NoImage { .. }) => Ok(false),
+            answer => answer.map(|_| true),
+        }
+    }
+
+    /// A client that sends the login for an image's registry, and whether there is one.
+    async fn client_for(&self, reference: &Reference) -> (Client, bool) {
+        let client = self.api.client().clone();
+        let Some(credentials) = credentials::find(&self.config_dir, &reference.registry).await else {
+            return (client, false);
+        };
+        // For some passwords the client's own header has the wrong base64 alphabet.
+        let client = client.with_request_modifier(move |mut request| {
+            if let Ok(value) = credentials.header().parse() {
+                request.headers_mut().insert("X-Registry-Auth", value);
+            }
+            request
+        });
+        (client, true)
     }
 
     /// Pulls one tag or digest. Errors also come inside an answer that began with 200.
     async fn pull(&self, reference: &Reference) -> Result<(), EngineError> {
-        let found = credentials::find(&self.config_dir, &reference.registry).await;
-        let authenticated = found.is_some();
-        let client = match found {
-            // For some passwords the client's own header has the wrong base64 alphabet.
-            Some(credentials) => self.api.client().clone().with_request_modifier(move |mut request| {
-                if let Ok(value) = credentials.header().parse() {
-                    request.headers_mut().insert("X-Registry-Auth", value);
-                }
-                request
-            }),
-            None => self.api.client().clone(),
-        };
+        let (client, authenticated) = self.client_for(reference).await;
         tracing::info!(image = %reference, authenticated, "pulling");
         let options = CreateImageOptionsBuilder::new().from_image(&reference.name()).tag(reference.version()).build();
         let mut progress = client.create_image(Some(options), None, None);
@@ -154,9 +241,13 @@ impl Images {
         }
     }
 
-    fn pulls(&self) -> MutexGuard<'_, HashMap<String, Pull>> {
+    fn pulls(&self) -> MutexGuard<'_, HashMap<(Reference, IfPresent), Pull>> {
         self.pulls.lock()
     }
+}
+
+fn is_built(reference: &Reference) -> bool {
+    reference.name().strip_prefix("docker.io/") == Some(Build::REPOSITORY)
 }
 
 fn panicked(error: &tokio::task::JoinError) -> EngineError {
@@ -169,8 +260,8 @@ fn classify(error: EngineError, reference: &Reference) -> EngineError {
     let EngineError::Refused { operation, status, reason } = error else { return error };
     let said = reason.to_ascii_lowercase();
     let says = |words: &[&str]| words.iter().any(|word| said.contains(word));
-    if says(&["toomanyrequests", "too many requests"]) {
-        return EngineError::Refused { operation, status: 429, reason };
+    if status == 429 || says(&["toomanyrequests", "too many requests", "http 429"]) {
+        return EngineError::RateLimited { reference: reference.to_string(), reason };
     }
     let missing = status == 404
         || says(&["manifest unknown", "not found", "does not exist", "no matching manifest", "name unknown"])
@@ -199,6 +290,7 @@ mod tests {
         assert_eq!(class(500, "pull access denied for a, repository does not exist"), ErrorClass::Request);
         assert_eq!(class(500, "Get \"https://r/v2/\": unauthorized: authentication required"), ErrorClass::Request);
         assert_eq!(class(500, "dial tcp 127.0.0.1:1: connect: connection refused"), ErrorClass::Retry);
-        assert_eq!(class(500, "toomanyrequests: You have reached your pull rate limit"), ErrorClass::Retry);
+        assert_eq!(class(500, "toomanyrequests: You have reached your pull rate limit"), ErrorClass::Host);
+        assert_eq!(class(500, "error parsing HTTP 429 response body: invalid character"), ErrorClass::Host);
     }
 }

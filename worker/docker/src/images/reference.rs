@@ -2,8 +2,7 @@
 
 use std::fmt;
 
-/// Docker's registry for references that name none.
-const DEFAULT_REGISTRY: &str = "docker.io";
+use longshore_protocol::pull::{DEFAULT_REGISTRY, split_registry};
 
 /// A reference with all of its parts. It never means all tags of a repository.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -35,14 +34,9 @@ impl Reference {
             Some(colon) => (&named[..name_at + colon], Some(check_tag(&named[name_at + colon + 1..])?)),
             None => (named, None),
         };
-        let (registry, repository) = match name.split_once('/') {
-            // Docker's rule: what holds a dot or a colon, is `localhost` or has capitals, is a host.
-            Some((host, path)) if is_host(host) => (host, path.to_owned()),
-            _ => (DEFAULT_REGISTRY, name.to_owned()),
-        };
-        let registry = if registry == "index.docker.io" { DEFAULT_REGISTRY } else { registry };
+        let (registry, repository) = split_registry(name);
         let official = registry == DEFAULT_REGISTRY && !repository.contains('/');
-        let repository = if official { format!("library/{repository}") } else { repository };
+        let repository = if official { format!("library/{repository}") } else { repository.to_owned() };
         check_repository(&repository)?;
         let version = match (digest, tag) {
             (Some(digest), _) => Version::Digest(digest.to_owned()),
@@ -55,6 +49,11 @@ impl Reference {
     /// Registry and repository: `fromImage` in the pull call.
     pub(super) fn name(&self) -> String {
         format!("{}/{}", self.registry, self.repository)
+    }
+
+    /// Whether the reference names a tag, whose content can change.
+    pub(super) fn is_tag(&self) -> bool {
+        matches!(self.version, Version::Tag(_))
     }
 
     /// Tag or digest: `tag` in the pull call, which would pull every tag without it.
@@ -82,10 +81,6 @@ pub(super) fn is_image_id(text: &str) -> bool {
 
 fn is_hex(text: &str) -> bool {
     text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'))
-}
-
-fn is_host(part: &str) -> bool {
-    part == "localhost" || part.contains(['.', ':']) || part.bytes().any(|b| b.is_ascii_uppercase())
 }
 
 fn check_digest(digest: &str) -> Result<&str, String> {

@@ -25,20 +25,18 @@ pub(crate) async fn load(
         Some(image) => saved::layers(api, image, load.scratch).await?,
         None => Vec::new(),
     };
-    let replaced = api.inspect_image(load.snapshot.as_str()).await?.and_then(|image| image.id);
+    let draft = snapshots.draft();
     let Request { archive, answer } = next.take().await.unwrap_or_else(|| Request::open(api.clone()));
     let answered = async { answer.await.map_err(|error| errors::refused("load", 500, error.to_string()))? };
-    let loaded = tokio::try_join!(write(archive, load, copied, pieces), answered);
-    let made = api.inspect_image(load.snapshot.as_str()).await?.and_then(|image| image.id);
-    // The containerd store names an image before it unpacks it, and keeps one from which no container can start.
-    if loaded.is_err() && made != replaced {
-        snapshots.remove(load.snapshot).await?;
+    if let Err(error) = tokio::try_join!(write(archive, load, draft.name(), copied, pieces), answered) {
+        // The containerd store names an image before it unpacks it, and keeps one from which no container can start.
+        draft.remove().await;
+        return Err(error);
     }
-    loaded?;
-    made.ok_or_else(|| errors::refused("load", 500, format!("{} is not here after it", load.snapshot)))?;
-    if let Some(replaced) = replaced {
-        snapshots.remove_if_unnamed(&replaced).await?;
+    if api.inspect_image(draft.name()).await?.is_none() {
+        return Err(errors::refused("load", 500, format!("{} is not here after it", load.snapshot)));
     }
+    draft.publish(load.snapshot).await?;
     next.open(api);
     Ok(())
 }
@@ -46,6 +44,7 @@ pub(crate) async fn load(
 async fn write(
     mut archive: Archive,
     load: Load<'_>,
+    image_name: &str,
     copied: Vec<Section>,
     mut pieces: mpsc::Receiver<LayerPiece>,
 ) -> Result<(), EngineError> {
@@ -71,6 +70,6 @@ async fn write(
     }
     let layers: Vec<_> = (0..load.layers.len()).map(name).collect();
     archive.file("config.json", load.config.clone()).await;
-    archive.finish(&json!([{"Config": "config.json", "RepoTags": [load.snapshot], "Layers": layers}])).await;
+    archive.finish(&json!([{"Config": "config.json", "RepoTags": [image_name], "Layers": layers}])).await;
     Ok(())
 }

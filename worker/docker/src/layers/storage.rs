@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::overlay::Overlay;
 use super::saved;
-use crate::api::{Api, QUESTION, errors};
+use crate::api::{Api, QUESTION, errors, uses_containerd_store};
 use crate::images::Images;
 
 /// The layout changes only when the Engine restarts with other settings.
@@ -127,7 +127,6 @@ impl Storage {
     fn layout_of(&self, info: &SystemInfo) -> Layout {
         let root = info.docker_root_dir.as_ref().filter(|_| self.api.is_local()).map(PathBuf::from);
         let overlay = root.clone().filter(|_| info.driver.as_deref() == Some("overlay2")).map(Overlay);
-        let needs_whole = info.driver_status.iter().flatten().flatten().any(|word| word.starts_with("io.containerd."));
-        Layout { root, overlay, needs_whole }
+        Layout { root, overlay, needs_whole: uses_containerd_store(info) }
     }
 }

@@ -39,10 +39,9 @@ impl Snapshots {
             reference: parent_id.clone(),
             reason: format!("the image of {container} is gone"),
         })?;
-        let name = snapshot.as_str().rsplit_once(':');
-        let name = name.ok_or_else(|| refused(format!("{snapshot} is not the name of a snapshot")))?;
         let checked = check::check(&self.api, supervisors, container, &inspected).await?;
-        let replaced = self.api.inspect_image(snapshot.as_str()).await?.and_then(|image| image.id);
+        let draft = self.draft();
+        let name = draft.repository_and_tag();
 
         let is_flat = flatten::is_needed(&parent);
         let began = Instant::now();
@@ -57,12 +56,7 @@ impl Snapshots {
         };
         self.time_limit.record(files, began.elapsed());
 
-        if let Some(replaced) = replaced.filter(|replaced| *replaced != made) {
-            // The new image has taken the name. Without one, nobody would ever remove the old image.
-            if let Err(error) = self.remove_if_unnamed(&replaced).await {
-                tracing::warn!(%snapshot, image = replaced, %error, "the replaced snapshot could not be removed");
-            }
-        }
+        draft.publish(snapshot).await?;
         let size = self.api.inspect_image(&made).await.ok().flatten().and_then(|image| image.size);
         // A flat snapshot shares nothing with its parent.
         let shared = if is_flat { Some(0) } else { parent.size };

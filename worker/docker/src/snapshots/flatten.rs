@@ -51,7 +51,7 @@ impl Snapshots {
         free: Option<u64>,
     ) -> Result<(String, Option<u64>), EngineError> {
         let names = Names::of(container);
-        tracing::info!(%container, snapshot = %format_args!("{repository}:{tag}"), "flattening");
+        tracing::info!(%container, "flattening");
         // An earlier try may have left something.
         self.remove_names(&names).await?;
         let made = async {
@@ -76,13 +76,17 @@ impl Snapshots {
         self.remove_image(&names.image()).await
     }
 
-    /// Removes what this worker left when it was killed while flattening.
+    /// Removes what this worker left when it was killed while it flattened or synced a snapshot.
     pub(crate) async fn remove_unfinished(&self, worker: &WorkerId) -> Result<(), EngineError> {
-        let prefix = prefix(worker);
-        let found = self.api.list_containers(Some(("name", &prefix))).await?;
-        for name in found.iter().flat_map(names_of).filter(|name| name.starts_with(&prefix)) {
-            containers::remove(&self.api, name).await?;
+        let own = format!("longshore.{worker}.");
+        let prefixes = [prefix(worker), format!("{own}sync.")];
+        for container in self.api.list_containers(Some(("name", &own))).await? {
+            let unfinished = names_of(&container).find(|name| prefixes.iter().any(|prefix| name.starts_with(prefix)));
+            if let Some(name) = unfinished {
+                containers::remove(&self.api, name).await?;
+            }
         }
+        self.remove_drafts(|owner| owner == worker).await?;
         let found = listing::images(&self.api, &repository(worker)).await?;
         for name in found.into_iter().flat_map(|image| image.repo_tags) {
             self.remove_image(&name).await?;

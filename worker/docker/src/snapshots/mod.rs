@@ -1,7 +1,7 @@
 //! Snapshots: images that are committed from steps' containers, named `longshore/…`.
 //!
 //! 1. [`commit`] makes them, after a [`check`] of the container's files, with the image's own [`config`], within a
-//!    [`time_limit`];
+//!    [`time_limit`], as a [`draft`] until they are on the disk;
 //! 2. [`flatten`] makes one layer of too many, by a [`sieve`] for tars;
 //! 3. [`remove`] removes them, also those that a container still uses;
 //! 4. [`listing`] knows which there are, and [`usage`] when they were used.
@@ -9,6 +9,7 @@
 mod check;
 mod commit;
 mod config;
+mod draft;
 mod flatten;
 mod listing;
 mod remove;

@@ -44,8 +44,10 @@ pub(crate) struct Snapshots {
 
 /// Removed snapshots that were still in use when they were last tried.
 #[derive(Default)]
-struct Removed {
-    names: BTreeSet<String>,
+pub(super) struct Removed {
+    pub(super) names: BTreeSet<String>,
+    /// The drafts that this process is still writing. All other drafts of its worker are abandoned.
+    pub(super) open_drafts: BTreeSet<String>,
     listed: Option<Instant>,
     /// The name that the image of each retired container has once it is removed. It is not tried meanwhile: that may be an
     /// hour, and would cost every step a call.
@@ -101,7 +103,7 @@ impl Snapshots {
         self.remove_unused().await
     }
 
-    async fn image_id(&self, snapshot: &SnapshotId) -> Result<Option<String>, EngineError> {
+    pub(super) async fn image_id(&self, snapshot: &SnapshotId) -> Result<Option<String>, EngineError> {
         match self.api.inspect_image(snapshot.as_str()).await {
             // A listing is slower, but does not look at the layers.
             Err(error) if errors::lacks_layer(&error) => {
@@ -132,7 +134,10 @@ impl Snapshots {
     pub(crate) async fn remove_unused(&self) -> Result<(), EngineError> {
         let is_listing_due = self.removed().is_listing_due();
         if is_listing_due {
-            let found = listing::images(&self.api, REMOVED).await?;
+            // The Engine finishes a commit even if its caller has died, so a draft can appear at any time.
+            let drafts = self.abandoned_drafts(|worker| worker.as_str() == self.api.worker());
+            let (found, drafts) = tokio::try_join!(listing::images(&self.api, REMOVED), Box::pin(drafts))?;
+            self.removed().names.extend(drafts);
             self.removed().names.extend(found.into_iter().flat_map(|image| image.repo_tags));
         }
         let names = self.removed().free();
@@ -188,7 +193,7 @@ impl Snapshots {
         }
     }
 
-    fn removed(&self) -> MutexGuard<'_, Removed> {
+    pub(super) fn removed(&self) -> MutexGuard<'_, Removed> {
         self.removed.lock()
     }
 }

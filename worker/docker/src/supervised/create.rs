@@ -19,7 +19,7 @@ use super::errors::{broken, disk};
 use super::files::Files;
 use super::link::{self, Identity, Opening};
 use super::runtime;
-use super::start::{Begun, MOUNTED_AT, START};
+use super::start::{Begun, MOUNTED_AT};
 use super::supervisors::{ImageDefaults, Supervised, Supervisors};
 use crate::containers::{self, layer_of};
 
@@ -90,8 +90,7 @@ impl Supervisors {
     /// Starts a created container, and waits until its supervisor has connected.
     async fn start_supervisor(&self, begun: &Begun, name: &str, probes: &[&str]) -> Result<Supervised, EngineError> {
         let listener = begun.listen(name, Files::install).await?;
-        let call = self.api.client().start_container(name, None);
-        self.api.limited("start", START, call).await.map_err(|error| match error {
+        containers::start(&self.api, name).await.map_err(|error| match error {
             // The step's command has no part in this start, so a refusal is not the step's fault.
             EngineError::Refused { operation, status, reason } => {
                 EngineError::Refused { operation, status: status.max(500), reason }

@@ -4,6 +4,7 @@
 //! DIR/supervisor-<hash>        the binary of this version
 //! DIR/keys, DIR/empty          for another runtime: what the keys of containers follow from, and a directory to mount
 //! DIR/c/<short>/supervisor     the same file again: a container sees its own directory only
+//! DIR/*-ca.pem                 if the operator has CA certificates; linked into each container's directory
 //! DIR/c/<short>/sock           while a worker listens
 //! DIR/c/<short>/out            since the worker has first extracted files
 //! DIR/c/<short>/net            since a command has first had a proxy
@@ -20,7 +21,10 @@ use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt};
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 
-use longshore_supervisor::wire::{EXTRACT_SOCKET, KEY_FILE, PROXY_SOCKET};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use longshore_protocol::tls;
+use longshore_supervisor::wire::{EXTRACT_SOCKET, HOST_CA_FILE, KEY_FILE, OPERATOR_CA_FILE, PROXY_SOCKET};
 use uuid::Uuid;
 
 /// A static program for this machine's architecture, built by `build.rs`.
@@ -45,12 +49,25 @@ const ALL: u32 = 0o711;
 /// Everybody may connect: the kernel tells who it is (`SO_PEERCRED`).
 const SOCKET: u32 = 0o666;
 
+/// Encodes certificates as PEM, whose lines hold 48 bytes each.
+fn pem(certificates: &[Vec<u8>]) -> String {
+    let mut text = String::new();
+    for certificate in certificates {
+        text.push_str("-----BEGIN CERTIFICATE-----\n");
+        text.extend(certificate.chunks(48).map(|line| STANDARD.encode(line) + "\n"));
+        text.push_str("-----END CERTIFICATE-----\n");
+    }
+    text
+}
+
 /// The paths of these files.
 pub(super) struct Files {
     binary: PathBuf,
     containers: PathBuf,
     /// Set if supervisors prove themselves by keys.
     keys: Option<[u8; 32]>,
+    /// The names of the files with CA certificates that each container gets.
+    ca_files: &'static [&'static str],
 }
 
 impl Files {
@@ -67,7 +84,7 @@ impl Files {
             write_binary(BINARY, &binary, &dir.join(format!("{NAME}.new")))?;
         }
         remove_other_versions(dir, NAME);
-        Ok(Self { binary, containers, keys: None })
+        Ok(Self { binary, containers, keys: None, ca_files: &[] })
     }
 
     /// From now on supervisors prove themselves by keys, the same ones after a restart. Blocks.
@@ -86,6 +103,18 @@ impl Files {
             keys
         };
         Ok(Self { keys: Some(keys), ..self })
+    }
+
+    /// Gives every new container the operator's CA certificates, if there are any. Blocks.
+    pub(super) fn with_ca_certificates(self, certificates: &[Vec<u8>]) -> io::Result<Self> {
+        if certificates.is_empty() {
+            return Ok(self);
+        }
+        for (name, text) in [(OPERATOR_CA_FILE, pem(certificates)), (HOST_CA_FILE, pem(&tls::system_certificates()))] {
+            let path = self.containers.with_file_name(name);
+            write_binary(text.as_bytes(), &path, &path.with_extension("new"))?;
+        }
+        Ok(Self { ca_files: &[OPERATOR_CA_FILE, HOST_CA_FILE], ..self })
     }
 
     pub(super) fn empty_dir(&self) -> PathBuf {
@@ -123,6 +152,12 @@ impl Files {
         if fs::hard_link(&self.binary, &binary).is_err() {
             // The file system has no hard links, or this file has too many.
             write_binary(BINARY, &binary, &dir.join("supervisor.new"))?;
+        }
+        for name in self.ca_files {
+            let original = self.containers.with_file_name(name);
+            let link = dir.join(name);
+            remove_if_there(&link)?;
+            fs::hard_link(&original, &link).or_else(|_| fs::copy(&original, &link).map(drop))?;
         }
         if let Some(key) = self.key(container) {
             fs::write(dir.join(KEY_FILE), key.as_bytes())?;

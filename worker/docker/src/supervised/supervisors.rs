@@ -139,8 +139,12 @@ impl Supervisors {
             return Err("it was asked for".to_owned());
         }
         let (dir, has_keys) = (duty.dir.clone(), duty.runtime.is_some());
-        let files =
-            blocking(move || Files::unpack(&dir).and_then(|it| if has_keys { it.with_keys() } else { Ok(it) })).await;
+        let certificates = duty.ca_certificates.clone();
+        let files = blocking(move || {
+            let files = Files::unpack(&dir)?.with_ca_certificates(&certificates)?;
+            if has_keys { files.with_keys() } else { Ok(files) }
+        })
+        .await;
         let files =
             files.map_err(|error| format!("the supervisor cannot be unpacked in {}: {error}", duty.dir.display()))?;
         Ok(self.begun.set(Begun { duty, files: Arc::new(files) }).is_ok())

@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout};
 
 use super::errors::broken;
 use super::files::Files;
-use super::start::{Begun, MOUNTED_AT, START};
+use super::start::{Begun, MOUNTED_AT};
 use crate::api::Api;
 use crate::containers;
 use crate::images::{EMPTY_IMAGE, ensure_empty_image};
@@ -148,7 +148,7 @@ async fn start(api: &Api, begun: &Begun, layers: &Path) -> Result<Running, Engin
     ensure_empty_image(api).await?;
     let listener = begun.listen(&name, Files::install_viewer).await?;
     containers::create(api, &name, body(&begun.files.dir(&name), layers)).await?;
-    api.limited("start", START, api.client().start_container(&name, None)).await?;
+    containers::start(api, &name).await?;
     let pid = api.inspect(&name).await?.state.and_then(|state| i32::try_from(state.pid?).ok());
     let pid = pid.filter(|pid| *pid > 0).ok_or_else(|| broken(&name, "it ended at once"))?;
     Ok(Running { listener, pid })

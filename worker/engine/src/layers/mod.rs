@@ -7,6 +7,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use longshore_protocol::SnapshotId;
+use longshore_supervisor::full_disk::{is_out_of_bytes, is_out_of_inodes};
 use tokio::sync::mpsc;
 
 pub use self::digest::Digest;
@@ -48,6 +49,8 @@ pub trait Layers {
 /// An image with its layers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Layered {
+    /// The digest under which the Engine knows the image in the repository that was asked for.
+    pub digest: Option<String>,
     /// Its id and hash.
     pub image: Image,
     /// The diff ids, lowest first.
@@ -115,12 +118,16 @@ pub struct SnapshotInfo {
 }
 
 /// How full a disk is. Blocks that are reserved for root count as neither used nor available, as in `df`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskUsage {
     /// Bytes in use.
     pub used: u64,
     /// Free bytes.
     pub available: u64,
+    /// Inodes in use. Both numbers of inodes are zero on a file system that has no limit on them, such as Btrfs.
+    pub inodes_used: u64,
+    /// Free inodes.
+    pub inodes_available: u64,
 }
 
 impl DiskUsage {
@@ -128,23 +135,43 @@ impl DiskUsage {
     pub fn of(path: &Path) -> Option<Self> {
         let disk = rustix::fs::statvfs(path).ok().filter(|disk| disk.f_blocks > 0)?;
         let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
-        Some(Self { used: bytes(disk.f_blocks.saturating_sub(disk.f_bfree)), available: bytes(disk.f_bavail) })
+        Some(Self {
+            used: bytes(disk.f_blocks.saturating_sub(disk.f_bfree)),
+            available: bytes(disk.f_bavail),
+            inodes_used: disk.f_files.saturating_sub(disk.f_ffree),
+            inodes_available: disk.f_ffree.min(disk.f_files),
+        })
     }
 
-    /// Whether at least so many percent are used.
+    /// Whether at least so many percent of the bytes, or of the inodes, are used.
     pub fn reaches(self, percent: u8) -> bool {
-        u128::from(self.used) * 100 >= self.total() * u128::from(percent)
+        let reaches = |used, total| total > 0 && !is_below(used, percent, total);
+        reaches(self.used, self.bytes()) || reaches(self.inodes_used, self.inodes())
     }
 
     /// Whether less than 1 GiB and less than 3% are free: the first alone is normal on a small disk, the second on a
-    /// large one.
+    /// large one. The same holds for inodes, of which ext4 has 65,536 for each GiB by default.
     pub fn is_nearly_full(self) -> bool {
-        self.available < 1 << 30 && u128::from(self.available) * 100 < self.total() * 3
+        (self.available < 1 << 30 && is_below(self.available, 3, self.bytes()))
+            || (self.inodes_available < 1 << 16 && is_below(self.inodes_available, 3, self.inodes()))
     }
 
-    fn total(self) -> u128 {
-        u128::from(self.used) + u128::from(self.available)
+    /// Whether the disk is so full that writes fail.
+    pub fn is_exhausted(self) -> bool {
+        is_out_of_bytes(self.available, self.bytes()) || is_out_of_inodes(self.inodes_available, self.inodes())
     }
+
+    fn bytes(self) -> u64 {
+        self.used.saturating_add(self.available)
+    }
+
+    fn inodes(self) -> u64 {
+        self.inodes_used.saturating_add(self.inodes_available)
+    }
+}
+
+fn is_below(part: u64, percent: u8, total: u64) -> bool {
+    u128::from(part) * 100 < u128::from(total) * u128::from(percent)
 }
 
 /// What it takes to reach a registry.

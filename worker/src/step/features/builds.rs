@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use crate::blobs::PIPE_BYTES;
 use crate::state::context::Context;
-use crate::step::image;
+use crate::state::images::RunImages;
 use crate::step::task::{End, Task, unless_stopped};
 use crate::workspace::commit;
 
@@ -32,8 +32,13 @@ pub(crate) struct Present {
     pub(crate) image: Option<Image>,
 }
 
-/// Pulls the bases only if the image is not here.
-pub(crate) async fn find<E: Engine>(context: &Context<E>, tenant: &str, build: &Build) -> Result<Present, EngineError> {
+/// Pulls the bases if the run's rules demand it, or the image is not here.
+pub(crate) async fn find<E: Engine>(
+    images: &RunImages<'_, E>,
+    tenant: &str,
+    build: &Build,
+) -> Result<Present, EngineError> {
+    let context = images.context;
     let with = async |bases| {
         let reference = build.reference_on(tenant, &bases);
         Ok(Present { image: context.find_image(&reference).await?, reference, bases })
@@ -41,15 +46,22 @@ pub(crate) async fn find<E: Engine>(context: &Context<E>, tenant: &str, build: &
     let mut bases = ImageContents::new();
     for name in &build.bases {
         // The build says what is wrong with one, if it needs it.
-        bases
-            .extend(context.find_image(&on_this_platform(name)).await.ok().flatten().map(|it| (name.clone(), it.hash)));
+        let mut base = context.find_image(&on_this_platform(name)).await.ok().flatten();
+        if base.is_some() && !images.accepts_any(name) {
+            base = Some(images.get(name).await?.image);
+        }
+        bases.extend(base.map(|base| (name.clone(), base.hash)));
     }
     let present = with(bases.clone()).await?;
     if present.image.is_some() || bases.len() == build.bases.len() {
         return Ok(present);
     }
     for name in &build.bases {
-        bases.extend(image::ensure(context, &on_this_platform(name)).await.ok().map(|it| (name.clone(), it.hash)));
+        match images.get(name).await {
+            Err(error @ EngineError::RateLimited { .. }) => return Err(error),
+            Err(error) if images.rules.required && images.rules.pinned.contains_key(name) => return Err(error),
+            found => bases.extend(found.ok().map(|found| (name.clone(), found.image.hash))),
+        }
     }
     with(bases).await
 }
@@ -65,7 +77,8 @@ pub(crate) async fn ensure<E: Engine>(context: &Context<E>, task: &mut Task, bui
 
 async fn ensure_one<E: Engine>(context: &Context<E>, task: &mut Task, build: &Build) -> Result<Image, End> {
     let mut stop = task.attempt.stop.clone();
-    let found = unless_stopped(&mut stop, InfraStage::Prepare, find(context, &task.job.tenant, build)).await?;
+    let images = RunImages::of_job(context, &task.job);
+    let found = unless_stopped(&mut stop, InfraStage::Prepare, find(&images, &task.job.tenant, build)).await?;
     let Present { reference, bases, mut image } = found.map_err(End::unprepared)?;
     task.other_images.extend(bases);
     context.host_caches.note_use(&HostCache::Image(reference.clone()));
@@ -91,7 +104,8 @@ async fn make<E: Engine>(context: &Context<E>, task: &mut Task, build: &Build, r
     task.note(&format!("building the image of `{}`", build.path)).await;
     let (progress, lines) = mpsc::channel(LINES_MAX);
     let tenant = task.job.tenant.clone();
-    let building = timeout(limit, run(context, &tenant, reference, build, progress));
+    let images = RunImages::of_job(context, &task.job);
+    let building = timeout(limit, run(&images, &tenant, reference, build, progress));
     let (built, ()) = tokio::join!(unless_stopped(&mut stop, InfraStage::Prepare, building), show(task, lines));
     context.host_caches.note_use(&HostCache::Image(reference.to_owned()));
     let failed = |reason| End::error(format!("the image of `{}` cannot be built: {reason}", build.path));
@@ -106,7 +120,7 @@ async fn make<E: Engine>(context: &Context<E>, task: &mut Task, build: &Build, r
 
 /// Builds it from its packed directory, after the builds that it begins with.
 pub(crate) async fn run<E: Engine>(
-    context: &Context<E>,
+    images: &RunImages<'_, E>,
     tenant: &str,
     reference: &str,
     build: &Build,
@@ -116,12 +130,18 @@ pub(crate) async fn run<E: Engine>(
         return Err(EngineError::BuildFailed { reason: format!("the directory `{}` was not uploaded", build.path) });
     };
     let source = &Source::whole((blob, bytes), "");
+    let context = images.context;
     let mut parents = BTreeMap::new();
+    // P24: where a base's tag has other content than the run's, the Dockerfile gets the name of the run's content.
+    for name in build.bases.iter().filter(|name| images.rules.pinned.contains_key(*name)) {
+        let renamed = images.get(name).await.ok().filter(|found| found.reference != on_this_platform(name));
+        parents.extend(renamed.map(|found| (name.clone(), found.reference)));
+    }
     for parent in &build.from {
-        let Present { reference, image, .. } = find(context, tenant, parent).await?;
+        let Present { reference, image, .. } = find(images, tenant, parent).await?;
         context.host_caches.note_use(&HostCache::Image(reference.clone()));
         if image.is_none() {
-            run_boxed(context, tenant, &reference, parent, progress.clone()).await?;
+            run_boxed(images, tenant, &reference, parent, progress.clone()).await?;
         }
         parents.insert(parent.name.clone().unwrap_or_default(), reference);
     }
@@ -139,13 +159,13 @@ pub(crate) async fn run<E: Engine>(
 
 /// [`run`] calls itself through this.
 fn run_boxed<'a, E: Engine>(
-    context: &'a Context<E>,
+    images: &'a RunImages<'a, E>,
     tenant: &'a str,
     reference: &'a str,
     build: &'a Build,
     progress: mpsc::Sender<String>,
 ) -> BoxFuture<'a, Result<Image, EngineError>> {
-    Box::pin(run(context, tenant, reference, build, progress))
+    Box::pin(run(images, tenant, reference, build, progress))
 }
 
 async fn show(task: &mut Task, mut lines: mpsc::Receiver<String>) {

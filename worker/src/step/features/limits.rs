@@ -1,10 +1,12 @@
 //! Names the limits that a command has hit, in its log and in its result.
 
-use longshore_engine::Hit;
+use longshore_engine::layers::DiskUsage;
+use longshore_engine::{Engine, Hit};
 use longshore_protocol::observed::{LimitHit, LimitKind};
 use longshore_protocol::{InfraStage, Outcome};
 
 use crate::limits::Limits;
+use crate::state::context::Context;
 use crate::step::task::{End, Task};
 
 /// Only a command that its supervisor has killed for a limit gets another outcome.
@@ -37,6 +39,28 @@ pub(in crate::step) async fn report(task: &mut Task, hit: Hit, end: End) -> End 
             End { outcome: Outcome::infra(InfraStage::Exec, "the command had nearly filled its host's disk"), ..end }
         }
     }
+}
+
+/// A command that fails on a disk without free bytes or inodes has given no result of its own: the fleet retries it.
+pub(in crate::step) async fn unless_disk_was_full<E: Engine>(
+    context: &Context<E>,
+    task: &Task,
+    hit: Hit,
+    end: End,
+) -> End {
+    if hit.disk || !matches!(end.outcome, Outcome::Failed { .. } | Outcome::Signaled { .. }) {
+        return end;
+    }
+    let was_full = if task.workspace.is_supervised() {
+        hit.host_disk
+    } else {
+        context.engine.disk_usage().await.ok().flatten().is_some_and(DiskUsage::is_exhausted)
+    };
+    if !was_full {
+        return end;
+    }
+    let reason = "the command failed while its host's disk had no free bytes or inodes";
+    End { outcome: Outcome::infra(InfraStage::Exec, reason), ..end }
 }
 
 /// The log says by itself how much is missing.

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::builds;
 use crate::state::context::Context;
-use crate::step::image;
+use crate::state::images::RunImages;
 use crate::step::task::{End, Task, unless_stopped};
 
 /// The pause between two probes doubles up to the maximum: each costs the Engine a process.
@@ -45,9 +45,10 @@ pub(super) async fn find_images<E: Engine>(context: &Context<E>, task: &mut Task
     for build in services.iter().filter_map(|service| service.build.as_deref()) {
         builds::ensure(context, task, build).await?;
     }
+    let images = RunImages::of_job(context, &task.job);
     let pull = async |service: &Service| {
-        let pulled = image::ensure(context, &service.image).await;
-        pulled.map(|image| (service.image.clone(), image.hash)).map_err(|error| not_started(service, error))
+        let pulled = images.get(&service.image).await;
+        pulled.map(|found| (service.image.clone(), found.image.hash)).map_err(|error| not_started(service, error))
     };
     let pulls: Vec<_> = services.iter().filter(|service| service.build.is_none()).map(pull).collect();
     let pulled = unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, try_join_all(pulls)).await??;
@@ -88,10 +89,14 @@ pub(super) async fn start<E: Engine>(context: &Context<E>, task: &mut Task) -> R
 }
 
 async fn start_one<E: Engine>(context: &Context<E>, task: &Task, service: &Service) -> Result<(), End> {
-    let image = service
-        .build
-        .as_ref()
-        .map_or_else(|| service.image.clone(), |build| build.reference_on(&task.job.tenant, &task.other_images));
+    let image = match &service.build {
+        Some(build) => build.reference_on(&task.job.tenant, &task.other_images),
+        None if task.job.images.pinned.contains_key(&service.image) => {
+            let found = RunImages::of_job(context, &task.job).get(&service.image).await;
+            found.map_err(|error| not_started(service, error))?.reference
+        }
+        None => service.image.clone(),
+    };
     let service = Service { image, ..service.clone() };
     let call = || async {
         let _permit = context.call_limits.start.acquire().await;

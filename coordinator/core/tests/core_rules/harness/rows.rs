@@ -21,7 +21,7 @@ impl RowStore {
     /// Each line has one byte.
     fn row(&self, number: u64) -> StoredRow {
         let json = self.edited.get(&number).cloned().unwrap_or_else(|| format!(r#"{{"n":{number}}}"#));
-        StoredRow { number, key: number.to_string(), json, offset: number - 1, end: number }
+        StoredRow { number, key: number.to_string(), json, file: None, offset: number - 1, end: number }
     }
 
     pub(super) fn answer(&mut self, run: RunId, question: &RowsQuestion) -> RowsAnswer {
@@ -36,7 +36,7 @@ impl RowStore {
                 };
                 let blob = BlobHash::of(&count.to_le_bytes());
                 self.counts.insert(blob.clone(), count);
-                RowsAnswer::Prepared(RowData { count, lines: (blob, count), by_image: None })
+                RowsAnswer::Prepared(RowData::new(count, (blob, count)))
             }
             RowsQuestion::Next { blob, offset, limit } => {
                 RowsAnswer::Next((offset + 1..=self.counts[blob]).take(*limit).map(|n| self.row(n)).collect())

@@ -41,7 +41,10 @@ impl TestCore {
     }
 
     pub(crate) fn resolve(&mut self, worker: &'static str, run: RunId, image: Option<ImageHash>) -> Decision {
-        self.event(worker, Event::Resolved { run, reference: "base".to_owned(), image })
+        self.event(
+            worker,
+            Event::Resolved { run, reference: "base".to_owned(), image, digest: None, id: None, rate_limited: false },
+        )
     }
 
     /// Submits a run a moment later, and `a` resolves its image. Returns what that led to.

@@ -150,6 +150,7 @@ impl TestCore {
             key: None,
             needs_room: Vec::new(),
             needs_secrets: Vec::new(),
+            pull: None,
         }
     }
 

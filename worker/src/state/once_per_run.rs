@@ -1,4 +1,4 @@
-//! The images that this worker has built again for runs with `--no-cache`: once for each run, not for each step.
+//! Remembers the images that this worker has built or pulled again, so that it does so once per run and not per step.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -6,17 +6,17 @@ use std::sync::Arc;
 use longshore_protocol::RunId;
 use parking_lot::Mutex;
 
-/// An older one is only built once more.
+/// A forgotten image is only built or pulled once more.
 const REMEMBERED_MAX: usize = 1024;
 
-type Build = (RunId, String, Arc<tokio::sync::Mutex<bool>>);
+type Turn = (RunId, String, Arc<tokio::sync::Mutex<bool>>);
 
 /// Oldest first.
 #[derive(Default)]
-pub(crate) struct Rebuilt(Mutex<VecDeque<Build>>);
+pub(crate) struct OncePerRun(Mutex<VecDeque<Turn>>);
 
-impl Rebuilt {
-    /// Whether the image is built for this run. Locked while it is built.
+impl OncePerRun {
+    /// Whether the work on this image is done for this run. The caller holds the lock while it works.
     pub(crate) fn turn(&self, run: RunId, reference: &str) -> Arc<tokio::sync::Mutex<bool>> {
         let mut all = self.0.lock();
         if let Some((.., turn)) = all.iter().find(|(of, image, _)| *of == run && image == reference) {

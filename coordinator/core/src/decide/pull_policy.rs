@@ -1,0 +1,83 @@
+//! Which copy of an image a run accepts, and when its steps must agree on one (P24).
+
+use longshore_protocol::PoolName;
+use longshore_protocol::pull::{ImageRules, PinnedImage, PullPolicy};
+
+use super::Core;
+use crate::journal::ImageName;
+use crate::state::{Run, is_of_row};
+
+/// In a pipeline with more steps, every image counts as shared: a search for each step would take quadratic time.
+const SEARCHED_STEPS_MAX: usize = 1024;
+
+impl Run {
+    /// The rules for a step's job.
+    pub(super) fn image_rules(&self, step: usize) -> ImageRules {
+        let pin = |name: ImageName| {
+            let found = self.image_named(step, &name)?.found.as_ref()?;
+            Some((
+                name.reference,
+                PinnedImage { image: found.image, digest: found.digest.clone(), id: found.id.clone() },
+            ))
+        };
+        let pinned = self.pulled_images(step).filter_map(pin).collect();
+        ImageRules { pinned, ..self.rules_with(self.planned(step).spec.features.pull) }
+    }
+
+    /// A policy in the pipeline takes precedence over `--no-cache`.
+    fn rules_with(&self, in_pipeline: Option<PullPolicy>) -> ImageRules {
+        let policy = in_pipeline.or(self.pipeline.no_cache.then_some(PullPolicy::Always));
+        ImageRules {
+            policy,
+            required: in_pipeline.is_some_and(|policy| policy != PullPolicy::Missing),
+            ..ImageRules::default()
+        }
+    }
+
+    /// The `pull` of each planned step that uses an image.
+    fn policies_for(&self, name: &ImageName) -> impl Iterator<Item = Option<PullPolicy>> {
+        let users = self.pipeline.steps.iter().filter(|step| {
+            let mut images = step.image.iter().chain(step.spec.features.other_images());
+            images.any(|image| *image == name.reference) && step.spec.pool == name.pool
+        });
+        users.map(|step| step.spec.features.pull)
+    }
+}
+
+impl Core {
+    /// Whether the run must resolve one of a step's images so that all of its steps get the same content. An image with
+    /// one user is left to that step's worker, which saves a pull on a second host.
+    pub(super) fn must_pin(&self, run: &Run, step: usize, name: &ImageName) -> bool {
+        if run.is_named_by_row(step, name) {
+            return false;
+        }
+        let own = run.planned(step).spec.features.pull;
+        let Some(policy) = own.or_else(|| self.default_policy(&name.pool)) else { return false };
+        // P20: a rebuild of the step's files must not pull a newer image.
+        let rebuild_would_pull =
+            run.steps[step].children > 0 && (policy != PullPolicy::Missing || run.pipeline.no_cache);
+        rebuild_would_pull
+            || is_of_row(step)
+            || run.pipeline.steps.len() > SEARCHED_STEPS_MAX
+            || run.policies_for(name).nth(1).is_some()
+    }
+
+    /// The rules for resolving one of a step's images: the strictest policy of the steps that use the image, or else of
+    /// the pool's workers.
+    pub(super) fn rules_to_resolve(&self, run: &Run, step: usize, name: &ImageName) -> ImageRules {
+        let own = run.planned(step).spec.features.pull;
+        let of_steps = run.policies_for(name).chain([own]).map(|policy| run.rules_with(policy));
+        let default = self.default_policy(&name.pool);
+        of_steps.fold(ImageRules::default(), |all, one| ImageRules {
+            policy: all.policy.into_iter().chain(one.policy.or(default)).min(),
+            required: all.required || one.required,
+            ..all
+        })
+    }
+
+    /// The strictest `--pull` of a pool's live workers. `None` if one of them is older and cannot pull by digest (P28).
+    fn default_policy(&self, pool: &PoolName) -> Option<PullPolicy> {
+        let workers = self.state.workers.values().filter(|worker| worker.alive && worker.hello.pool == *pool);
+        workers.map(|worker| worker.hello.pull).min().flatten()
+    }
+}

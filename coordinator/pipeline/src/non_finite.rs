@@ -1,0 +1,54 @@
+//! `NaN`, `Infinity` and `-Infinity` in rows. Python writes and reads them, but they are not JSON.
+//!
+//! A stored row is valid JSON, so it has each of them as a text whose first letter is escaped. A JSON parser gets the
+//! number as it was written, which is how templates see all numbers. The row's command gets the bare word again.
+
+use std::borrow::Cow;
+
+/// A number that JSON cannot express.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NonFinite {
+    /// As Python writes it.
+    pub word: &'static str,
+    /// As a stored row has it. INVARIANT: the reader of data files spells no real text like this.
+    pub stored: &'static str,
+}
+
+impl NonFinite {
+    /// All three.
+    pub const ALL: [Self; 3] = [
+        Self { word: "NaN", stored: r#""\u004eaN""# },
+        Self { word: "Infinity", stored: r#""\u0049nfinity""# },
+        Self { word: "-Infinity", stored: r#""\u002dInfinity""# },
+    ];
+
+    /// Turns the stored forms within an object or a list back into bare words. Borrows `json` if it has none.
+    pub fn restore(json: &str) -> Cow<'_, str> {
+        let mut restored = String::new();
+        let mut copied = 0;
+        for (at, _) in json.match_indices(r#""\u00"#) {
+            // A quote within a text follows a backslash.
+            let begins_value = json[..at].ends_with([':', ',', '[']);
+            if begins_value && let Some(number) = Self::ALL.iter().find(|it| json[at..].starts_with(it.stored)) {
+                restored.extend([&json[copied..at], number.word]);
+                copied = at + number.stored.len();
+            }
+        }
+        if copied == 0 { Cow::Borrowed(json) } else { Cow::Owned(restored + &json[copied..]) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stored_number_is_its_word_for_a_parser_and_bare_for_a_command() {
+        for NonFinite { word, stored } in NonFinite::ALL {
+            assert_eq!(serde_json::from_str::<String>(stored).unwrap(), word);
+            assert_eq!(NonFinite::restore(&format!("[{stored},\"{word}\"]")), format!("[{word},\"{word}\"]"));
+            let within_text = format!("[\"x\\{stored}]");
+            assert_eq!(NonFinite::restore(&within_text), within_text);
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! Checks the JSON of a row, and gives it the form in which it is stored.
+
+use std::borrow::Cow;
+
+use longshore_pipeline::NonFinite;
+use serde::de::IgnoredAny;
+
+/// Checks JSON that may have Python's `NaN` and `Infinity`. An error has its true position.
+pub(super) fn check(json: &[u8]) -> serde_json::Result<()> {
+    if serde_json::from_slice::<IgnoredAny>(json).is_ok() {
+        return Ok(());
+    }
+    let mut masked = Cow::Borrowed(json);
+    let mut at = 0;
+    while at < json.len() {
+        let length = token_length(&json[at..]);
+        if length > 1 && json[at] != b'"' {
+            // An empty list of the same length may stand exactly where a number may.
+            masked.to_mut()[at..at + length].copy_from_slice(format!("[{}]", " ".repeat(length - 2)).as_bytes());
+        }
+        at += length;
+    }
+    serde_json::from_slice::<IgnoredAny>(&masked).map(drop)
+}
+
+/// Removes the spaces of checked JSON, so that a row is one line and has the same cache key however its file is
+/// indented. Texts and numbers stay as they are written, except for those that [`NonFinite`] is about.
+pub(super) fn stored(json: &str) -> String {
+    let mut stored = String::with_capacity(json.len());
+    let mut rest = json.trim_ascii_start();
+    while !rest.is_empty() {
+        let (token, after) = rest.split_at(token_length(rest.as_bytes()));
+        let is_special = |number: &&NonFinite| token == number.word || token == number.stored;
+        let candidates: &[NonFinite] = if token.len() > 1 { &NonFinite::ALL } else { &[] };
+        match candidates.iter().find(is_special) {
+            Some(number) if token == number.word => stored.push_str(number.stored),
+            Some(number) => stored.extend(["\"", number.word, "\""]),
+            None => stored.push_str(token),
+        }
+        rest = after.trim_ascii_start();
+    }
+    stored
+}
+
+/// The length of the text or the non-finite number that `json` begins with. Otherwise 1.
+fn token_length(json: &[u8]) -> usize {
+    match json[0] {
+        b'"' => {
+            let is_unescaped = |at: &usize| json[..*at].iter().rev().take_while(|it| **it == b'\\').count() % 2 == 0;
+            memchr::memchr_iter(b'"', json).skip(1).find(is_unescaped).map_or(json.len(), |at| at + 1)
+        }
+        b'N' | b'I' | b'-' => {
+            NonFinite::ALL.iter().find(|it| json.starts_with(it.word.as_bytes())).map_or(1, |it| it.word.len())
+        }
+        _ => 1,
+    }
+}

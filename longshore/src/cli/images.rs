@@ -1,0 +1,42 @@
+//! The flags that say when a host pulls images, and which certificates it adds to those of an image.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use longshore_pipeline::pull_policy;
+use longshore_protocol::pull::PullPolicy;
+use longshore_protocol::tls;
+use longshore_worker::Config;
+
+use crate::failure::Failure;
+
+#[derive(Args, Clone, Debug)]
+pub(crate) struct ImageArgs {
+    /// When to pull the images of steps that set no `pull`: missing, always, or an age such as 12h
+    #[arg(long, env = "LONGSHORE_PULL", value_name = "WHEN", value_parser = pull_policy, default_value = "missing")]
+    pull: PullPolicy,
+
+    /// A PEM file with CA certificates that all steps and sandboxes trust, in addition to those of their images
+    #[arg(long, env = "LONGSHORE_CA_CERT", value_name = "FILE")]
+    ca_cert: Option<PathBuf>,
+}
+
+impl ImageArgs {
+    /// A worker's configuration with these flags.
+    pub(crate) fn apply(self, config: Config) -> Result<Config, Failure> {
+        if config.direct && self.ca_cert.is_some() {
+            return Err(Failure::input("--ca-cert needs a supervisor, and --direct has none"));
+        }
+        let ca_certificates = self.ca_cert.as_deref().map(read_certificates).transpose()?.unwrap_or_default();
+        Ok(Config { pull: Some(self.pull), ca_certificates, ..config })
+    }
+}
+
+fn read_certificates(file: &Path) -> Result<Vec<Vec<u8>>, Failure> {
+    let reason = match std::fs::read(file).and_then(|pem| tls::certificates_in(&pem)) {
+        Ok(certificates) if !certificates.is_empty() => return Ok(certificates),
+        Ok(_) => "the file has no certificate in PEM; `openssl x509 -inform der` converts a binary one".to_owned(),
+        Err(error) => error.to_string(),
+    };
+    Err(Failure::input(format!("--ca-cert {}: {reason}", file.display())))
+}

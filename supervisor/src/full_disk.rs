@@ -1,0 +1,20 @@
+//! Says when a disk is so full that writes fail. A command that fails on such a disk is not to blame.
+//!
+//! The limits are above zero, because a file system refuses writes a little early, and a failing command deletes its
+//! temporary files. They are small, so that a real failure on a crowded disk stays the command's own.
+
+const BYTES_MAX: u64 = 16 << 20;
+const INODES_MAX: u64 = 1024;
+
+/// On a small disk, the limit is this part of the whole.
+const DIVISOR: u64 = 200;
+
+/// Whether a disk of `total` bytes has next to none available.
+pub fn is_out_of_bytes(available: u64, total: u64) -> bool {
+    available < (total / DIVISOR).min(BYTES_MAX)
+}
+
+/// The same for inodes. A file system without a limit on them, such as Btrfs, reports a `total` of zero.
+pub fn is_out_of_inodes(available: u64, total: u64) -> bool {
+    available < (total / DIVISOR).min(INODES_MAX)
+}

@@ -1,0 +1,66 @@
+//! The values inside a secret that is JSON, such as a service account's key.
+
+use serde_json::Value;
+
+use super::PART_BYTES_MIN;
+
+/// Fields that describe a credential and are no part of it. Their values are in ordinary output all the time.
+const PUBLIC_FIELDS: [&str; 8] = [
+    "type",
+    "token_type",
+    "project_id",
+    "region",
+    "universe_domain",
+    "auth_uri",
+    "token_uri",
+    "auth_provider_x509_cert_url",
+];
+
+/// A field with one of these in its name holds a credential.
+const CREDENTIAL_WORDS: [&str; 7] = ["key", "secret", "token", "pass", "pwd", "auth", "credential"];
+
+/// The length of a PIN.
+const CREDENTIAL_BYTES_MIN: usize = 4;
+
+/// A text or a number inside a secret.
+pub(super) struct InnerValue {
+    pub(super) text: String,
+    /// Whether the name of its field says that it is a credential.
+    pub(super) is_credential: bool,
+}
+
+/// The values to mask, credentials first. Empty if the secret is not JSON.
+pub(super) fn values(secret: &str) -> Vec<InnerValue> {
+    let mut values = Vec::new();
+    collect_in_text(secret, "", &mut values);
+    let (mut credentials, others): (Vec<_>, Vec<_>) = values.into_iter().partition(|value| value.is_credential);
+    credentials.extend(others);
+    credentials
+}
+
+fn collect_in_text(text: &str, field: &str, values: &mut Vec<InnerValue>) {
+    // Editors on Windows begin a file with a byte order mark.
+    let parsed = serde_json::from_slice::<Value>(text.trim_start_matches('\u{feff}').as_bytes());
+    if let Some(document) = parsed.ok().filter(|document| !document.is_number()) {
+        collect(document, field, values);
+    }
+}
+
+fn collect(value: Value, field: &str, values: &mut Vec<InnerValue>) {
+    let text = match value {
+        Value::Object(fields) => {
+            return fields.into_iter().for_each(|(name, value)| collect(value, &name.to_ascii_lowercase(), values));
+        }
+        Value::Array(items) => return items.into_iter().for_each(|item| collect(item, field, values)),
+        Value::Null | Value::Bool(_) => return,
+        Value::Number(number) => number.to_string(),
+        Value::String(text) => text,
+    };
+    // Secret managers wrap a JSON document in a text field of their own.
+    collect_in_text(&text, field, values);
+    let is_credential = CREDENTIAL_WORDS.iter().any(|word| field.contains(word));
+    let bytes_min = if is_credential { CREDENTIAL_BYTES_MIN } else { PART_BYTES_MIN };
+    if text.trim().len() >= bytes_min && !PUBLIC_FIELDS.contains(&field) {
+        values.push(InnerValue { text, is_credential });
+    }
+}

@@ -1,0 +1,154 @@
+"""A loop disk that can fill up or lose power, and a host whose Engine and worker keep their data on one."""
+
+import os
+import shlex
+import shutil
+import subprocess
+import tempfile
+import uuid
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from harness import ADMIN, AS_ROOT, BINARY, ROOT, until
+
+SCRIPTS = ROOT / "scripts"
+
+
+def as_root(*command):
+    return subprocess.check_output([*AS_ROOT, *map(str, command)], text=True)
+
+
+class Disk:
+    def __init__(self, folder):
+        self.folder = folder
+        self.image = folder / "image"
+        self.path = folder / "disk"
+
+    def mount(self):
+        as_root("mount", "-o", "loop,X-mount.mkdir", self.image, self.path)
+        as_root("chmod", "777", self.path)
+
+    def unmount(self):
+        as_root("umount", "--lazy", self.path)
+
+    def copy(self):
+        """Returns what the device holds now, without the page cache."""
+        # Any fsync commits ext4's journal. That is the worst case: files have their names, and no content yet.
+        as_root("dd", "if=/dev/zero", f"of={self.path}/journal", "count=1", "conv=fsync", "status=none")
+        copy = self.folder / "copy"
+
+        def copy_unchanged():
+            before = self.image.stat().st_mtime_ns
+            as_root("cp", "--sparse=always", self.image, copy)
+            return before == self.image.stat().st_mtime_ns
+
+        until("the disk was copied between two writes", copy_unchanged)
+        return copy
+
+    def fill(self, what, leave=0):
+        """Uses up the `bytes`, or all `inodes` but `leave`."""
+        ballast = self.path / "ballast"
+        ballast.mkdir(exist_ok=True)
+        if what == "inodes":
+            for _ in range(os.statvfs(ballast).f_ffree - leave):
+                os.close(tempfile.mkstemp(dir=ballast)[0])
+            return
+        as_root("sync", "-f", ballast)
+        with (ballast / "zeros").open("ab") as zeros:
+            for size in (1 << 20, 4096):
+                with suppress(OSError):
+                    while True:
+                        os.posix_fallocate(zeros.fileno(), zeros.seek(0, os.SEEK_END), size)
+
+    def free(self):
+        shutil.rmtree(self.path / "ballast")
+
+
+@contextmanager
+def loop_disk(size, inodes):
+    # Other users cannot enter pytest's directories.
+    disk = Disk(Path(tempfile.mkdtemp(prefix="longshore-disk-")))
+    disk.folder.chmod(0o755)
+    as_root("mke2fs", "-qt", "ext4", "-m0", "-b4096", "-N", inodes, "-E", "lazy_itable_init=0", disk.image, size)
+    disk.mount()
+    try:
+        yield disk
+    finally:
+        disk.unmount()
+        as_root("rm", "-rf", "--one-file-system", disk.folder)
+
+
+class Host:
+    """An Engine of its own, and a worker in the fleet of `user`."""
+
+    def __init__(self, user, disk, store, programs):
+        self.user = user
+        self.disk = disk
+        self.worker = None
+        self.boot_id = disk.folder / "boot_id"  # what the worker sees after a power cut
+        path = [str(programs)] if programs else []
+        if store == "containerd":
+            path.append(subprocess.check_output([SCRIPTS / "newer-dockerd.sh"], text=True).strip())
+        self.variables = [f"PATH={':'.join([*path, os.environ['PATH']])}", f"DOCKER_STORE={store}"]
+
+    def services(self, verb, *args):
+        as_root("env", *self.variables, SCRIPTS / "services.sh", verb, self.disk.path, *args)
+
+    def install(self):
+        self.services("up", "--only", "docker-3", "--while", os.getpid())
+        settings = dict(line.split("=", 1) for line in (self.disk.path / "env").read_text().splitlines())
+        self.engine = settings["LONGSHORE_TEST_DOCKER_3"]
+        self.run_dir = Path(self.engine.removeprefix("unix://")).parent
+        as_root("env", f"DOCKER_HOST={self.engine}", SCRIPTS / "base-image.sh", "test")
+        as_root("sync", "-f", self.disk.path)
+
+    def docker(self, *args):
+        return as_root("docker", "--host", self.engine, *args)
+
+    def images(self, pattern):
+        return self.docker("images", "--format", "{{.Repository}}:{{.Tag}}", pattern).split()
+
+    def start_worker(self, *flags, prefix=(), engine=None):
+        """`prefix` is a command that root runs, and that executes its arguments."""
+        if self.boot_id.exists():
+            script = f'mount --bind {self.boot_id} /proc/sys/kernel/random/boot_id && exec "$@"'
+            prefix = ["unshare", "--mount", "sh", "-c", script, "sh", *prefix]
+        if prefix:
+            command = [*AS_ROOT, *map(str, prefix), shutil.copy(BINARY, self.disk.folder)]
+            self.user.binary = self.disk.folder / "worker.sh"
+            self.user.binary.write_text(f'#!/bin/sh\ncd /; exec {shlex.join(command)} "$@"\n')
+            self.user.binary.chmod(0o755)
+        flags = ["--docker", engine or self.engine, "--slots", "1", *flags]
+        self.worker = self.user.worker(ADMIN, *flags, state=self.disk.path / "worker")
+        self.user.binary = BINARY
+
+    def cut_power(self):
+        """Boots the Engine again from what had reached the disk. The caller starts the worker."""
+        daemons = [(self.run_dir / f"{name}-3.pid").read_text().strip() for name in ("docker", "containerd")]
+        # Under sudo, the worker is a child of the process that was started.
+        children = Path(f"/proc/{self.worker.pid}/task/{self.worker.pid}/children").read_text().split()
+        as_root("sh", "-c", f"kill -STOP {' '.join(daemons)}; kill -KILL {self.worker.pid} {' '.join(children)}")
+        self.worker.wait()
+        copy = self.disk.copy()
+        self.services("down")
+        self.disk.unmount()
+        copy.replace(self.disk.image)
+        self.disk.mount()
+        self.boot_id.write_text(f"{uuid.uuid4()}\n")
+        as_root("mkdir", "-p", self.run_dir)
+        self.services("start", "docker-3")
+
+
+@contextmanager
+def own_host(user, store="overlay2", inodes=20_000, programs=None):
+    """`programs` is a directory in which the Engine looks for programs first."""
+    with loop_disk("512M", inodes) as disk:
+        host = Host(user, disk, store, programs)
+        try:
+            host.install()
+            user.env["LONGSHORE_TOKEN"] = ADMIN
+            user.coordinator()
+            yield host
+        finally:
+            user.stop()
+            host.services("down")

@@ -1,0 +1,156 @@
+"""A real registry on the loopback, behind a proxy that counts requests and can refuse them."""
+
+import gzip
+import hashlib
+import io
+import json
+import os
+import re
+import shutil
+import socket
+import subprocess
+import sys
+import tarfile
+import threading
+from contextlib import ExitStack, contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+import requests
+from harness import AS_ROOT, ENGINE, TIMEOUT_S, until
+
+ENGINES = [ENGINE, os.environ["LONGSHORE_TEST_DOCKER_2"]]
+DOCKER_HUB_429 = (429, b'{"errors":[{"code":"TOOMANYREQUESTS","message":"pull rate limit reached"}]}')
+PLAIN_429 = (429, b"slow down")
+MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"
+
+
+def digest(content):
+    return f"sha256:{hashlib.sha256(content).hexdigest()}"
+
+
+def layer(version):
+    """Busybox, and the file `/version`."""
+    packed = io.BytesIO()
+    with tarfile.open(fileobj=packed, mode="w", dereference=True) as tar:
+        tar.add(shutil.which("busybox"), "bin/sh")
+        entry = tarfile.TarInfo("version")
+        entry.size = len(version) + 1
+        tar.addfile(entry, io.BytesIO(f"{version}\n".encode()))
+    return packed.getvalue()
+
+
+def socket_beside(engine):
+    """A new socket in the network namespace that `scripts/services.sh` has made for an Engine."""
+    path = Path(engine.removeprefix("unix://"))
+    namespace = Path("/run/netns") / f"{path.parent.name}-{path.stem.removeprefix('d')}"
+    if not namespace.exists():
+        return socket.socket()
+    send = "import socket as s; s.send_fds(s.socket(fileno=0), [b'.'], [s.socket().detach()])"
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        subprocess.run(
+            [*AS_ROOT, "nsenter", f"--net={namespace}", sys.executable, "-c", send], stdin=theirs, check=True
+        )
+        return socket.socket(fileno=socket.recv_fds(ours, 1, 1)[1][0])
+
+
+class Proxy(BaseHTTPRequestHandler):
+    def do_GET(self):
+        registry = self.server.registry
+        refusal = registry.refusal if self.path != "/v2/" else None
+        if refusal:
+            status, body = refusal
+            headers = {"Content-Type": "application/json" if body.startswith(b"{") else "text/plain"}
+        else:
+            answer = requests.get(registry.upstream + self.path, headers={"Accept": MANIFEST}, timeout=TIMEOUT_S)
+            status, body, headers = answer.status_code, answer.content, answer.headers
+        registry.statuses.append(status)
+        self.send_response(status)
+        for name, value in {**headers, "Content-Length": len(body)}.items():
+            self.send_header(name, value)
+        self.end_headers()
+        if self.command == "GET":
+            self.wfile.write(body)
+
+    def do_HEAD(self):
+        self.do_GET()
+
+    def handle(self):
+        # The Engine tries TLS first.
+        if self.rfile.peek(1).startswith(b"\x16"):
+            self.wfile.write(b"HTTP/1.0 400 Bad Request\r\n\r\n")
+        else:
+            super().handle()
+
+    def log_message(self, *_):
+        pass
+
+
+class Registry:
+    def __init__(self, upstream):
+        self.upstream = upstream
+        self.port = 0
+        self.refusal = None
+        self.statuses = []
+
+    @property
+    def host(self):
+        return f"127.0.0.1:{self.port}"
+
+    @contextmanager
+    def serving(self, engine):
+        """Serves the proxy on an Engine's loopback, at the same port for all Engines."""
+        with ThreadingHTTPServer(None, Proxy, bind_and_activate=False) as server:
+            server.socket.close()
+            server.socket = socket_beside(engine)
+            server.socket.bind(("127.0.0.1", self.port))
+            server.socket.listen()
+            self.port = server.socket.getsockname()[1]
+            server.registry = self
+            threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()
+            yield
+            server.shutdown()
+
+    def push(self, name, version):
+        """Moves the tag without any Engine, and returns the image's reference."""
+        files = layer(version)
+        ask = ["docker", "--host", ENGINE, "version", "--format", "{{.Server.Arch}}"]
+        config = {
+            "architecture": subprocess.check_output(ask, text=True).strip(),
+            "os": "linux",
+            "config": {"Env": [f"ORIGIN={self.host}/{name}"]},
+            "rootfs": {"type": "layers", "diff_ids": [digest(files)]},
+        }
+        manifest = {
+            "schemaVersion": 2,
+            "mediaType": MANIFEST,
+            "config": self.upload(name, "container.image.v1+json", json.dumps(config).encode()),
+            "layers": [self.upload(name, "image.rootfs.diff.tar.gzip", gzip.compress(files, 1))],
+        }
+        url = f"{self.upstream}/v2/{name}/manifests/latest"
+        requests.put(url, json=manifest, headers={"Content-Type": MANIFEST}, timeout=TIMEOUT_S).raise_for_status()
+        return f"{self.host}/{name}:latest"
+
+    def upload(self, name, kind, content):
+        url = requests.post(f"{self.upstream}/v2/{name}/blobs/uploads/", timeout=TIMEOUT_S).headers["Location"]
+        requests.put(url, content, params={"digest": digest(content)}, timeout=TIMEOUT_S).raise_for_status()
+        return {"mediaType": f"application/vnd.docker.{kind}", "size": len(content), "digest": digest(content)}
+
+
+@contextmanager
+def running_registry(folder):
+    config = folder / "registry.yaml"
+    storage = {"filesystem": {"rootdirectory": str(folder / "registry")}}
+    config.write_text(json.dumps({"version": "0.1", "storage": storage, "http": {"addr": "127.0.0.1:0"}}))
+    log = folder / "registry.log"
+    with log.open("w") as out, subprocess.Popen(["docker-registry", "serve", config], stdout=out, stderr=out) as server:
+        try:
+            address = until("the registry listens", lambda: re.search(r"listening on ([\d.:]+)", log.read_text()))
+            registry = Registry(f"http://{address[1]}")
+            with ExitStack() as proxies:
+                for engine in ENGINES:
+                    proxies.enter_context(registry.serving(engine))
+                yield registry
+        finally:
+            server.terminate()

@@ -1,0 +1,179 @@
+"""After a power cut, a step sees its parent's files as they were written."""
+
+import json
+import os
+import re
+import socket
+import threading
+from contextlib import suppress
+from socketserver import BaseRequestHandler, ThreadingUnixStreamServer
+
+import pytest
+from disks import as_root, loop_disk, own_host
+from harness import ADMIN, BUSYBOX, TIMEOUT_S, until
+from registry import running_registry
+
+STORES = ["overlay2", "containerd"]
+PARENT = {"name": "parent", "cache": True, "run": "seq 400000 >/numbers"}
+CHILD = {"from": "parent", "run": "seq 400000 | cmp - /numbers"}
+
+
+def steps(user):
+    return {it["step"]: it for it in json.loads(user.call("--output", "json", "show", "last")[1])["steps"]}
+
+
+def prefix_of(worker, host):
+    hide_data = f'mount -t tmpfs none {host.disk.path}/data && exec "$@"'
+    return {
+        "root": [],
+        "user": ["setpriv", "--reuid", "61001", "--regid", os.getgid(), "--clear-groups"],
+        "blind": ["unshare", "--mount", "sh", "-c", hide_data, "sh"],
+    }[worker]
+
+
+@pytest.mark.parametrize(
+    ("store", "worker"), [("overlay2", "root"), ("overlay2", "user"), ("overlay2", "blind"), ("containerd", "root")]
+)
+def test_a_reported_snapshot_survives(user, store, worker):
+    with own_host(user, store) as host:
+        host.start_worker(prefix=prefix_of(worker, host))
+        # The Engine syncs its disk by accident whenever a container comes or goes. So the worker gets time to start its
+        # own containers, and the child stays in the parent's.
+        user.run({"run": "true"})
+        wait = "if [ $LONGSHORE_ATTEMPT = 1 ]; then echo waiting; mkfifo /never; cat /never; fi; "
+        user.ok("submit", user.file(PARENT, CHILD | {"run": wait + CHILD["run"]}))
+        until("the child runs", lambda: user.call("why", "last", "s")[1].startswith("s  running"))
+        host.cut_power()
+
+        [snapshot] = host.images("longshore/cache")
+        host.docker("run", "--rm", "--network", "none", snapshot, "sh", "-c", CHILD["run"])
+        host.start_worker(prefix=prefix_of(worker, host))
+        user.ok("watch", "last")
+        assert len(steps(user)["parent"]["attempts"]) == 1
+        assert len(steps(user)["s"]["attempts"]) == 2
+
+
+def test_the_step_of_a_parked_container_runs_again(user):
+    with own_host(user) as host:
+        host.start_worker()
+        wait = "if [ $LONGSHORE_ATTEMPT = 1 ]; then mkfifo /never; cat /never; fi; "
+        user.ok("submit", user.file(PARENT | {"cache": False}, CHILD | {"run": wait + CHILD["run"]}))
+        until("the child runs", lambda: user.call("why", "last", "s")[1].startswith("s  running"))
+        host.cut_power()
+        host.start_worker()
+        user.ok("watch", "last")
+
+
+class HoldingProxy(ThreadingUnixStreamServer):
+    """Passes calls on to an Engine, and keeps back the answer to those that match a pattern."""
+
+    daemon_threads = True
+
+    def __init__(self, host, pattern):
+        super().__init__(str(host.disk.folder / "proxy"), Connection)
+        self.engine = host.engine.removeprefix("unix://")
+        self.pattern = pattern
+        self.has_held = threading.Event()
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def server_close(self):
+        self.shutdown()
+        super().server_close()
+
+
+class Connection(BaseRequestHandler):
+    holds = False
+
+    def handle(self):
+        with socket.socket(socket.AF_UNIX) as engine, suppress(OSError):
+            engine.connect(self.server.engine)
+            threading.Thread(target=self.answer, args=[engine], daemon=True).start()
+            while data := self.request.recv(65536):
+                self.holds |= bool(re.match(self.server.pattern, data))
+                engine.sendall(data)
+
+    def answer(self, engine):
+        with suppress(OSError):
+            while data := engine.recv(65536):
+                if self.holds:
+                    self.server.has_held.set()
+                else:
+                    self.request.sendall(data)
+            self.request.shutdown(socket.SHUT_RDWR)
+
+
+@pytest.mark.parametrize("store", STORES)
+@pytest.mark.parametrize("moment", ["committed", "loaded", "loaded-and-named"])
+def test_a_snapshot_that_the_engine_has_just_made_is_whole_or_unused(user, store, moment):
+    call = {
+        "committed": rb"POST \S*/commit",
+        "loaded": rb"POST \S*/images/load",
+        "loaded-and-named": rb"DELETE \S*/images/longshore-draft",
+    }[moment]
+    with own_host(user, store) as host, HoldingProxy(host, call) as proxy:
+        host.start_worker(engine=f"unix://{proxy.server_address}")
+        user.run({"run": "true"})
+        parent = PARENT
+        if moment != "committed":
+            user.worker(ADMIN, "--pool", "far", "--slots", "1")
+            parent = PARENT | {"pool": "far"}
+        user.ok("submit", user.file(parent, CHILD | {"pool": "default"}))
+        assert proxy.has_held.wait(TIMEOUT_S)
+        until("the Engine has the image", lambda: host.images("longshore/cache") or host.images("longshore-draft"))
+        # As a claim of another slot does. The worker then knows after the cut that the parent's command has passed.
+        as_root("sync", host.disk.path / "worker/records.log")
+        host.cut_power()
+
+        for snapshot in host.images("longshore/cache"):
+            host.docker("run", "--rm", "--network", "none", snapshot, "sh", "-c", CHILD["run"])
+        host.start_worker()
+        user.ok("watch", "last")
+        assert host.images("longshore-draft") == []
+
+
+@pytest.mark.parametrize("store", STORES)
+@pytest.mark.parametrize("call", ["images/create", "build"])
+def test_an_image_that_the_engine_has_just_pulled_or_built_is_whole_or_unused(user, store, call):
+    with (
+        own_host(user, store) as host,
+        running_registry(user.home) as registry,
+        HoldingProxy(host, rf"POST \S*/{call}\?(?!.*fromSrc=-)".encode()) as proxy,
+    ):
+        host.start_worker(engine=f"unix://{proxy.server_address}")
+        user.run({"run": "true"})
+        name = image = registry.push("app", "whole")
+        if call == "build":
+            (user.home / "build").mkdir()
+            (user.home / "build/version").write_text("whole")
+            (user.home / "build/Dockerfile").write_text(f"FROM {BUSYBOX}\nCOPY version /\n")
+            name, image = "longshore/built", {"build": "build"}
+        with registry.serving(host.engine):
+            user.ok("submit", user.file({"image": image, "run": "echo saw-$(cat /version)"}))
+            until("the Engine has the image", lambda: host.images(name))
+        host.cut_power()
+        with registry.serving(host.engine):
+            host.start_worker()
+            user.ok("watch", "last")
+        assert "saw-whole" in user.ok("logs", "last", "s")
+
+
+def test_a_coordinator_keeps_the_layers_outputs_and_logs_that_it_has_confirmed(user):
+    user.env["LONGSHORE_TOKEN"] = ADMIN
+    layer = os.urandom(100_000)
+    with loop_disk("256M", 2000) as disk:
+        user.coordinator("--state", disk.path / "state").worker(ADMIN, "--slots", "1")
+        user.run({"run": "seq 300000 | tee /numbers", "outputs": ["/numbers"]})
+        log = user.ok("logs", "last", "s")
+        address = user.api("POST", "/v1/blobs/layers", ADMIN, data=layer).headers["Location"]
+        user.processes[0].kill()
+        copy = disk.copy()
+        user.stop()
+        disk.unmount()
+        copy.replace(disk.image)
+        disk.mount()
+
+        user.coordinator("--state", disk.path / "state")
+        assert user.ok("logs", "last", "s") == log
+        outputs = user.api("GET", f"/v1/runs/{user.ended('', ADMIN).id}/steps/s/outputs", ADMIN)
+        assert b"299999\n300000\n" in outputs.content
+        assert user.api("GET", address, ADMIN).content == layer

@@ -1,0 +1,228 @@
+"""Tags that move, and registries that answer 429."""
+
+import json
+import re
+import subprocess
+
+import pytest
+from disks import own_host
+from harness import ADMIN, BUSYBOX, ENGINE, until
+from registry import DOCKER_HUB_429, ENGINES, PLAIN_429, running_registry
+
+SHOW = "echo saw-$(cat /version)"
+USES = ["image", "service", "build"]
+
+
+@pytest.fixture
+def registry(tmp_path):
+    with running_registry(tmp_path) as running:
+        yield running
+
+
+def start_fleet(user, engines=ENGINES):
+    user.env["LONGSHORE_TOKEN"] = ADMIN
+    user.coordinator()
+    return [user.worker(ADMIN, "--docker", engine, "--slots", "1") for engine in engines]
+
+
+def docker(engine, *args):
+    subprocess.run(["docker", "--host", engine, *args], check=True)
+
+
+def showing(user, use, image):
+    """The keys of a step that prints the version of an image, which it uses in one of the `USES`."""
+    if use == "service":
+        service = {"name": "web", "image": image, "command": ["sh", "-c", "httpd -f -h /"], "ready": {"port": 80}}
+        return {"services": [service], "run": "echo saw-$(wget -Y off -qO- http://web/version)"}
+    if use == "build":
+        (user.home / "build").mkdir(exist_ok=True)
+        (user.home / "build/Dockerfile").write_text(f"FROM {image}\nCOPY Dockerfile /\n")
+        return {"image": {"build": "build"}, "run": SHOW}
+    return {"image": image, "run": SHOW}
+
+
+def seen(user, step="s"):
+    return "".join(re.findall(r"saw-(\w+)", user.ok("logs", "last", step)))
+
+
+def version(user, step, *flags):
+    assert user.run(step, flags=flags).outcome() == "passed"
+    return seen(user)
+
+
+@pytest.mark.parametrize("use", [pytest.param("image", marks=pytest.mark.short), "service", "build"])
+def test_pull_always_follows_a_tag_and_the_cache_follows_the_content(user, registry, use):
+    step = showing(user, use, registry.push("app", "one")) | {"cache": True}
+    assert version(user, step) == "one"
+    assert "cached" in user.run(step | {"pull": "always"}).text
+    registry.push("app", "two")
+    assert version(user, step) == "one"
+    assert version(user, step | {"pull": "always"}) == "two"
+
+
+def test_no_cache_and_the_workers_default_pull_again_unless_the_step_forbids_it(user, registry):
+    step = showing(user, "image", registry.push("app", "one"))
+    assert version(user, step) == "one"
+    registry.push("app", "two")
+    assert version(user, step, "--no-cache") == "two"
+    registry.push("app", "three")
+    assert version(user, step | {"pull": "missing"}, "--no-cache", "--pull", "always") == "two"
+    assert version(user, step, "--pull", "always") == "three"
+
+
+def test_an_age_outlasts_the_process(user, registry):
+    step = showing(user, "image", registry.push("app", "one"))
+    assert version(user, step | {"pull": "1h"}) == "one"
+    registry.push("app", "two")
+    registry.statuses.clear()
+    assert version(user, step | {"pull": "1h"}) == "one"
+    assert not registry.statuses
+    until("the pull is a second old", lambda: version(user, step | {"pull": "1s"}) == "two")
+    assert "`missing`, `always` or an age" in user.refused("run", user.file(step | {"pull": "never"}))
+
+
+def test_only_a_steps_own_pull_refuses_an_old_copy_when_the_pull_fails(user, registry):
+    step = showing(user, "image", registry.push("app", "one"))
+    assert version(user, step) == "one"
+    registry.refusal = (404, b'{"errors":[{"code":"MANIFEST_UNKNOWN","message":"manifest unknown"}]}')
+    assert version(user, step, "--pull", "always") == "one"
+    assert user.run(step | {"pull": "always"}).outcome() == "infra"
+    registry.refusal = DOCKER_HUB_429
+    assert version(user, step, "--no-cache") == "one"
+
+
+@pytest.mark.parametrize("use", USES)
+def test_hosts_with_different_copies_run_one_content(user, registry, use):
+    for engine, copy in zip(ENGINES, ["one", "two"], strict=True):
+        docker(engine, "pull", registry.push("app", copy))
+    step = showing(user, use, registry.push("app", "three"))
+    start_fleet(user)
+    run = user.run(*(step | {"name": name} for name in "abcd"))
+    assert {seen(user, name) for name in "abcd"} in ({"one"}, {"two"})
+    workers = [attempt["worker"] for step in run.steps.values() for attempt in step["attempts"]]
+    assert (len(workers), len(set(workers))) == (4, 2)
+    user.run(*(step | {"name": name, "pull": "always"} for name in "abcd"))
+    assert {seen(user, name) for name in "abcd"} == {"three"}
+
+
+def test_a_run_keeps_its_content_when_another_run_moves_the_tag(user, registry):
+    step = showing(user, "image", registry.push("app", "one"))
+    start_fleet(user, [ENGINE])
+    user.ok("submit", user.file(step, step | {"name": "later", "needs": ["s"], "approval": "go on?"}))
+    run = user.ended("", ADMIN).id
+    until("the first step has passed", lambda: "person's approval" in user.ok("why", run, "later"))
+    registry.push("app", "two")
+    assert version(user, step, "--no-cache") == "two"
+    registry.refusal = PLAIN_429
+    user.ok("approve", run, "later")
+    user.ok("watch", run)
+    assert "saw-one" in user.ok("logs", run, "later")
+
+
+@pytest.mark.parametrize("store", ["overlay2", "containerd"])
+def test_a_run_keeps_its_content_when_its_image_is_built_again(user, store):
+    with own_host(user, store) as host:
+
+        def build(text):
+            host.docker("run", "--name", text, "--network", "none", BUSYBOX, "sh", "-c", f"echo {text} >/version")
+            host.docker("commit", text, "localhost/app")
+
+        host.start_worker()
+        build("one")
+        step = showing(user, "image", "localhost/app")
+        user.ok("submit", user.file(step, step | {"name": "later", "needs": ["s"], "approval": "go on?"}))
+        until("the first step has passed", lambda: "person's approval" in user.ok("why", "last", "later"))
+        build("two")
+        user.ok("approve", "last", "later")
+        user.ok("watch", "last")
+        assert seen(user, "later") == "one"
+
+
+def wait_out_the_limit(user, registry):
+    """Checks that the last run waits for the registry while other work goes on, and passes afterwards."""
+    run = user.ended("", ADMIN).id
+
+    def waits():
+        assert not user.json("show", run)[0].get("outcome"), user.call("show", run)[1]
+        return f"waits for the registry {registry.host}" in user.ok("why", run)
+
+    until("the step waits", waits)
+    assert user.run({"run": "true", "pull": "missing"}).outcome() == "passed"
+    refused = registry.statuses.count(429)
+    until("a probe was refused", lambda: registry.statuses.count(429) > refused)
+    registry.refusal = None
+    user.ok("watch", run)
+    return run
+
+
+@pytest.mark.parametrize("images", [1, 6])
+def test_rows_wait_for_a_registry_that_answers_429(user, registry, images):
+    names = [registry.push(f"task{number}", "one") for number in range(images)]
+    rows = [{"id": f"r{number}", "image": names[number % images]} for number in range(12)]
+    (user.home / "rows.jsonl").write_text("\n".join(map(json.dumps, rows)))
+    start_fleet(user)
+    registry.refusal = DOCKER_HUB_429
+    image = "${{ row.image }}" if images > 1 else names[0]
+    user.ok("submit", user.file({"image": image, "run": SHOW, "for_each": {"file": "rows.jsonl", "key": "id"}}))
+    run = wait_out_the_limit(user, registry)
+    assert "charged to the fleet" not in user.ok("why", run, "s", "--row", "r0")
+    print(f"{registry.statuses.count(429)} requests were refused")
+    assert registry.statuses.count(429) < 2 * len(rows)
+
+
+@pytest.mark.parametrize("use", USES)
+def test_a_step_waits_for_a_registry_that_answers_429(user, registry, use):
+    step = showing(user, use, registry.push("app", "one"))
+    start_fleet(user, [ENGINE])
+    registry.refusal = PLAIN_429
+    user.ok("submit", user.file(step))
+    run = wait_out_the_limit(user, registry)
+    assert "charged to nobody" in user.ok("why", run, "s")
+
+
+def test_an_image_that_one_host_has_needs_no_wait_during_429(user, registry):
+    image = registry.push("app", "one")
+    docker(ENGINES[1], "pull", image)
+    start_fleet(user)
+    registry.refusal = DOCKER_HUB_429
+    user.run(*(showing(user, "image", image) | {"name": name} for name in "abcd"))
+    for name in "abcd":
+        assert seen(user, name) == "one"
+        assert "charged to the fleet" not in user.ok("why", "last", name)
+
+
+def test_a_service_waits_on_the_host_that_lacks_its_image(user, registry):
+    image = registry.push("app", "one")
+    docker(ENGINES[1], "pull", image)
+    start_fleet(user)
+    registry.refusal = DOCKER_HUB_429
+    user.ok("submit", user.file(*(showing(user, "service", image) | {"name": name} for name in "abcd")))
+    wait_out_the_limit(user, registry)
+
+
+def test_pulls_on_the_containerd_store(user, registry):
+    with own_host(user, store="containerd") as host, registry.serving(host.engine):
+        host.start_worker("--pull", "always")
+        step = showing(user, "image", registry.push("app", "one"))
+        registry.refusal = DOCKER_HUB_429
+        user.ok("submit", user.file(step))
+        wait_out_the_limit(user, registry)
+        assert version(user, step) == "one"
+        assert not host.images("longshore/image")
+        registry.push("app", "two")
+        assert version(user, step) == "two"
+        assert len(host.images("longshore/image")) == 1, "the earlier content can be found and evicted"
+
+
+@pytest.mark.parametrize("store", ["overlay2", "containerd"])
+def test_no_cache_replaces_an_image_that_somebody_has_pulled_but_not_a_local_one(user, registry, store):
+    with own_host(user, store) as host, registry.serving(host.engine):
+        host.start_worker()
+        host.docker("pull", registry.push("app", "one"))
+        image = registry.push("app", "two")
+        step = showing(user, "image", image)
+        assert version(user, step, "--no-cache") == "two"
+        host.docker("run", "--name", "edited", "--network", "none", image, "sh", "-c", "echo local >/version")
+        host.docker("commit", "edited", image)
+        assert version(user, step, "--no-cache") == "local"
+        assert version(user, step | {"pull": "always"}) == "two"

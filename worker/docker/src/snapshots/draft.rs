@@ -1,0 +1,113 @@
+//! A snapshot gets its name only when its files are on the disk. Until then it is a *draft*, named
+//! `longshore-draft:<worker>.<random>`. So a power cut can damage only an image that no step will ever look for.
+
+use bollard::query_parameters::TagImageOptionsBuilder;
+use longshore_engine::EngineError;
+use longshore_protocol::{SnapshotId, WorkerId};
+use uuid::Uuid;
+
+use super::listing;
+use super::remove::Snapshots;
+use crate::api::{QUESTION, errors};
+use crate::images::sync_image;
+
+const DRAFTS: &str = "longshore-draft";
+
+/// The temporary name for an image that is being committed or loaded. If this is dropped before it is published, a later
+/// [`Snapshots::remove_unused`] removes the image.
+pub(crate) struct Draft<'a> {
+    snapshots: &'a Snapshots,
+    name: String,
+    /// Whether the Engine is known to have no image of this name any more.
+    is_removed: bool,
+}
+
+impl Snapshots {
+    pub(crate) fn draft(&self) -> Draft<'_> {
+        let name = format!("{DRAFTS}:{}.{}", self.api.worker(), Uuid::new_v4().simple());
+        self.removed().open_drafts.insert(name.clone());
+        Draft { snapshots: self, name, is_removed: false }
+    }
+
+    /// Removes the drafts that these workers have abandoned. The Engine would reuse a damaged layer of one for a snapshot
+    /// with the same content.
+    pub(crate) async fn remove_drafts(&self, of_worker: impl Fn(&WorkerId) -> bool) -> Result<(), EngineError> {
+        for name in self.abandoned_drafts(of_worker).await? {
+            self.remove_image(&name).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn abandoned_drafts(
+        &self,
+        of_worker: impl Fn(&WorkerId) -> bool,
+    ) -> Result<Vec<String>, EngineError> {
+        let names = listing::images(&self.api, DRAFTS).await?.into_iter().flat_map(|image| image.repo_tags);
+        let of_workers = names.filter(|name| owner(name).is_some_and(|worker| of_worker(&worker)));
+        Ok(of_workers.filter(|name| !self.removed().open_drafts.contains(name)).collect())
+    }
+}
+
+impl Draft<'_> {
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub(super) fn repository_and_tag(&self) -> (&str, &str) {
+        (DRAFTS, &self.name[DRAFTS.len() + 1..])
+    }
+
+    /// Syncs the image and gives it the snapshot's name. An older image of that name is removed.
+    pub(crate) async fn publish(self, snapshot: &SnapshotId) -> Result<(), EngineError> {
+        let snapshots = self.snapshots;
+        let named = Box::pin(self.sync_and_name(snapshot)).await;
+        // The Engine syncs its list of names for this, which makes the new name durable too.
+        self.remove().await;
+        if let Some(replaced) = named?
+            && let Err(error) = Box::pin(snapshots.remove_if_unnamed(&replaced)).await
+        {
+            tracing::warn!(%snapshot, image = replaced, %error, "the replaced snapshot could not be removed");
+        }
+        Ok(())
+    }
+
+    /// Returns the id of the image that had the name before.
+    async fn sync_and_name(&self, snapshot: &SnapshotId) -> Result<Option<String>, EngineError> {
+        let api = &self.snapshots.api;
+        let invalid = || errors::refused("tag", 400, format!("{snapshot} is not the name of a snapshot"));
+        let (repository, tag) = snapshot.as_str().rsplit_once(':').ok_or_else(invalid)?;
+        sync_image(api, &self.name).await?;
+        let _name = self.snapshots.names.lock(vec![snapshot.clone()]).await;
+        let replaced = self.snapshots.image_id(snapshot).await?;
+        let options = TagImageOptionsBuilder::new().repo(repository).tag(tag).build();
+        match api.limited("tag", QUESTION, api.client().tag_image(&self.name, Some(options))).await {
+            // Somebody has pruned the image. With this status the caller makes it again.
+            Err(EngineError::Refused { status: 404, reason, .. }) => Err(errors::refused("tag", 500, reason)),
+            tagged => tagged.map(|()| replaced),
+        }
+    }
+
+    /// Removes the temporary name, and the image unless it was published.
+    pub(crate) async fn remove(mut self) {
+        match Box::pin(self.snapshots.remove_image(&self.name)).await {
+            Ok(()) => self.is_removed = true,
+            Err(error) => tracing::debug!(draft = self.name, %error, "cannot remove a draft yet"),
+        }
+    }
+}
+
+impl Drop for Draft<'_> {
+    fn drop(&mut self) {
+        let mut removed = self.snapshots.removed();
+        removed.open_drafts.remove(&self.name);
+        if !self.is_removed {
+            removed.names.insert(std::mem::take(&mut self.name));
+        }
+    }
+}
+
+/// `None` if the name is not a draft's.
+fn owner(name: &str) -> Option<WorkerId> {
+    let (worker, _random) = name.strip_prefix(DRAFTS)?.strip_prefix(':')?.split_once('.')?;
+    worker.parse().ok()
+}

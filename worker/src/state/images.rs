@@ -1,0 +1,193 @@
+//! Gets the image that a run means by a name: the content that the run has pinned, or else a copy that is as fresh as
+//! the pull policy demands (P24).
+
+use std::fs;
+use std::path::PathBuf;
+
+use longshore_engine::{Engine, EngineError, Image};
+use longshore_protocol::dockerfile::on_this_platform;
+use longshore_protocol::job::Job;
+use longshore_protocol::process::{blocking, wall_ms};
+use longshore_protocol::pull::{DEFAULT_REGISTRY, ImageRules, PinnedImage, PullPolicy, split_registry};
+use longshore_protocol::{BlobHash, RunId, SnapshotId};
+
+use super::context::Context;
+
+/// The images of one run on this worker's Engine.
+pub(crate) struct RunImages<'a, E> {
+    pub(crate) context: &'a Context<E>,
+    pub(crate) run: RunId,
+    pub(crate) rules: ImageRules,
+}
+
+/// An image that the Engine has.
+pub(crate) struct LocalImage {
+    /// The Engine's name for it. For a pinned image whose tag has moved, this is not the run's name.
+    pub(crate) reference: String,
+    pub(crate) image: Image,
+}
+
+impl<'a, E: Engine> RunImages<'a, E> {
+    pub(crate) fn of_job(context: &'a Context<E>, job: &Job) -> Self {
+        Self { context, run: job.run, rules: job.images.clone() }
+    }
+
+    /// Finds or pulls an image. If a pinned content cannot be had, this returns the Engine's own image of that name,
+    /// unless the pipeline has set `pull`.
+    pub(crate) async fn get(&self, name: &str) -> Result<LocalImage, EngineError> {
+        self.find_or_pull(name, self.rules.required).await
+    }
+
+    /// Like [`get`](Self::get), but never returns other content than the pinned one.
+    pub(crate) async fn get_exact(&self, name: &str) -> Result<Image, EngineError> {
+        if let Some(PinnedImage { image: hash, id: Some(id), .. }) = self.rules.pinned.get(name)
+            && let Some(image) = self.context.find_image(id).await?.filter(|image| image.hash == *hash)
+        {
+            self.context.host_caches.note_image(image.hash);
+            return Ok(image);
+        }
+        Ok(self.find_or_pull(name, true).await?.image)
+    }
+
+    async fn find_or_pull(&self, name: &str, exact: bool) -> Result<LocalImage, EngineError> {
+        let reference = on_this_platform(name);
+        let mut found = match self.rules.pinned.get(name) {
+            Some(pinned) => Box::pin(self.get_pinned(reference, pinned, exact)).await,
+            None => Box::pin(self.get_by_policy(&reference)).await.map(|image| LocalImage { reference, image }),
+        };
+        self.context.note_pulls();
+        match &mut found {
+            Ok(found) => self.context.host_caches.note_image(found.image.hash),
+            // The coordinator knows the image by the run's name.
+            Err(EngineError::RateLimited { reference, .. }) => name.clone_into(reference),
+            Err(_) => {}
+        }
+        found
+    }
+
+    /// Whether any copy that the Engine has under this name will do.
+    pub(crate) fn accepts_any(&self, name: &str) -> bool {
+        self.policy() == PullPolicy::Missing && !self.rules.pinned.contains_key(name)
+    }
+
+    /// Whether the policy demands a pull of this image, even if the Engine has it.
+    pub(crate) async fn is_pull_due(&self, reference: &str) -> Result<bool, EngineError> {
+        let is_due = match self.policy() {
+            PullPolicy::Missing => false,
+            PullPolicy::Always => true,
+            PullPolicy::OlderThanMs(age_max) => self.age_ms(reference).await.is_none_or(|age| age >= age_max),
+        };
+        if !is_due || self.replaces_local(reference) {
+            return Ok(is_due);
+        }
+        let here = self.context.retrying("find_image", || self.context.engine.find_image(reference)).await?;
+        Ok(here.is_none_or(|here| here.digest.is_some()))
+    }
+
+    /// Only a pipeline's own `pull` replaces an image that was built or loaded on this host, and never from Docker Hub,
+    /// where a stranger may own the name.
+    fn replaces_local(&self, reference: &str) -> bool {
+        self.rules.required && split_registry(reference).0 != DEFAULT_REGISTRY
+    }
+
+    fn policy(&self) -> PullPolicy {
+        self.rules.policy.or(self.context.config.pull).unwrap_or(PullPolicy::Missing)
+    }
+
+    /// Looks under every name before it pulls: an image that came from another host may be in no registry.
+    async fn get_pinned(&self, tag: String, pinned: &PinnedImage, exact: bool) -> Result<LocalImage, EngineError> {
+        let hash = pinned.image;
+        if let Some(image) = self.context.find_image(&tag).await?.filter(|image| image.hash == hash) {
+            return Ok(LocalImage { reference: tag, image });
+        }
+        // On another platform the same digest has another hash. The step runs, and its result is not shared.
+        let name = tag.split('@').next().unwrap_or(&tag);
+        let by_digest = pinned.digest.as_ref().map(|digest| format!("{name}@{digest}"));
+        if let Some(reference) = by_digest.clone()
+            && let Some(image) = self.context.find_image(&reference).await?
+        {
+            return Ok(LocalImage { reference, image });
+        }
+        let SnapshotId(reference) = SnapshotId::of_image(hash);
+        if let Some(copy) = self.context.find_image(&reference).await? {
+            return Ok(LocalImage { reference, image: Image { hash, ..copy } });
+        }
+        // The tag comes first, so that later runs find the image under it.
+        let tagged = self.get_by_policy(&tag).await?;
+        if tagged.hash != hash
+            && let Some(reference) = by_digest
+        {
+            match self.ensure(&reference).await {
+                Ok(image) => return Ok(LocalImage { reference, image }),
+                Err(error @ EngineError::RateLimited { .. }) => return Err(error),
+                Err(error) => tracing::info!(reference, %error, "cannot pull a run's image by its digest"),
+            }
+        }
+        if tagged.hash != hash && exact {
+            let reason = format!("this Engine has {} under that name, and the run uses {hash}", tagged.hash);
+            return Err(EngineError::NoImage { reference: tag, reason });
+        }
+        Ok(LocalImage { reference: tag, image: tagged })
+    }
+
+    /// Applies the policy once for each run, not for each step.
+    async fn get_by_policy(&self, reference: &str) -> Result<Image, EngineError> {
+        if self.policy() != PullPolicy::Missing {
+            let turn = self.context.refreshed.turn(self.run, reference);
+            let mut is_fresh = turn.lock().await;
+            if !*is_fresh && self.is_pull_due(reference).await? {
+                self.refresh(reference).await?;
+            }
+            *is_fresh = true;
+        }
+        self.ensure(reference).await
+    }
+
+    async fn refresh(&self, reference: &str) -> Result<(), EngineError> {
+        match self.pull_unless_local(reference).await {
+            Ok(()) => self.save_pull_time(reference).await,
+            Err(error) if self.rules.required => return Err(error),
+            Err(error) if self.context.find_image(reference).await?.is_none() => return Err(error),
+            Err(error) => tracing::warn!(reference, %error, "cannot pull an image again, so this host's copy is used"),
+        }
+        Ok(())
+    }
+
+    async fn pull_unless_local(&self, reference: &str) -> Result<(), EngineError> {
+        let context = self.context;
+        let may_be_local = !self.replaces_local(reference)
+            && context.find_image(reference).await?.is_some_and(|here| !context.host_caches.has_pulled(here.hash));
+        if may_be_local && !context.engine.is_from_registry(reference).await? {
+            tracing::info!(reference, "the registry does not know this host's copy, so it is not replaced");
+            return Ok(());
+        }
+        context.retrying("ensure_image", || context.engine.refresh_image(reference)).await.map(drop)
+    }
+
+    async fn ensure(&self, reference: &str) -> Result<Image, EngineError> {
+        self.context.retrying("ensure_image", || self.context.engine.ensure_image(reference)).await
+    }
+
+    /// The time since the last pull. `None` if that is unknown, or the clock was set back.
+    async fn age_ms(&self, reference: &str) -> Option<u64> {
+        let file = self.pull_time_file(reference);
+        wall_ms().checked_sub(blocking(move || fs::read_to_string(file)).await.ok()?.parse().ok()?)
+    }
+
+    /// An Engine does not record when it last checked a tag. A lost time costs one more pull.
+    async fn save_pull_time(&self, reference: &str) {
+        if !matches!(self.policy(), PullPolicy::OlderThanMs(_)) {
+            return;
+        }
+        let dir = self.context.config.pull_times_dir.clone();
+        let file = self.pull_time_file(reference);
+        let now = wall_ms().to_string();
+        if let Err(error) = blocking(move || fs::create_dir_all(dir).and_then(|()| fs::write(file, now))).await {
+            tracing::warn!(reference, %error, "cannot save when an image was pulled");
+        }
+    }
+
+    fn pull_time_file(&self, reference: &str) -> PathBuf {
+        self.context.config.pull_times_dir.join(BlobHash::of(reference.as_bytes()).to_string())
+    }
+}
