@@ -131,8 +131,8 @@ def test_a_snapshot_that_the_engine_has_just_made_is_whole_or_unused(user, store
         assert host.images("longshore-draft") == []
 
 
-@pytest.mark.parametrize("store", STORES)
-@pytest.mark.parametrize("call", ["images/create", "build"])
+# With the containerd store, this suite's Engine 26.1 cannot build from a tar (moby#47717).
+@pytest.mark.parametrize(("store", "call"), [*((store, "images/create") for store in STORES), ("overlay2", "build")])
 def test_an_image_that_the_engine_has_just_pulled_or_built_is_whole_or_unused(user, store, call):
     with (
         own_host(user, store) as host,

@@ -58,11 +58,12 @@ fn value_name(instruction: usize, position: usize) -> String {
 }
 
 /// The right side of a shell assignment in which only `$NAME` and `${NAME…}` have a meaning. They read the prefixed
-/// variables of [`PRELUDE`]. The SDKs have resolved a Dockerfile's quotes, except between such braces.
+/// variables of [`PRELUDE`]. The SDKs have resolved a Dockerfile's quotes, so an apostrophe is text.
 fn expanding(text: &str) -> String {
     let starts_name = |rest: &str| rest.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_');
     let mut word = String::from('"');
     let mut depth = 0_usize;
+    let mut is_quoted = false;
     let mut characters = text.chars();
     while let Some(character) = characters.next() {
         match character {
@@ -77,7 +78,11 @@ fn expanding(text: &str) -> String {
                 word += if depth == 0 { "}\"" } else { "}" };
             }
             '\\' if depth > 0 => word.extend(std::iter::once(character).chain(characters.next())),
-            '"' if depth > 0 => word.push(character),
+            '"' if depth > 0 => {
+                is_quoted = !is_quoted;
+                word.push(character);
+            }
+            '\'' | '(' if depth > 0 && !is_quoted => word.extend(['\\', character]),
             '$' | '`' | '\\' | '"' => word.extend(['\\', character]),
             _ => word.push(character),
         }

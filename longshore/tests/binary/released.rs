@@ -161,6 +161,8 @@ fn format_12_has_its_updated_sources_and_the_reason_for_its_miss() {
     assert!(printed(&sandbox, &["gc", "--keep", "0s"]).ends_with("nothing to delete\n"));
     assert_eq!(printed(&sandbox, &["logs", "last", "test[n=1]"]), "old\nnew\n");
     assert!(printed(&sandbox, &["why", "last", "patch"]).contains("the new sources changed /src/code"));
+    assert!(printed(&sandbox, &["results"]).contains("pass@2"));
+    assert!(printed(&sandbox, &["results", "--format", "jsonl"]).contains(r#"{"task":"a","answer":1}"#));
     assert!(printed(&sandbox, &["replay", "last"]).contains("format-12  same"));
 }
 
