@@ -184,7 +184,7 @@ impl<E: Engine> Controller<'_, E> {
             Control::Push(push) => self.orders.start(Order::Push(push)),
             Control::Fetch(fetch) => self.orders.start(Order::Fetch(fetch)),
             Control::Resolve { run, reference, pull, images } => {
-                self.orders.start(Order::Resolve { run, reference, pull, images })
+                self.orders.start(Order::Resolve { run, reference, pull, images });
             }
             Control::Evict { snapshots } => drop(self.evictions.send_replace(snapshots)),
             Control::Drain { draining } => self.drain(draining).await,

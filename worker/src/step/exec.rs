@@ -210,7 +210,7 @@ async fn follow<E: Engine>(
     if let Outcome::Infra { reason, .. } = &end.outcome {
         task.note(reason).await;
     }
-    End { may_still_run, usage: exit.and_then(|exit| exit.usage), ..end }
+    End { may_still_run, usage: exit.and_then(|exit| exit.usage).map(Box::new), ..end }
 }
 
 /// Writes the output while the command runs, also while it is being stopped. Returns how the command ended, and whether

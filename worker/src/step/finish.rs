@@ -99,7 +99,7 @@ fn finished(task: &Task, end: End, output: Offsets, parked: bool) -> Finished {
         snapshot_bytes,
         parked,
         phases,
-        usage,
+        usage: usage.map(|usage| *usage),
         image,
         other_images: task.other_images.clone(),
         rate_limited_image,

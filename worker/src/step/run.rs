@@ -136,7 +136,7 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
             task.workspace.doubt();
             (task.outputs, task.observed) = (outputs, observed.map(|it| *it).unwrap_or_default());
             task.set_run_time(Duration::from_millis(exec_ms));
-            End { usage, ..End::of(outcome) }
+            End { usage: usage.map(Box::new), ..End::of(outcome) }
         }
         FoundState::Lost(reason) => {
             let end = End::infra(InfraStage::Exec, reason);

@@ -76,7 +76,7 @@ async fn commit_failed(task: &mut Task, end: End, error: EngineError) -> End {
         error => error.to_string().into(),
     };
     // The user's failure stays the outcome: no step starts from its files.
-    let usage = end.usage;
+    let usage = end.usage.clone();
     let end = if end.outcome.is_passed() { End::infra(InfraStage::Snapshot, reason) } else { end };
     // The commit may still be running without an answer: the container is removed before the end is reported.
     End { may_still_run: true, usage, ..end }
@@ -88,7 +88,7 @@ pub(super) async fn record_result<E: Engine>(context: &Context<E>, task: &mut Ta
     let ended = CommandResult {
         outcome: end.outcome.clone(),
         exec_ms: task.phases.exec_ms,
-        usage: end.usage,
+        usage: end.usage.as_deref().copied(),
         outputs: task.outputs.clone(),
         observed: task.observed.boxed(),
     };

@@ -110,7 +110,8 @@ pub(crate) struct End {
     pub(crate) snapshot: Option<SnapshotId>,
     /// The size of the snapshot's own layer.
     pub(crate) snapshot_bytes: Option<u64>,
-    pub(crate) usage: Option<Usage>,
+    /// Boxed, because many functions return an `End` as their error.
+    pub(crate) usage: Option<Box<Usage>>,
     /// Whether anything of it may still be running.
     pub(crate) may_still_run: bool,
     /// The image whose pull a registry refused with status 429.

@@ -58,6 +58,7 @@ impl From<&Base> for JournaledBase {
 /// How an attempt ended.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
+#[expect(clippy::large_enum_variant, reason = "nearly every end is `Finished`, so a box would save nothing")]
 pub enum End {
     /// Its owner reported this; or the coordinator itself, of an attempt that no worker could run.
     Finished(AttemptResult),

@@ -78,7 +78,7 @@ async fn remove_if_new(api: &Api, reference: &str, id_before: &str) -> Result<()
         Ok(_) => tracing::info!(reference, "removed the image of an interrupted pull"),
         // Usually a container uses it, whose creation has synced the disk.
         Err(error @ EngineError::Refused { .. }) => {
-            tracing::warn!(reference, %error, "the image of an interrupted pull stays")
+            tracing::warn!(reference, %error, "the image of an interrupted pull stays");
         }
         Err(error) => return Err(error),
     }

@@ -67,7 +67,7 @@ pub(super) struct Files {
     /// Set if supervisors prove themselves by keys.
     keys: Option<[u8; 32]>,
     /// The names of the files with CA certificates that each container gets.
-    ca_files: &'static [&'static str],
+    ca_bundles: &'static [&'static str],
 }
 
 impl Files {
@@ -84,7 +84,7 @@ impl Files {
             write_binary(BINARY, &binary, &dir.join(format!("{NAME}.new")))?;
         }
         remove_other_versions(dir, NAME);
-        Ok(Self { binary, containers, keys: None, ca_files: &[] })
+        Ok(Self { binary, containers, keys: None, ca_bundles: &[] })
     }
 
     /// From now on supervisors prove themselves by keys, the same ones after a restart. Blocks.
@@ -114,7 +114,7 @@ impl Files {
             let path = self.containers.with_file_name(name);
             write_binary(text.as_bytes(), &path, &path.with_extension("new"))?;
         }
-        Ok(Self { ca_files: &[OPERATOR_CA_FILE, HOST_CA_FILE], ..self })
+        Ok(Self { ca_bundles: &[OPERATOR_CA_FILE, HOST_CA_FILE], ..self })
     }
 
     pub(super) fn empty_dir(&self) -> PathBuf {
@@ -153,7 +153,7 @@ impl Files {
             // The file system has no hard links, or this file has too many.
             write_binary(BINARY, &binary, &dir.join("supervisor.new"))?;
         }
-        for name in self.ca_files {
+        for name in self.ca_bundles {
             let original = self.containers.with_file_name(name);
             let link = dir.join(name);
             remove_if_there(&link)?;

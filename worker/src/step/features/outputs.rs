@@ -48,7 +48,7 @@ pub(super) async fn collect<E: Engine>(context: &Context<E>, task: &mut Task, en
             Some(stopped)
         }
     };
-    End { usage: end.usage, ..instead.unwrap_or(end) }
+    End { usage: end.usage.clone(), ..instead.unwrap_or(end) }
 }
 
 /// Writes all problems to the log. Returns the end for the first of the step's own, or else for the first of all.
