@@ -61,6 +61,8 @@ spec:
         - --network-allow=mirror.internal:443,10.1.0.0/16
         - --network-deny=*.example.org,2001:db8::/32
         - --runtime=runsc
+        - --pull=12h
+        - --ca-cert=/etc/longshore-step-ca/ca.crt
         - --drain=35
         - --metrics=0.0.0.0:9464
         env:
@@ -131,6 +133,9 @@ spec:
           mountPath: /var/lib/containerd
           readOnly: true
           mountPropagation: HostToContainer
+        - name: step-ca
+          mountPath: /etc/longshore-step-ca
+          readOnly: true
         - name: ca
           mountPath: /etc/longshore-ca
           readOnly: true
@@ -138,6 +143,12 @@ spec:
       - name: ca
         secret:
           secretName: longshore-tls
+          items:
+          - key: ca.crt
+            path: ca.crt
+      - name: step-ca
+        secret:
+          secretName: company-ca
           items:
           - key: ca.crt
             path: ca.crt
