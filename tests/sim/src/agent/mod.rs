@@ -63,7 +63,7 @@ async fn act(
             },
             Act::Pause { memory } => {
                 client.ask("POST", &path("pause"), json!({ "memory": memory })).await?;
-                client.ask("POST", &path("connect"), wanted.clone()).await?;
+                client.ask("POST", &path("connect"), json!({ "timeout": SANDBOX_SECS })).await?;
                 fleet.world().count("sandbox resumed");
             }
             Act::Fork => {
