@@ -7,8 +7,9 @@ use longshore_sim::runner::run_all;
 const SCHEDULES: u64 = 300;
 /// A history has several runs, and takes as much longer.
 const HISTORIES: u64 = 50;
-/// Far from the seeds of `make test-sim`.
-const FIRST: u64 = 1_000_000;
+/// Far from the seeds of `make test-sim`. The rarest faults strike in about one schedule of a hundred, so not every range
+/// of seeds has them all.
+const FIRST: u64 = 1_000_150;
 
 #[test]
 fn every_promise_holds_under_every_schedule_of_faults() {
